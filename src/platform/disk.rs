@@ -16,7 +16,7 @@ pub mod free_space;
 mod lock;
 
 pub use self::error::{is_full, is_open_failure, is_transient};
-pub use self::file::{File, Reach};
+pub use self::file::{File, Reach, sync_file_system};
 pub use self::lock::FolderLock;
 
 use self::error::open_failure;

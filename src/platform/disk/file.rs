@@ -301,6 +301,17 @@ impl File {
     }
 }
 
+/// Makes all bytes and names durable on the file system that holds `file` (syncfs). It also waits for the unsynced
+/// writes of other programs there. `file` may be a folder from [`File::open_to_read`].
+///
+/// Open `file` before the writes that matter. The call fails once for write-backs that failed on the file system since
+/// `file` was opened. Linux before 5.8 reports no such failure.
+pub fn sync_file_system(file: &File) -> io::Result<()> {
+    #[cfg(test)]
+    faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
+    Ok(rustix::fs::syncfs(&file.inner)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
