@@ -8,7 +8,9 @@ pub struct Api {
     pub advertised_min: i16,
     pub min: i16,
     pub max: i16,
-    /// Whether the replica listener serves it too.
+    /// Whether the listeners for clients serve it.
+    pub for_clients: bool,
+    /// Whether the replica listener serves it.
     pub for_replicas: bool,
 }
 
@@ -37,6 +39,11 @@ pub const DELETE_TOPICS: i16 = 20;
 pub const DELETE_RECORDS: i16 = 21;
 pub const INIT_PRODUCER_ID: i16 = 22;
 pub const OFFSET_FOR_LEADER_EPOCH: i16 = 23;
+pub const ADD_PARTITIONS_TO_TXN: i16 = 24;
+pub const ADD_OFFSETS_TO_TXN: i16 = 25;
+pub const END_TXN: i16 = 26;
+pub const WRITE_TXN_MARKERS: i16 = 27;
+pub const TXN_OFFSET_COMMIT: i16 = 28;
 pub const DESCRIBE_CONFIGS: i16 = 32;
 pub const ALTER_CONFIGS: i16 = 33;
 pub const DESCRIBE_LOG_DIRS: i16 = 35;
@@ -50,7 +57,10 @@ pub const OFFSET_DELETE: i16 = 47;
 pub const DESCRIBE_QUORUM: i16 = 55;
 pub const UPDATE_FEATURES: i16 = 57;
 pub const DESCRIBE_CLUSTER: i16 = 60;
+pub const DESCRIBE_PRODUCERS: i16 = 61;
 pub const UNREGISTER_BROKER: i16 = 64;
+pub const DESCRIBE_TRANSACTIONS: i16 = 65;
+pub const LIST_TRANSACTIONS: i16 = 66;
 pub const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 pub const CONSUMER_GROUP_DESCRIBE: i16 = 69;
 pub const LIST_CONFIG_RESOURCES: i16 = 74;
@@ -59,17 +69,21 @@ pub const ADD_RAFT_VOTER: i16 = 80;
 pub const REMOVE_RAFT_VOTER: i16 = 81;
 
 const fn client(key: i16, min: i16, max: i16) -> Api {
-    Api { key, advertised_min: min, min, max, for_replicas: false }
+    Api { key, advertised_min: min, min, max, for_clients: true, for_replicas: false }
 }
 
 const fn both(key: i16, min: i16, max: i16) -> Api {
-    Api { key, advertised_min: min, min, max, for_replicas: true }
+    Api { key, advertised_min: min, min, max, for_clients: true, for_replicas: true }
+}
+
+pub const fn replicas(key: i16, min: i16, max: i16) -> Api {
+    Api { key, advertised_min: min, min, max, for_clients: false, for_replicas: true }
 }
 
 /// Sorted by key.
 pub const TABLE: &[Api] = &[
     // librdkafka believes that a broker without Produce 0 cannot take compressed batches.
-    Api { key: PRODUCE, advertised_min: 0, min: 3, max: 13, for_replicas: false },
+    Api { key: PRODUCE, advertised_min: 0, min: 3, max: 13, for_clients: true, for_replicas: false },
     both(FETCH, 4, 18),
     client(LIST_OFFSETS, 1, 10),
     client(METADATA, 0, 13),
@@ -112,7 +126,7 @@ pub const TABLE: &[Api] = &[
 
 /// Lists the APIs that a kind of listener serves.
 pub fn served(is_replica_listener: bool) -> impl Iterator<Item = &'static Api> {
-    TABLE.iter().filter(move |api| api.for_replicas || !is_replica_listener)
+    TABLE.iter().filter(move |api| if is_replica_listener { api.for_replicas } else { api.for_clients })
 }
 
 pub fn find(key: i16, is_replica_listener: bool) -> Option<&'static Api> {

@@ -142,6 +142,7 @@ codes! {
     MismatchedEndpointType = 114 "MISMATCHED_ENDPOINT_TYPE",
     UnsupportedEndpointType = 115 "UNSUPPORTED_ENDPOINT_TYPE",
     UnknownControllerId = 116 "UNKNOWN_CONTROLLER_ID",
+    TransactionAbortable = 120 "TRANSACTION_ABORTABLE",
     InvalidRegularExpression = 128 "INVALID_REGULAR_EXPRESSION",
     RebootstrapRequired = 129 "REBOOTSTRAP_REQUIRED",
 }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! `client` sends requests to other brokers. Their responses pass `frame`, `codec` and `guard` in the same way.
-//! `compaction` has the tagged fields by which brokers agree on deletions.
+//! `compaction` has the tagged fields by which brokers agree on deletions, and `markers` those of transactions.
 
 pub mod client;
 pub mod codec;
@@ -17,3 +17,4 @@ pub mod error_code;
 pub mod frame;
 pub mod grpc_error;
 pub mod guard;
+pub mod markers;

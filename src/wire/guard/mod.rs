@@ -13,6 +13,7 @@ mod responses;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod walk;
 
 pub use schema::Api;

@@ -4,6 +4,7 @@
 //! InitProducerId they end one version below the highest that its `ApiKey::valid_versions` names.
 
 use super::schema::{Api, Field, NEVER, blob, fixed, fixeds, one, optional, structs, text, texts};
+use super::transactions;
 
 pub const REQUESTS: &[Api] = &[
     Api::new(0, "Produce", 3, 13, 9, PRODUCE),
@@ -25,6 +26,11 @@ pub const REQUESTS: &[Api] = &[
     Api::new(21, "DeleteRecords", 0, 2, 2, DELETE_RECORDS),
     Api::new(22, "InitProducerId", 0, 5, 2, INIT_PRODUCER_ID),
     Api::new(23, "OffsetForLeaderEpoch", 2, 4, 4, OFFSET_FOR_LEADER_EPOCH),
+    Api::new(24, "AddPartitionsToTxn", 0, 5, 3, transactions::ADD_PARTITIONS_REQUEST),
+    Api::new(25, "AddOffsetsToTxn", 0, 4, 3, transactions::ADD_OFFSETS_REQUEST),
+    Api::new(26, "EndTxn", 0, 5, 3, transactions::END_REQUEST),
+    Api::new(27, "WriteTxnMarkers", 1, 1, 1, transactions::WRITE_MARKERS_REQUEST),
+    Api::new(28, "TxnOffsetCommit", 0, 5, 3, transactions::OFFSET_COMMIT_REQUEST),
     Api::new(32, "DescribeConfigs", 1, 4, 4, DESCRIBE_CONFIGS),
     Api::new(33, "AlterConfigs", 0, 2, 2, ALTER_CONFIGS),
     Api::new(35, "DescribeLogDirs", 1, 4, 2, DESCRIBE_LOG_DIRS),
@@ -38,7 +44,10 @@ pub const REQUESTS: &[Api] = &[
     Api::new(55, "DescribeQuorum", 0, 2, 0, DESCRIBE_QUORUM),
     Api::new(57, "UpdateFeatures", 0, 2, 0, UPDATE_FEATURES),
     Api::new(60, "DescribeCluster", 0, 2, 0, DESCRIBE_CLUSTER),
+    Api::new(61, "DescribeProducers", 0, 0, 0, transactions::DESCRIBE_PRODUCERS_REQUEST),
     Api::new(64, "UnregisterBroker", 0, 0, 0, UNREGISTER_BROKER),
+    Api::new(65, "DescribeTransactions", 0, 0, 0, transactions::DESCRIBE_REQUEST),
+    Api::new(66, "ListTransactions", 0, 2, 0, transactions::LIST_REQUEST),
     Api::new(68, "ConsumerGroupHeartbeat", 0, 1, 0, CONSUMER_GROUP_HEARTBEAT),
     Api::new(69, "ConsumerGroupDescribe", 0, 1, 0, CONSUMER_GROUP_DESCRIBE),
     Api::new(74, "ListConfigResources", 0, 1, 0, LIST_CONFIG_RESOURCES),
