@@ -20,7 +20,8 @@ pub(crate) const LINES_START: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// fsync and fdatasync fail with EIO, for folders and for files that were written. Content of such a file that was
-    /// not yet durable never becomes durable, even if a later sync succeeds.
+    /// not yet durable never becomes durable, even if a later sync succeeds. syncfs fails in the same way, through a
+    /// path inside or above this one.
     Sync { below: PathBuf },
     /// Writes, truncations and allocations fail with EIO.
     Write { below: PathBuf },

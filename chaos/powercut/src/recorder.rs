@@ -12,6 +12,7 @@
 
 mod data;
 mod faults;
+mod file_system;
 mod names;
 mod place;
 
@@ -181,21 +182,6 @@ impl Recorder {
     /// Handles a read of `bytes` bytes, which may be allowed to wait for the disk. Nothing goes to the journal.
     pub fn read(&self, fd: RawFd, bytes: u64, may_wait: bool, call: impl FnOnce() -> isize) -> isize {
         if self.faults.on_read(fd, bytes, may_wait) { call() } else { sys::refuse(libc::EAGAIN) }
-    }
-
-    /// Handles sync or syncfs: all changes in the journal so far become durable.
-    pub fn sync_all(&self, call: impl FnOnce() -> isize) -> isize {
-        let files: Vec<_> = lock_mutex(&self.files).values().flatten().cloned().collect();
-        let marks: Vec<_> = files.iter().map(|file| lock_mutex(file).mark()).collect();
-        let serial = lock_mutex(&self.folders).serial();
-        let result = call();
-        if result == 0 && !self.forget_syncs {
-            for (file, mark) in files.iter().zip(marks) {
-                or_exit(lock_mutex(file).drop_to(mark), "entries cannot be dropped");
-            }
-            self.drop_all_names(serial);
-        }
-        result
     }
 }
 

@@ -174,6 +174,21 @@ fn bytes_that_failed_to_sync_never_become_durable() {
 }
 
 #[test]
+fn syncfs_makes_all_durable_but_a_failing_disk() {
+    let disk = Disk::new();
+    disk.all_ok("mkdir good mkdir bad put bad/a one put bad/b one syncfs .", 5);
+    set_faults(&disk.journal, &[Fault::Sync { below: disk.root.join("bad") }]).unwrap();
+    let told = disk.run("append bad/a two put good/a one syncfs good syncfs bad/b syncfs .", 5);
+    assert_eq!(told[2..], ["syncfs ok ", "syncfs failed 5", "syncfs failed 5"]);
+    set_faults(&disk.journal, &[]).unwrap();
+    disk.all_ok("append bad/b two syncfs . append good/a two syncfs /proc", 4);
+    disk.cut(Policy::DropAll);
+    assert_eq!(disk.read("bad/a").unwrap(), "one", "a later sync does not write the lost bytes");
+    assert_eq!(disk.read("bad/b").unwrap(), "onetwo", "it had nothing to lose when the sync failed");
+    assert_eq!(disk.read("good/a").unwrap(), "one", "the last sync was of another file system");
+}
+
+#[test]
 fn a_full_disk_has_room_again_after_a_removal() {
     let disk = Disk::new();
     set_faults(&disk.journal, &[Fault::Full { below: disk.root.clone(), bytes: 10 }]).unwrap();

@@ -176,7 +176,7 @@ hook!(fsync(fd: c_int) -> c_int =
 hook!(fdatasync(fd: c_int) -> c_int =
     as_int(with(|r| Some(r.sync(fd, || call!(SYS_fdatasync, fd))), || call!(SYS_fdatasync, fd))));
 hook!(syncfs(fd: c_int) -> c_int =
-    as_int(with(|r| Some(r.sync_all(|| call!(SYS_syncfs, fd))), || call!(SYS_syncfs, fd))));
+    as_int(with(|r| Some(r.sync_file_system(fd, || call!(SYS_syncfs, fd))), || call!(SYS_syncfs, fd))));
 hook!(sync() -> () = {
     with(|r| Some(r.sync_all(|| call!(SYS_sync))), || call!(SYS_sync));
 });

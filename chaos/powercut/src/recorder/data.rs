@@ -127,6 +127,10 @@ impl FileJournal {
         Ok(())
     }
 
+    pub fn poison_if_unsynced(&mut self) -> io::Result<()> {
+        if self.base < self.end { self.poison() } else { Ok(()) }
+    }
+
     fn poison(&mut self) -> io::Result<()> {
         self.poisoned = true;
         self.write_head()

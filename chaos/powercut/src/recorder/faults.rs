@@ -7,7 +7,7 @@ use crate::sys;
 use std::io;
 use std::os::fd::RawFd;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -104,6 +104,15 @@ impl Faults {
         let path = sys::path_of(fd).ok()?;
         let fails = |fault: &Fault| matches!(fault, Fault::Sync { below: folder } if below(&path, folder.as_os_str().as_bytes()));
         lock_mutex(&self.active_faults).iter().any(fails).then_some(libc::EIO)
+    }
+
+    /// Returns the paths below which syncs fail.
+    pub fn failing_syncs(&self) -> Vec<PathBuf> {
+        if !self.are_any() {
+            return Vec::new();
+        }
+        let path_of = |fault: &Fault| if let Fault::Sync { below } = fault { Some(below.clone()) } else { None };
+        lock_mutex(&self.active_faults).iter().filter_map(path_of).collect()
     }
 
     /// Waits as long as a slow disk takes for a read, behind earlier reads. Returns false if the read may not wait;

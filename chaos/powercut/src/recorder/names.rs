@@ -4,7 +4,7 @@ use super::place::Place;
 use super::{Recorder, lock_mutex, or_exit};
 use crate::entry::{self, Names, Node};
 use crate::sys::{self, Key, Stat};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_int};
 use std::io;
 use std::os::fd::RawFd;
@@ -223,9 +223,9 @@ impl Recorder {
         result
     }
 
-    pub(super) fn drop_all_names(&self, serial: u64) {
+    pub(super) fn drop_all_names(&self, serial: u64, except: &BTreeSet<Key>) {
         let mut folders = lock_mutex(&self.folders);
-        let keys: Vec<Key> = folders.entries.keys().copied().collect();
+        let keys: Vec<Key> = folders.entries.keys().copied().filter(|key| !except.contains(key)).collect();
         for key in keys {
             self.drop_names(&mut folders, key, serial);
         }

@@ -2,7 +2,7 @@
 //! argument. It reports each result on standard output, and then waits to be killed.
 //!
 //! `append FILE TEXT`, `put FILE TEXT`, `cut FILE LENGTH`, `reserve FILE LENGTH`, `sync FILE`, `syncdir FOLDER`,
-//! `rename FROM TO`, `remove FILE`, `mkdir FOLDER`, `copy FROM TO`, `bootid`, `threads FILE`
+//! `rename FROM TO`, `remove FILE`, `mkdir FOLDER`, `copy FROM TO`, `bootid`, `threads FILE`, `syncfs PATH`
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -25,6 +25,7 @@ fn main() {
             "reserve" => reserve(&folder.join(next()), next().parse().expect("a length")),
             "sync" => File::open(folder.join(next())).and_then(|file| file.sync_data()).map(|()| String::new()),
             "syncdir" => File::open(folder.join(next())).and_then(|file| file.sync_all()).map(|()| String::new()),
+            "syncfs" => sync_file_system(&folder.join(next())),
             "rename" => fs::rename(folder.join(next()), folder.join(next())).map(|()| String::new()),
             "remove" => fs::remove_file(folder.join(next())).map(|()| String::new()),
             "mkdir" => fs::create_dir_all(folder.join(next())).map(|()| String::new()),
@@ -47,6 +48,13 @@ fn main() {
 fn append(path: &Path, text: &[u8]) -> io::Result<String> {
     OpenOptions::new().create(true).append(true).open(path)?.write_all(text)?;
     Ok(String::new())
+}
+
+fn sync_file_system(path: &Path) -> io::Result<String> {
+    use std::os::fd::AsRawFd;
+    let file = File::open(path)?;
+    // SAFETY: an open file.
+    if unsafe { libc::syncfs(file.as_raw_fd()) } == 0 { Ok(String::new()) } else { Err(io::Error::last_os_error()) }
 }
 
 fn reserve(path: &Path, length: i64) -> io::Result<String> {
