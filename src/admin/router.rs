@@ -1,5 +1,6 @@
 //! Routes a request on the admin port by its path.
 
+use crate::telemetry::health::HealthState;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -23,7 +24,7 @@ pub type Page = Arc<dyn Fn() -> BoxFuture<Option<String>, Infallible> + Send + S
 #[derive(Clone)]
 pub struct AdminRouter {
     routes: Arc<[(&'static str, Route)]>,
-    ready: watch::Receiver<bool>,
+    ready: watch::Receiver<HealthState>,
     metrics: Page,
 }
 
@@ -50,7 +51,7 @@ impl Routes {
         self
     }
 
-    pub fn into_router(self, ready: watch::Receiver<bool>, metrics: Page) -> AdminRouter {
+    pub fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
         AdminRouter { routes: self.0.into(), ready, metrics }
     }
 }
@@ -82,8 +83,10 @@ impl Service<Request<Body>> for AdminRouter {
                 });
             }
             "/healthz" => page(StatusCode::OK, PLAIN, "ok\n"),
-            "/readyz" if *self.ready.borrow() => page(StatusCode::OK, PLAIN, "ready\n"),
-            "/readyz" => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, "starting, or cut off from the cluster\n"),
+            "/readyz" => match &*self.ready.borrow() {
+                HealthState::Ready => page(StatusCode::OK, PLAIN, "ready\n"),
+                other => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{other}\n")),
+            },
             _ if is_grpc(&request) => Status::unimplemented(format!("no service answers {path}")).into_http(),
             _ => page(
                 StatusCode::NOT_FOUND,
@@ -123,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_metrics_are_prometheus_text_or_unavailable() {
-        let (_ready, receiver) = watch::channel(true);
+        let (_ready, receiver) = watch::channel(HealthState::Ready);
         let told = ask(&Routes::new().into_router(receiver.clone(), telling(Some("a 1\n"))), "/metrics", "").await;
         let content = told.headers()[header::CONTENT_TYPE].to_str().unwrap().to_string();
         assert_eq!((told.status().as_u16(), content.as_str()), (200, PROMETHEUS));
@@ -132,11 +135,11 @@ mod tests {
 
     #[tokio::test]
     async fn probes_follow_readiness_and_unknown_paths_are_refused() {
-        let (ready, receiver) = watch::channel(false);
+        let (ready, receiver) = watch::channel(HealthState::Starting("opening the logs".into()));
         let router = Routes::new().into_router(receiver, telling(None));
         assert_eq!(ask(&router, "/healthz", "").await.status(), 200);
         assert_eq!(ask(&router, "/readyz", "").await.status(), 503);
-        ready.send_replace(true);
+        ready.send_replace(HealthState::Ready);
         assert_eq!(ask(&router, "/readyz", "").await.status(), 200);
         assert_eq!(ask(&router, "/nothing", "").await.status(), 404);
         let grpc = ask(&router, "/some.Service/Call", "application/grpc").await;
@@ -145,7 +148,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_service_is_found_by_its_whole_name() {
-        let (_ready, receiver) = watch::channel(true);
+        let (_ready, receiver) = watch::channel(HealthState::Ready);
         let (_reporter, health) = tonic_health::server::health_reporter();
         let router = Routes::new().with(health).into_router(receiver, telling(None));
         let served = ask(&router, "/grpc.health.v1.Health/Nope", "application/grpc").await;

@@ -21,6 +21,7 @@ use super::router::{Page, Routes};
 use super::topics::TopicsService;
 use crate::config::node::ListenerConfig;
 use crate::platform::network;
+use crate::telemetry::health::HealthState;
 use futures::StreamExt;
 use std::io;
 use std::net::SocketAddr;
@@ -38,13 +39,13 @@ use tonic_health::server::HealthReporter;
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Binds `listener` and serves on it until `stop` turns true. The task ends with the last call, at most two seconds
-/// later. While `ready` is true, health is SERVING and `/readyz` answers 200. Events for `/metrics` are counted from
+/// later. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics` are counted from
 /// this call on.
 pub async fn serve(
     parts: AdminParts,
     listener: ListenerConfig,
     stop: watch::Receiver<bool>,
-    ready: watch::Receiver<bool>,
+    ready: watch::Receiver<HealthState>,
 ) -> io::Result<(SocketAddr, JoinHandle<()>)> {
     let socket = network::listen(&listener.bind).await.map_err(|error| {
         io::Error::new(error.kind(), format!("the admin listener cannot bind {}: {error}", listener.bind))
@@ -137,7 +138,7 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 }
 
 /// Reports readiness to the health service. Never ends: when the sender is gone, the last status stays.
-async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<bool>) {
+async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<HealthState>) {
     const SERVICES: [&str; 8] = [
         "",
         <ClusterServer<ClusterService> as NamedService>::NAME,
@@ -149,7 +150,8 @@ async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<b
         <EventsServer<EventsService> as NamedService>::NAME,
     ];
     loop {
-        let status = if *ready.borrow_and_update() { ServingStatus::Serving } else { ServingStatus::NotServing };
+        let status =
+            if ready.borrow_and_update().is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing };
         for service in SERVICES {
             reporter.set_service_status(service, status).await;
         }
@@ -169,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn reflection_lists_the_operators_services_and_describes_them() {
-        let (_ready, ready) = watch::channel(true);
+        let (_ready, ready) = watch::channel(HealthState::Ready);
         let nothing: Page = Arc::new(|| Box::pin(async { Ok(None) }));
         let router = Routes::new().with(reflection().build_v1().unwrap()).into_router(ready, nothing);
         let socket = network::listen("127.0.0.1:0").await.unwrap();

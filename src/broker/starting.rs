@@ -25,17 +25,19 @@ use crate::metadata::command::BrokerRegistration;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::{Quorum, QuorumConfig};
 use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::network;
+use crate::platform::{clock, network};
 use crate::replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
-use crate::telemetry::health::HealthState;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+/// When a start first tells how many logs are open, and how often after that.
+const FIRST_PROGRESS_AFTER: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 impl StartedParts {
     /// Starts all parts, from the lowest floor up. Returns when the node is ready.
@@ -73,7 +75,7 @@ impl StartedParts {
             config: self.config.clone(),
         };
         let listener = self.config.admin_listener.clone();
-        let serving = admin::serve(parts, listener.clone(), self.ports_stop.subscribe(), self.ready_flag()).await;
+        let serving = admin::serve(parts, listener.clone(), self.ports_stop.subscribe(), self.health.watch()).await;
         self.keep_port(&listener, serving)?;
         if !self.config.is_broker {
             self.health.ready();
@@ -102,11 +104,10 @@ impl StartedParts {
             broker_epoch: self.epoch.subscribe(),
             state: KafkaState::new(&self.config),
         });
-        let mut logs = local_partitions.ready();
-        self.start_local_partitions(local_partitions);
+        self.start_local_partitions(local_partitions.clone());
         // Serve the fetches of followers before this broker can be elected leader of any partition.
         self.serve_kafka(&services, &self.config.replica_listener.clone(), true).await?;
-        let _ = logs.wait_for(|open| *open).await;
+        self.wait_for_logs(&local_partitions).await;
         if logs_folder.is_offline() {
             return Err(BrokerError::DiskFailed { path: self.folder.path().to_path_buf() });
         }
@@ -289,20 +290,17 @@ impl StartedParts {
         Ok(())
     }
 
-    /// Returns a flag that is true while this node is ready.
-    fn ready_flag(&self) -> watch::Receiver<bool> {
-        let (flag, receiver) = watch::channel(false);
-        let mut health = self.health.watch();
-        tokio::spawn(async move {
-            loop {
-                let ready = matches!(*health.borrow_and_update(), HealthState::Ready);
-                flag.send_replace(ready);
-                if health.changed().await.is_err() || flag.is_closed() {
-                    return;
-                }
-            }
-        });
-        receiver
+    /// Resolves once the logs are open. Until then the log and `/readyz` show how many are.
+    async fn wait_for_logs(&self, partitions: &LocalPartitions) {
+        let (mut ready, began) = (partitions.ready(), clock::now());
+        let mut pause = FIRST_PROGRESS_AFTER;
+        while tokio::time::timeout(pause, ready.wait_for(|open| *open)).await.is_err() {
+            let (open, left) = (partitions.count(), partitions.opening_count());
+            let work = if self.folder.was_clean() { "opening" } else { "recovering" };
+            self.health.starting(format!("{work} the logs: {open} of {} are open", open + left));
+            pause = PROGRESS_INTERVAL;
+        }
+        tracing::info!(logs = partitions.count(), took = ?clock::now().duration_since(began), "the logs are open");
     }
 }
 

@@ -4,6 +4,8 @@
 //! Invariant on disk: below the recovery point the `.log` files, their indexes, producer snapshots and the epoch file
 //! are durable, and recovery need not check them. So the recovery point is raised only after all of them were synced,
 //! and a crash may come at any moment. It is lowered durably before a truncated log takes new bytes.
+//!
+//! Only a clean close puts the recovery point inside a segment. After a crash it counts as that segment's start.
 
 use super::epochs::{DamagedEpochs, Epochs};
 use crate::ids::*;
@@ -124,6 +126,26 @@ impl Checkpoint {
     /// checkpoint instead: without one, everything is recovered from the batches.
     pub fn replace(&self, generation: u64, content: Content, epochs: &Epochs) -> io::Result<()> {
         self.replace_in(&mut self.state.lock(), generation, content, epochs)
+    }
+
+    /// Writes both files of a log that closes, under temporary names and without a sync.
+    pub fn stage(&self, content: Content, epochs: &Epochs) -> io::Result<()> {
+        let mut state = self.state.lock();
+        // Shut out a pending log start, which would write to the same temporary name.
+        state.generation = u64::MAX;
+        disk::stage(&self.path(EPOCH_FILE), epochs.encode().as_bytes())?;
+        disk::stage(&self.path(CHECKPOINT_FILE), content.encode().as_bytes())
+    }
+
+    /// Gives the staged files their names, without a sync. They and the whole log must be durable.
+    pub fn publish_staged(&self) -> io::Result<()> {
+        disk::publish_staged(&self.path(EPOCH_FILE))?;
+        disk::publish_staged(&self.path(CHECKPOINT_FILE))
+    }
+
+    /// Whether the checkpoint says that there is a producer snapshot at the recovery point.
+    pub fn has_producers(&self) -> bool {
+        self.state.lock().content.has_producers
     }
 
     /// Prepares the files for a cut of the log at `end`. It shuts out flushes of older generations, and replaces the

@@ -14,47 +14,64 @@ impl PartitionLog {
         }
         let closed = self.flush_and_checkpoint();
         if let Err(error) = &closed {
-            tracing::warn!(
-                folder = %self.folder.display(), %error,
-                "the log was not closed cleanly; the next start checks its records"
-            );
+            self.warn_of_failed_close(error);
         }
         self.offline = true;
         closed
     }
 
     fn flush_and_checkpoint(&mut self) -> io::Result<()> {
-        let active = self.active().clone();
-        if self.writer.reserved > active.size() {
-            active.log.get()?.set_len(active.size())?;
-            self.writer.reserved = active.size();
-        }
+        self.release_reserved()?;
         while let Some(task) = self.begin_flush() {
             let result = task.sync();
             self.end_flush(&task, &result);
             result?;
         }
         self.writer.file = None;
-        let has_producers = !self.producers.is_empty();
-        let content = Content { recovery_point: self.log_end, log_start: self.log_start, has_producers };
-        let untouched = self.checkpoint.recovery_point() == self.log_end && !has_producers;
-        if untouched || (self.log_end == Offset::ZERO && self.bytes == 0) {
-            // A clean stop writes nothing for an idle partition.
-            return Ok(());
-        }
-        for index in active.write_indexes()? {
+        let Some(content) = self.checkpoint_for_close() else { return Ok(()) };
+        for index in self.active().write_indexes()? {
             index.sync_data()?;
         }
-        if has_producers {
+        if content.has_producers {
             self.write_snapshot(self.log_end, true)?;
             self.remove_snapshots_of_earlier_closes();
         }
         self.checkpoint.replace(self.generation, content, &self.epochs)
     }
 
+    pub(super) fn warn_of_failed_close(&self, error: &io::Error) {
+        tracing::warn!(
+            folder = %self.folder.display(), %error,
+            "the log was not closed cleanly; the next start checks its records"
+        );
+    }
+
+    /// Cuts off preallocated space.
+    pub(super) fn release_reserved(&mut self) -> io::Result<()> {
+        let size = self.active().size();
+        if self.writer.reserved > size {
+            self.active().log.get()?.set_len(size)?;
+            self.writer.reserved = size;
+        }
+        Ok(())
+    }
+
+    /// Returns the checkpoint that a clean close must write. An idle partition needs none, because its files are right.
+    pub(super) fn checkpoint_for_close(&self) -> Option<Content> {
+        let has_producers = !self.producers.is_empty();
+        let has_indexes = self.active().size() == 0 || !self.was_recovered;
+        let has_snapshot =
+            self.generation == 0 && self.checkpoint.has_producers() && self.snapshots.contains(&self.log_end);
+        let is_untouched =
+            self.checkpoint.recovery_point() == self.log_end && has_indexes && (has_snapshot || !has_producers);
+        let is_unused = self.log_end == Offset::ZERO && self.bytes == 0;
+        let content = Content { recovery_point: self.log_end, log_start: self.log_start, has_producers };
+        (!is_untouched && !is_unused).then_some(content)
+    }
+
     /// Removes the snapshots of earlier clean closes. Those at the starts of segments stay, and suffice to rebuild
     /// from.
-    fn remove_snapshots_of_earlier_closes(&mut self) {
+    pub(super) fn remove_snapshots_of_earlier_closes(&mut self) {
         let is_base = |offset: &Offset| self.segments.binary_search_by_key(offset, |s| s.base).is_ok();
         let earlier: Vec<Offset> = self.snapshots.range(..self.log_end).filter(|o| !is_base(o)).copied().collect();
         self.remove_snapshots(&earlier);

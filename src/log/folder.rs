@@ -6,6 +6,7 @@ use self::context::{Context, note_loss};
 use self::open_files::OpenFiles;
 use self::open_logs::OpenLogs;
 use self::remover::{DELETED_SUFFIX, Remover};
+use self::shared_sync::SharedSync;
 use self::strays::{Stray, StrayTotals, Strays};
 use super::config::LogConfig;
 use super::error::{FolderError, ReadError};
@@ -27,6 +28,7 @@ pub(super) mod high_watermarks;
 pub(super) mod open_files;
 pub(super) mod open_logs;
 pub(super) mod remover;
+pub(super) mod shared_sync;
 pub mod strays;
 
 /// Bound on files open at once over all logs of a folder.
@@ -114,6 +116,7 @@ impl LogFolder {
             may_have_lost_writes,
             files: OpenFiles::new(open_files_max, free_space.clone()),
             remover: Remover::start().map_err(failed)?,
+            shared_sync: SharedSync::open(&path).map_err(failed)?,
             free_space,
             offline: AtomicBool::new(false),
             loss_marker,
@@ -134,6 +137,9 @@ impl LogFolder {
                     "a file or folder that Highwater did not make is left alone"
                 ),
             }
+        }
+        if !may_have_lost_writes {
+            context.shared_sync.note_found(names.keys().copied().collect());
         }
         let unrecovered =
             Mutex::new(if may_have_lost_writes { names.keys().copied().collect() } else { BTreeSet::new() });
@@ -165,12 +171,13 @@ impl LogFolder {
             disk::create_dir_all(&folder).map_err(failed)?;
         }
         let context = self.inner.context.clone();
-        let opened = recovery::open(&folder, &context, &config, self.inner.clean, clock::wall_ms()).map_err(
-            |error| match error {
-                ReadError::Disk(source) => failed(source),
-                other => FolderError::Damaged { path: folder.to_path_buf(), reason: other.to_string() },
-            },
-        )?;
+        let opened =
+            recovery::open(id, &folder, &context, &config, self.inner.clean, clock::wall_ms()).map_err(|error| {
+                match error {
+                    ReadError::Disk(source) => failed(source),
+                    other => FolderError::Damaged { path: folder.to_path_buf(), reason: other.to_string() },
+                }
+            })?;
         self.inner.unrecovered.lock().remove(&id);
         let mut log = PartitionLog::new(folder, context, config, opened);
         // Remember the name only now. After a failed attempt the folder exists, but its name is not durable.

@@ -18,7 +18,7 @@
 //! | `append`, `roll` | new batches, new segments |
 //! | `flusher`, `flush`, `flush_limits`, `unsynced`, `checkpoint` | making bytes durable, and noting how far they are |
 //! | `reader`, `view`, `timestamps` | reads and searches, without the log's lock |
-//! | `recovery`, `close` | opening and closing |
+//! | `recovery`, `close`, `close_many` | opening and closing |
 //! | `truncation`, `retention` | removing the end of a log, its start, or all of it |
 //! | `compaction/` | keeps the newest record of each key |
 //! | `scrub`, `damage`, `known_damage`, `patch` | flipped bits: found, noted, filled in place or cut off |
@@ -45,6 +45,7 @@ mod unsynced;
 mod view;
 
 pub mod append;
+pub mod close_many;
 pub mod compaction;
 pub mod config;
 pub mod damage;

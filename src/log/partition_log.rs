@@ -62,6 +62,8 @@ pub struct PartitionLog {
     pub(super) names_synced: u64,
     /// The name of the log's own folder may not be durable.
     pub(super) folder_name_unsynced: bool,
+    /// The active segment was checked at the opening, so the files of an earlier clean close are gone.
+    pub(super) was_recovered: bool,
     pub(super) offline: bool,
     /// The known damage with the lowest offset.
     pub(super) damage: Option<Damage>,
@@ -117,14 +119,18 @@ pub(super) struct Opened {
     pub snapshots: BTreeSet<Offset>,
     pub checkpoint: Content,
     pub compaction: CompactionState,
+    /// The length of the active segment's file, if a recovery has checked it. Zeros may follow its batches.
+    pub recovered_length: Option<u64>,
     /// Damage that an earlier run noted, or that this recovery found and cut off.
     pub damage: Option<Damage>,
 }
 
 impl PartitionLog {
     pub(super) fn new(folder: Arc<Path>, context: Arc<Context>, config: LogConfig, opened: Opened) -> PartitionLog {
-        let Opened { segments, log_start, log_end, epochs, producers, snapshots, checkpoint, compaction, damage } =
-            opened;
+        let recovered_length = opened.recovered_length;
+        let Opened {
+            segments, log_start, log_end, epochs, producers, snapshots, checkpoint, compaction, damage, ..
+        } = opened;
         assert!(
             log_start <= log_end && !segments.is_empty(),
             "an opened log has a segment, and starts at or below its end"
@@ -132,6 +138,7 @@ impl PartitionLog {
         let gaps_end = compaction.gaps_end;
         let view = View { segments: segments.clone(), log_start, gaps_end, epochs: epochs.clone() };
         let active_bytes = segments.last().map_or(0, |s| s.size());
+        let reserved = recovered_length.unwrap_or(active_bytes);
         // The age of a segment found with batches counts from its last write: rolling it late is better than too early.
         let first_ms = segments.last().filter(|s| s.size() > 0).and_then(|s| disk::modified_ms(&s.log.path()).ok());
         PartitionLog {
@@ -139,7 +146,7 @@ impl PartitionLog {
             checkpoint: Arc::new(Checkpoint::new(folder.clone(), checkpoint)),
             gaps_end,
             compaction: Arc::new(CompactionFile::new(folder.clone(), compaction)),
-            writer: Writer { reserved: active_bytes, first_ms, is_first_unread: active_bytes > 0, ..Writer::default() },
+            writer: Writer { reserved, first_ms, is_first_unread: active_bytes > 0, ..Writer::default() },
             bytes: segments.iter().map(|s| s.size()).sum(),
             folder,
             context,
@@ -157,6 +164,7 @@ impl PartitionLog {
             names_made: 0,
             names_synced: 0,
             folder_name_unsynced: false,
+            was_recovered: recovered_length.is_some(),
             offline: false,
             damage,
             patches: Patches::default(),

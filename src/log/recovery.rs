@@ -3,6 +3,9 @@
 //! Recovery begins with the segment that holds the recovery point, at the latest with the active one. It checks every
 //! batch, cuts the log at the first that is bad or partial, rebuilds indexes, epochs and producers from the headers,
 //! and syncs the remaining log before anyone reads it.
+//!
+//! Many logs share one sync before the first is opened (`folder/shared_sync`). If only the active segment of such a log
+//! is checked, and it is whole, the recovery writes and syncs nothing.
 
 use super::checkpoint::{CHECKPOINT_FILE, Checkpoint, Content, EPOCH_FILE};
 use super::compaction::state::{self, COMPACTION_FILE, CompactionState};
@@ -35,12 +38,14 @@ const BYTES_WITHOUT_INDEX_MAX: u64 = 1024 * 1024;
 
 /// Opens the log in `folder`, which exists. `clean` says that the node's last stop was clean.
 pub(super) fn open(
+    id: TopicPartition,
     folder: &Arc<Path>,
     context: &Context,
     config: &LogConfig,
     clean: bool,
     now_ms: i64,
 ) -> Result<Opened, ReadError> {
+    let is_durable = context.offline_if_sync_failed(context.shared_sync.covers(id, clean))?;
     swap::finish_interrupted(folder, &context.remover)?;
     let files = list_log_files(folder, context)?;
     let noted = Damage::load(folder)?;
@@ -57,7 +62,7 @@ pub(super) fn open(
         }
         None => None,
     };
-    let recovery = Recovery { folder, context, config, compaction, now_ms };
+    let recovery = Recovery { folder, context, config, compaction, is_durable, now_ms };
     if files.bases.is_empty() {
         if compaction != CompactionState::default() {
             // A crash came between the removal of all records and that of the file.
@@ -77,7 +82,8 @@ pub(super) fn open(
                 folder = %folder.display(), reason,
                 "the log is damaged below its recovery point: all of it is checked"
             );
-            recovery.recover(&files, None, None)?
+            // The first attempt may have made files, and the checkpoint must be replaced.
+            Recovery { is_durable: false, ..recovery }.recover(&list_log_files(folder, context)?, None, None)?
         }
         other => other?,
     };
@@ -95,6 +101,15 @@ struct LogFiles {
 }
 
 impl LogFiles {
+    fn remove_indexes(&self, folder: &Path, base: Offset) -> io::Result<()> {
+        for (extension, found) in [("index", &self.indexes), ("timeindex", &self.time_indexes)] {
+            if found.contains(&base) {
+                disk::remove_file(&folder.join(file_name(base, extension)))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether somebody has removed an index of a segment of this size. Small segments need no offset index.
     fn lacks_index(&self, base: Offset, size: u64) -> bool {
         size > 0 && !self.time_indexes.contains(&base)
@@ -122,11 +137,25 @@ fn list_log_files(folder: &Path, context: &Context) -> io::Result<LogFiles> {
     Ok(files)
 }
 
+/// A segment whose batches were checked.
+struct CheckedSegment {
+    segment: Arc<Segment>,
+    end: Offset,
+    /// The length of its file now, in bytes.
+    length: u64,
+    was_cut: bool,
+    /// The damage, if the cut removed more than a write that a crash interrupted. Then good batches followed the
+    /// damage, and some of them may be acked.
+    lost: Option<Damage>,
+}
+
 struct Recovery<'a> {
     folder: &'a Arc<Path>,
     context: &'a Context,
     config: &'a LogConfig,
     compaction: CompactionState,
+    /// The files are on the disk as they were found.
+    is_durable: bool,
     now_ms: i64,
 }
 
@@ -158,13 +187,17 @@ impl Recovery<'_> {
         checkpoint: Content,
         mut epochs: Epochs,
     ) -> Result<Option<Opened>, ReadError> {
+        let (log_end, Some(&last)) = (checkpoint.recovery_point, files.bases.last()) else { return Ok(None) };
+        let size = disk::len(&self.folder.join(file_name(last, "log")))?;
+        // Look at the end first, so that no index is made for a segment that is checked anyway.
+        let active = Segment::existing(&self.context.files, self.folder, last, size);
+        if !ends_at(&active, log_end) || checkpoint.log_start > log_end {
+            return Ok(None);
+        }
         let mut segments = Vec::with_capacity(files.bases.len());
         for base in &files.bases {
-            segments.push(self.existing(files, *base)?);
-        }
-        let log_end = checkpoint.recovery_point;
-        if segments.last().is_none_or(|active| !ends_at(active, log_end)) || checkpoint.log_start > log_end {
-            return Ok(None);
+            let is_open = *base == last && !files.lacks_index(last, size);
+            segments.push(if is_open { active.clone() } else { self.existing(files, *base)? });
         }
         let producers = match checkpoint.has_producers {
             true => match load_snapshot(self.folder, log_end) {
@@ -212,6 +245,7 @@ impl Recovery<'_> {
         rebuild_producers(&mut producers, &segments, None, from, bases[start], self.now_ms)?;
 
         let (mut next, mut damage) = (bases[start], None);
+        let (mut is_unchanged, mut length) = (self.is_durable && start + 1 == bases.len(), 0);
         let mut dirty: Vec<Arc<File>> = Vec::new();
         for (index, base) in bases.iter().enumerate().skip(start) {
             if *base != next {
@@ -231,12 +265,17 @@ impl Recovery<'_> {
                 snapshots.insert(*base);
             }
             let next_base = bases.get(index + 1).copied();
-            let (segment, end, lost) = self.recover_segment(*base, next_base, &mut epochs, &mut producers)?;
-            damage = lost;
-            if segment.size() > 0 {
-                dirty.push(segment.log.get()?);
+            files.remove_indexes(self.folder, *base)?;
+            let checked = self.recover_segment(*base, next_base, &mut epochs, &mut producers)?;
+            let CheckedSegment { segment, end, .. } = checked;
+            (damage, length) = (checked.lost, checked.length);
+            is_unchanged &= !checked.was_cut;
+            if !is_unchanged {
+                if segment.size() > 0 || checked.was_cut {
+                    dirty.push(segment.log.get()?);
+                }
+                dirty.extend(self.offline_if_failed(segment.write_indexes())?);
             }
-            dirty.extend(self.offline_if_failed(segment.write_indexes())?);
             segments.push(segment);
             next = end;
         }
@@ -248,15 +287,19 @@ impl Recovery<'_> {
         let log_start = checkpoint.map_or(Offset::ZERO, |c| c.log_start).max(segments[0].base).min(next);
         epochs.truncate_start(log_start);
         let recovery_point = segments[segments.len() - 1].base;
-        let content = Content { recovery_point, log_start, has_producers: false };
-        if checkpoint != Some(content) {
-            self.offline_if_failed(Checkpoint::new(self.folder.clone(), content).replace(0, content, &epochs))?;
+        let mut content = checkpoint.unwrap_or_default();
+        // Removed indexes and snapshots may come back after a power cut. The next recovery removes them again.
+        if !is_unchanged || !(recovery_point..=next).contains(&content.recovery_point) || content.log_start > next {
+            content = Content { recovery_point, log_start, has_producers: false };
+            if checkpoint != Some(content) {
+                self.offline_if_failed(Checkpoint::new(self.folder.clone(), content).replace(0, content, &epochs))?;
+            }
+            self.offline_if_failed(disk::sync_dir(self.folder).map_err(final_unless_open_failure))?;
         }
-        self.offline_if_failed(disk::sync_dir(self.folder).map_err(final_unless_open_failure))?;
         let (log_end, checkpoint) = (next, content);
         let opened =
             Opened { segments, log_start, log_end, epochs, producers, snapshots, checkpoint, ..Opened::default() };
-        Ok(Opened { damage, ..opened })
+        Ok(Opened { damage, recovered_length: Some(length), ..opened })
     }
 
     /// Brings the notes beside the log in line with the log that was found: its compaction, and the damage that an
@@ -313,21 +356,14 @@ impl Recovery<'_> {
         Ok(None)
     }
 
-    /// Scans one segment, cuts it at the first bad batch, and rebuilds its indexes. Returns the segment and the offset
-    /// where it ends.
-    ///
-    /// It also returns the damage if the cut removes more than a write that a crash interrupted. Then good batches
-    /// follow the damage, and some of them may be acked.
+    /// Scans one segment, cuts it at the first bad batch, and rebuilds its indexes.
     fn recover_segment(
         &self,
         base: Offset,
         next_base: Option<Offset>,
         epochs: &mut Epochs,
         producers: &mut Producers,
-    ) -> io::Result<(Arc<Segment>, Offset, Option<Damage>)> {
-        for index in ["index", "timeindex"] {
-            disk::remove_file(&self.folder.join(file_name(base, index)))?;
-        }
+    ) -> io::Result<CheckedSegment> {
         let segment = Segment::empty(&self.context.files, self.folder, base);
         let file = segment.log.get()?;
         if self.context.may_have_lost_writes {
@@ -356,6 +392,8 @@ impl Recovery<'_> {
                 "recovery cuts the log at offset {}: {reason}", end.next_offset
             );
         }
+        let keeps_preallocation = self.is_durable && next_base.is_none() && end.damage.is_none();
+        let was_cut = end.position < length && !keeps_preallocation;
         let at = end.next_offset;
         // Nothing is lost if the next segment begins exactly where the good batches end.
         let is_lost = next_base != Some(at) && (end.good_batches_follow || next_base.is_some());
@@ -364,11 +402,11 @@ impl Recovery<'_> {
             // Store the note before the cut, or a crash in between would forget the damage.
             self.offline_if_failed(lost.store(self.folder))?;
         }
-        if end.position < length {
+        if was_cut {
             self.offline_if_failed(file.set_len(end.position))?;
         }
         segment.publish_size(end.position);
-        Ok((segment, at, lost))
+        Ok(CheckedSegment { segment, end: at, length: if was_cut { end.position } else { length }, was_cut, lost })
     }
 
     /// Takes the folder offline if a write or sync of this recovery failed. There is no second try, because it would

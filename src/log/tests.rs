@@ -6,6 +6,7 @@ mod damage;
 mod gaps;
 mod inspecting;
 mod keyed_model;
+mod many_logs;
 mod model;
 mod reading;
 mod recovering;

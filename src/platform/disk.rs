@@ -16,7 +16,7 @@ pub mod free_space;
 mod lock;
 
 pub use self::error::{is_full, is_open_failure, is_transient};
-pub use self::file::{File, Reach, sync_file_system};
+pub use self::file::{File, Reach, file_system_sync_reports_errors, sync_file_system};
 pub use self::lock::FolderLock;
 
 use self::error::open_failure;
@@ -199,10 +199,21 @@ pub fn write_atomic_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     rename(&temporary(path), path)
 }
 
+/// Writes the next content of a file under a temporary name, without a sync. Make it durable before
+/// [`publish_staged`].
+pub fn stage(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_temporary(path, bytes, false)
+}
+
+/// Gives the content from [`stage`] the file's name, without a sync.
+pub fn publish_staged(path: &Path) -> io::Result<()> {
+    rename(&temporary(path), path)
+}
+
 fn write_temporary(path: &Path, bytes: &[u8], sync: bool) -> io::Result<()> {
     let temporary = temporary(path);
     let file = File::open_or_create(&temporary)?;
-    let written = file.set_len(0).and_then(|()| file.write_at(bytes, 0)).and_then(|()| match sync {
+    let written = file.clear().and_then(|()| file.write_at(bytes, 0)).and_then(|()| match sync {
         true => file.sync_data(),
         false => Ok(()),
     });

@@ -13,6 +13,7 @@ use super::registry::{LeadershipListener, PartitionRegistry};
 use super::upkeep;
 use crate::config::node::NodeConfig;
 use crate::ids::*;
+use crate::log::close_many::close_all;
 use crate::log::flusher::Flusher;
 use crate::log::folder::LogFolder;
 use crate::log::folder::strays::StrayTotals;
@@ -27,9 +28,6 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
-/// Threads that close logs when the node stops.
-const CLOSING_THREADS: usize = 8;
 
 /// The parts of the broker that `LocalPartitions` needs.
 pub struct LocalPartitionsParts {
@@ -121,6 +119,11 @@ impl LocalPartitions {
         self.registry.count()
     }
 
+    /// How many logs wait to be opened, or are being opened.
+    pub fn opening_count(&self) -> usize {
+        self.registry.opening.load(Ordering::Relaxed)
+    }
+
     /// Notes that this follower fetched. The fetch shows that all partitions of the follower's session are alive, even
     /// those that it does not mention. The replica listener calls this for each follower fetch.
     pub fn follower_seen(&self, broker: BrokerId) {
@@ -155,27 +158,9 @@ impl LocalPartitions {
     /// were open and closed without error. A log that was not opened in this run may still need a recovery in the next.
     pub fn close(&self) -> bool {
         self.registry.store_high_watermarks();
-        let all = self.registry.all();
-        let share = all.len().div_ceil(CLOSING_THREADS).max(1);
-        std::thread::scope(|scope| {
-            let threads: Vec<_> = all.chunks(share).map(|part| scope.spawn(|| close_all(part))).collect();
-            // Join every thread, even after one has reported an error.
-            let closed: Vec<bool> = threads.into_iter().map(|thread| thread.join().unwrap_or(false)).collect();
-            closed.into_iter().all(|well| well)
-        }) && *self.registry.ready.borrow()
-            && self.registry.failed_opens.load(Ordering::Relaxed) == 0
+        let mut logs: Vec<_> = self.all().iter().filter_map(|partition| partition.stop_and_take_log()).collect();
+        close_all(&mut logs) && *self.registry.ready.borrow() && self.registry.failed_opens.load(Ordering::Relaxed) == 0
     }
-}
-
-fn close_all(partitions: &[Arc<Partition>]) -> bool {
-    let mut well = true;
-    for partition in partitions {
-        if let (_, Err(error)) = partition.stop(true) {
-            tracing::error!(?partition, %error, "a log did not close cleanly");
-            well = false;
-        }
-    }
-    well
 }
 
 #[cfg(test)]

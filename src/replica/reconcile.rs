@@ -40,7 +40,7 @@ mod opening;
 mod role_changes;
 
 /// Opened logs adopted in one step.
-const ADOPTED_MAX: usize = 256;
+const ADOPTED_MAX: usize = 2048;
 
 /// The one task that changes roles. Invariant: `image` is the newest that every hosted partition was shown.
 pub(super) struct Reconciler {
@@ -360,6 +360,7 @@ impl Reconciler {
     }
 
     async fn update_readiness(&mut self) {
+        self.registry.opening.store(self.opening.len(), Ordering::Relaxed);
         if !self.registry.node.is_caught_up(&self.image) {
             return;
         }

@@ -35,6 +35,8 @@ pub(super) struct PartitionRegistry {
     pub previous_high_watermarks: Mutex<BTreeMap<TopicPartition, Offset>>,
     /// How many logs could not be opened. While there are any, the node cannot stop cleanly.
     pub failed_opens: AtomicUsize,
+    /// How many logs wait to be opened, or are being opened.
+    pub opening: AtomicUsize,
     partitions: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
 }
 
@@ -58,6 +60,7 @@ impl PartitionRegistry {
             ready: watch::Sender::new(false),
             previous_high_watermarks: Mutex::default(),
             failed_opens: AtomicUsize::new(0),
+            opening: AtomicUsize::new(0),
             partitions: RwLock::default(),
         }
     }

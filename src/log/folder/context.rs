@@ -2,6 +2,7 @@
 
 use super::open_files::OpenFiles;
 use super::remover::Remover;
+use super::shared_sync::SharedSync;
 use crate::platform::disk;
 use crate::platform::disk::free_space::FreeSpace;
 use std::io;
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Context {
     pub files: Arc<OpenFiles>,
     pub remover: Remover,
+    pub shared_sync: SharedSync,
     /// Asked before a log grows, because some free space is kept for the metadata store.
     pub free_space: Arc<FreeSpace>,
     /// Set by the first disk error of any log. From then on no log of the folder takes writes (replication.md, rule
@@ -25,6 +27,20 @@ pub struct Context {
 }
 
 impl Context {
+    /// Takes the folder offline if a shared sync has failed, even for want of space.
+    pub fn offline_if_sync_failed<T>(&self, synced: io::Result<T>) -> io::Result<T> {
+        if let Err(error) = &synced
+            && !self.offline.load(Ordering::Relaxed)
+        {
+            tracing::error!(
+                folder = %self.loss_marker.with_file_name("").display(), %error,
+                "cannot sync the file system: the folder goes offline; replace the disk and restart the node"
+            );
+            self.go_offline();
+        }
+        synced
+    }
+
     /// Takes all logs of the folder offline. The first disk error of any log calls this: nothing in the folder is
     /// written or synced any more, and a marker file tells the next start (replication.md, rule 19).
     pub fn go_offline(&self) {

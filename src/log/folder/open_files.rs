@@ -137,12 +137,11 @@ impl LazyFile {
         self.get_or(|path| threads::blocking(|| File::open(path)))
     }
 
-    /// As [`get`](LazyFile::get). Within [`Reach::PageCache`] it returns only a file that is open already, because
-    /// opening one may have to wait for the disk.
+    /// As [`get`](LazyFile::get). Within [`Reach::PageCache`] it opens the file only if that needs no disk.
     pub fn get_within(self: &Arc<Self>, reach: Reach) -> io::Result<Arc<File>> {
         match reach {
             Reach::Disk => self.get(),
-            Reach::PageCache => self.get_or(|_| Err(io::ErrorKind::WouldBlock.into())),
+            Reach::PageCache => self.get_or(File::open_cached),
         }
     }
 

@@ -158,7 +158,7 @@ impl FileWindow<'_> {
     pub fn only_zeros_from(&mut self, mut position: u64) -> io::Result<bool> {
         while position < self.length {
             let block = self.get(position, BLOCK_BYTES)?;
-            if block.is_empty() || block.iter().any(|b| *b != 0) {
+            if block.is_empty() || block.iter().fold(0, |bits, byte| bits | byte) != 0 {
                 return Ok(false);
             }
             position += block.len() as u64;

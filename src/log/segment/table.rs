@@ -105,7 +105,7 @@ impl<R: Row> Table<R> {
             rows.unwritten.iter().for_each(|row| row.encode(&mut bytes));
             if written == 0 {
                 // A crash may have left an older table by this name.
-                file.set_len(0)?;
+                file.clear()?;
             }
             file.write_at(&bytes, written * R::BYTES as u64)?;
             rows.written = Some(written + rows.unwritten.len() as u64);

@@ -44,6 +44,18 @@ impl File {
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
     }
 
+    /// As [`open`](Self::open), but only if the kernel has the whole path in memory. Every failure is `WouldBlock`,
+    /// also that of Linux before 5.12, which cannot tell.
+    pub fn open_cached(path: &Path) -> io::Result<File> {
+        use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+        #[cfg(test)]
+        for operation in [faults::Operation::ReadCached, faults::Operation::Open] {
+            faults::check(path, operation).map_err(|_| io::ErrorKind::WouldBlock)?;
+        }
+        let opened = openat2(CWD, path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED);
+        Self::wrap(opened.map_err(|_| io::ErrorKind::WouldBlock)?.into(), path)
+    }
+
     /// As [`open`](Self::open), for [`read_without_caching_at`](Self::read_without_caching_at). It turns read-ahead
     /// off, because pages that were read ahead would look as if somebody else used them.
     pub fn open_without_readahead(path: &Path) -> io::Result<File> {
@@ -243,6 +255,12 @@ impl File {
         self.inner.set_len(length)
     }
 
+    /// Empties the file. An empty one is left alone, because ext4 writes a file out at its close if it was cut to
+    /// nothing.
+    pub fn clear(&self) -> io::Result<()> {
+        if self.is_empty()? { Ok(()) } else { self.set_len(0) }
+    }
+
     /// Sets the time that [`modified_ms`](super::modified_ms) returns, in milliseconds since 1970. The next write
     /// changes it again.
     pub fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
@@ -310,6 +328,14 @@ pub fn sync_file_system(file: &File) -> io::Result<()> {
     #[cfg(test)]
     faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
     Ok(rustix::fs::syncfs(&file.inner)?)
+}
+
+/// Whether this kernel's [`sync_file_system`] reports failed write-backs.
+pub fn file_system_sync_reports_errors() -> bool {
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let mut numbers = release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
+    numbers.next().zip(numbers.next()) >= Some((5, 8))
 }
 
 #[cfg(test)]

@@ -48,6 +48,9 @@ const RETRY_MAX: Duration = Duration::from_millis(160);
 const RETRY_LOCAL_MAX: Duration = Duration::from_secs(5);
 /// The shortest time between two interruptions, so that a burst of new topics does not hold up replication.
 const INTERRUPTION_GAP: Duration = Duration::from_millis(30);
+/// An interruption costs a new session, which names every partition. So it first waits this long for each of them, in
+/// case the answer comes by itself.
+const INTERRUPTION_DELAY: Duration = Duration::from_micros(10);
 
 /// A partition that a fetcher follows.
 struct Followed {
@@ -98,15 +101,16 @@ impl Fetcher {
     /// Runs until the task is aborted.
     pub async fn run(mut self) {
         let mut pause = RECONNECT_MIN;
+        let mut session = FetchSession::default();
         loop {
-            let mut session = FetchSession::default();
+            session.start_over();
             self.take_orders(&mut session);
             if self.followed.is_empty() {
                 self.mailbox.kicked().await;
                 continue;
             }
             let began = clock::now();
-            match self.follow(session).await {
+            match self.follow(&mut session).await {
                 Disconnect::Interrupted => self.interrupted_at = Some(clock::now()),
                 Disconnect::Broken(reason) => {
                     // The connection worked for a while, so this failure is the first in a row.
@@ -121,7 +125,7 @@ impl Fetcher {
         }
     }
 
-    async fn follow(&mut self, mut session: FetchSession) -> Disconnect {
+    async fn follow(&mut self, session: &mut FetchSession) -> Disconnect {
         let Some(address) = self.leader_address() else { return Disconnect::Broken("leader is not registered".into()) };
         let client_id = format!("replica-{}", self.node.broker);
         let mut connection = match Connection::open(&address, &client_id, CONNECT_TIMEOUT).await {
@@ -130,7 +134,7 @@ impl Fetcher {
         };
         self.node.contacts.regained(self.leader);
         loop {
-            self.take_orders(&mut session);
+            self.take_orders(session);
             if self.followed.is_empty() {
                 return Disconnect::Interrupted;
             }
@@ -138,7 +142,7 @@ impl Fetcher {
                 self.changed = self.followed.keys().copied().collect();
             }
             self.resume_postponed();
-            let positions = self.positions(&mut session).await;
+            let positions = self.positions(session).await;
             let wait = self.wait();
             if positions.is_empty() && session.is_empty() {
                 // All partitions are postponed. The leader would answer an empty fetch at once, even if the fetch
@@ -146,7 +150,7 @@ impl Fetcher {
                 self.pause(wait).await;
                 continue;
             }
-            let request = self.request(&mut session, positions, wait);
+            let request = self.request(session, positions, wait);
             let asked_at = clock::now();
             let call = connection.call(FETCH_VERSION, &request, wait + ANSWER_TIMEOUT);
             let response: FetchResponse = tokio::select! {
@@ -158,21 +162,22 @@ impl Fetcher {
                         return Disconnect::Broken(error.to_string());
                     }
                 },
-                () = self.interruption() => return Disconnect::Interrupted,
+                // The leader answers the first fetch of a session at once.
+                () = self.interruption(), if !session.is_new() => return Disconnect::Interrupted,
             };
             match ResponseError::try_from_code(response.error_code) {
                 None => {}
                 Some(ResponseError::FetchSessionIdNotFound | ResponseError::InvalidFetchSessionEpoch)
                     if !session.is_new() =>
                 {
-                    session = FetchSession::default();
+                    session.start_over();
                     continue;
                 }
                 Some(error) => return Disconnect::Broken(format!("the leader refused the fetch: {error:?}")),
             }
             session.answered(response.session_id);
             self.raise_limit(&response, clock::now().saturating_duration_since(asked_at));
-            self.take_response(&mut session, response);
+            self.take_response(session, response);
         }
     }
 
@@ -206,6 +211,11 @@ impl Fetcher {
 
     async fn interruption(&self) {
         self.mailbox.interruption().await;
+        let delay = INTERRUPTION_DELAY * u32::try_from(self.followed.len()).unwrap_or(u32::MAX);
+        // Timers count whole milliseconds.
+        if delay >= Duration::from_millis(1) {
+            tokio::time::sleep(delay).await;
+        }
         if let Some(last) = self.interrupted_at {
             let since = clock::now().saturating_duration_since(last);
             tokio::time::sleep(INTERRUPTION_GAP.saturating_sub(since)).await;

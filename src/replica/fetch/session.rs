@@ -31,6 +31,11 @@ pub struct FetchSession {
 }
 
 impl FetchSession {
+    /// Begins a new session. Its first request names the old one, so that the leader drops that.
+    pub fn start_over(&mut self) {
+        *self = FetchSession { id: self.id, ..FetchSession::default() };
+    }
+
     /// Returns whether the session is new, so that all partitions must be mentioned.
     pub fn is_new(&self) -> bool {
         self.epoch == 0

@@ -176,10 +176,18 @@ impl Partition {
 
     /// Ends every role. If `clean`, the log is closed. Otherwise it is only dropped, because its folder is about to be
     /// deleted.
-    ///
-    /// Does not use [`Partition::update`]: it waits for a flush in between, and closes the log before the replies are
-    /// sent.
     pub(in crate::replica) fn stop(&self, clean: bool) -> (RoleSnapshot, io::Result<()>) {
+        self.stop_with(clean, |log| log.filter(|_| clean).map_or(Ok(()), |mut log| log.close()))
+    }
+
+    /// Ends every role, and returns the log for the caller to close.
+    pub(in crate::replica) fn stop_and_take_log(&self) -> Option<PartitionLog> {
+        self.stop_with(true, |log| log).1
+    }
+
+    /// Does not use [`Partition::update`]: it waits for a flush in between, and calls `close` before the replies are
+    /// sent.
+    fn stop_with<T>(&self, clean: bool, close: impl FnOnce(Option<PartitionLog>) -> T) -> (RoleSnapshot, T) {
         let mut actions = PendingActions { epoch: true, ..PendingActions::default() };
         let mut state = self.state.lock();
         let before = state.role_snapshot();
@@ -195,13 +203,10 @@ impl Partition {
                 self.flush_ended.wait(&mut state);
             }
         }
-        let mut log = state.log.take();
+        let log = state.log.take();
         state.update_gauge_flags(&mut actions);
         drop(state);
-        let closed = match &mut log {
-            Some(log) if clean => log.close(),
-            _ => Ok(()),
-        };
+        let closed = close(log);
         self.perform(actions);
         (before, closed)
     }

@@ -8,12 +8,17 @@ use crate::platform::clock;
 use crate::replica::config::log_config;
 use crate::replica::context::ReplicaContext;
 use crate::replica::partition::{Partition, TaskQueues};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::{JoinError, JoinSet};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 /// Logs opened (and recovered) at the same time.
 const OPENING_MAX: usize = 8;
+/// While logs wait to be opened, the opened ones are handed over at this interval, many at a time.
+const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct Job {
     pub id: TopicPartition,
@@ -25,33 +30,23 @@ pub struct Job {
 
 pub struct Opened {
     pub id: TopicPartition,
-    pub outcome: Result<Arc<Partition>, OpenError>,
+    pub outcome: Result<Arc<Partition>, FolderError>,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    #[error(transparent)]
-    Folder(#[from] FolderError),
-    #[error("the task that opens the log ended early: {0}")]
-    BrokenOff(#[from] JoinError),
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<Job>,
+    /// Threads that take jobs. Each ends when it finds none.
+    workers: usize,
 }
 
-impl OpenError {
-    /// Returns whether opening the log again may help.
-    pub fn is_transient(&self) -> bool {
-        match self {
-            OpenError::Folder(error) => error.is_transient(),
-            OpenError::BrokenOff(_) => true,
-        }
-    }
-}
-
-/// Opens logs in tasks of their own. Bound: the caller sees to it that each partition is opened once at a time.
+/// Opens logs on a few threads. Bound: the caller sees to it that each partition is opened once at a time.
 pub struct Opener {
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
     folder: LogFolder,
-    permits: Arc<Semaphore>,
+    queue: Arc<Mutex<Queue>>,
+    handed_over_at: Instant,
     tasks: JoinSet<()>,
     done: mpsc::UnboundedSender<Opened>,
     opened: mpsc::UnboundedReceiver<Opened>,
@@ -60,38 +55,47 @@ pub struct Opener {
 impl Opener {
     pub fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: LogFolder) -> Opener {
         let (done, opened) = mpsc::unbounded_channel();
-        let permits = Arc::new(Semaphore::new(OPENING_MAX));
-        Opener { node, queues, folder, permits, tasks: JoinSet::new(), done, opened }
+        let (queue, handed_over_at) = (Arc::default(), clock::now());
+        Opener { node, queues, folder, queue, handed_over_at, tasks: JoinSet::new(), done, opened }
     }
 
     pub fn open(&mut self, job: Job) {
+        let mut queue = self.queue.lock();
+        queue.jobs.push_back(job);
+        if queue.workers == OPENING_MAX {
+            return;
+        }
+        queue.workers += 1;
+        drop(queue);
         while self.tasks.try_join_next().is_some() {}
         let (node, queues, folder) = (self.node.clone(), self.queues.clone(), self.folder.clone());
-        let (permits, done) = (self.permits.clone(), self.done.clone());
-        self.tasks.spawn(async move {
-            let Ok(permit) = permits.acquire_owned().await else { return };
-            let id = job.id;
-            let opened = tokio::task::spawn_blocking(move || {
-                let outcome = open_one(node, queues, &folder, &job);
-                drop(permit);
-                outcome
-            });
-            let outcome = opened.await.unwrap_or_else(|error| Err(error.into()));
-            // The receiver is gone once the node stops.
-            let _ = done.send(Opened { id, outcome });
+        let (queue, done) = (self.queue.clone(), self.done.clone());
+        self.tasks.spawn_blocking(move || {
+            while let Some(job) = next_job(&queue) {
+                let outcome = open_one(node.clone(), queues.clone(), &folder, &job);
+                if done.send(Opened { id: job.id, outcome }).is_err() {
+                    // The node has stopped.
+                    return;
+                }
+            }
         });
     }
 
     /// Waits for at least one opened log, and returns at most `most`. Safe to cancel.
     pub async fn opened(&mut self, most: usize) -> Vec<Opened> {
+        let pause = (self.handed_over_at + HAND_OVER_INTERVAL).saturating_duration_since(clock::now());
+        if !pause.is_zero() && self.queue.lock().jobs.len() > OPENING_MAX {
+            tokio::time::sleep(pause).await;
+        }
         let mut batch = Vec::new();
         // This never receives 0, because this struct holds a sender itself.
         self.opened.recv_many(&mut batch, most).await;
+        self.handed_over_at = clock::now();
         batch
     }
 
     pub async fn stop(&mut self) {
-        self.permits.close();
+        self.queue.lock().jobs.clear();
         while self.tasks.join_next().await.is_some() {}
         // Logs that were opened and not adopted are closed here, so that a clean stop is clean for them too.
         while let Ok(opened) = self.opened.try_recv() {
@@ -104,6 +108,17 @@ impl Opener {
     }
 }
 
+/// Returns a worker's next job. Without one, the worker counts as ended.
+fn next_job(queue: &Mutex<Queue>) -> Option<Job> {
+    let mut queue = queue.lock();
+    let job = queue.jobs.pop_front();
+    if job.is_none() {
+        queue.workers -= 1;
+        queue.jobs.shrink_to_fit();
+    }
+    job
+}
+
 /// Opens a log and takes up the role that the newest image gives. A leader with a damaged log may have to repair it on
 /// the disk first, and the one task that follows the image must not wait for that.
 fn open_one(
@@ -111,7 +126,7 @@ fn open_one(
     queues: Arc<TaskQueues>,
     folder: &LogFolder,
     job: &Job,
-) -> Result<Arc<Partition>, OpenError> {
+) -> Result<Arc<Partition>, FolderError> {
     let log = folder.log(job.id, &job.topic, log_config(&job.config))?;
     let image = node.image.load_full();
     let partition = Partition::new(node, queues, job.id, job.topic.clone(), log, job.known, &job.config);

@@ -33,6 +33,8 @@ use tokio::time::Instant;
 
 /// How often cold partitions are read all the same, in case a change was not marked.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// The most partitions of one sweep, because producers may wait for the fetch that reads them.
+const SWEPT_PARTITIONS_MAX: usize = 1_000;
 
 const READ_COMMITTED: i8 = 1;
 const WITH_SESSIONS: i16 = 7;
@@ -111,7 +113,10 @@ pub async fn handle(context: &RequestContext, request: FetchRequest) -> (FetchRe
 
     let session_id = match held {
         Held::Kept(kept) => kept.id,
-        Held::Own(session) if wants_session => {
+        Held::Own(mut session) if wants_session => {
+            if let Fetcher::Follower { broker, .. } = fetcher {
+                session.follower = Some(broker);
+            }
             let draw = || i32::try_from(random::between(1..1 << 31)).unwrap_or(0);
             cache.insert(session, context.version >= BY_ID, clock::now(), draw)
         }
@@ -184,7 +189,7 @@ fn update(session: &mut Session, version: i16, request: &FetchRequest) -> Vec<Pa
     }
     if session.swept.is_none_or(|swept| clock::now().duration_since(swept) >= SWEEP_INTERVAL) {
         session.swept = Some(clock::now());
-        session.mark_all_hot();
+        session.sweep(SWEPT_PARTITIONS_MAX);
     }
     refused
 }

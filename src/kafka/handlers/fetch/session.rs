@@ -88,8 +88,11 @@ pub struct Session {
     pub watcher: Option<Arc<Watcher>>,
     /// At most one read at a time, so that fetchers share the disk evenly.
     pub pending_read: Option<PendingRead>,
-    /// When all partitions were last made hot.
+    /// When the last sweep was, and where it ended.
     pub swept: Option<Instant>,
+    swept_token: u32,
+    /// The broker whose session this is; `None` for a consumer's.
+    pub follower: Option<BrokerId>,
 }
 
 impl Session {
@@ -149,9 +152,12 @@ impl Session {
         }
     }
 
-    pub fn mark_all_hot(&mut self) {
-        let all = (0u32..).zip(&self.entries).filter_map(|(token, entry)| Some((entry.as_ref()?.place, token)));
-        self.hot = all.collect();
+    /// Marks the next `most` partitions to be read. Each sweep goes on where the last one ended.
+    pub fn sweep(&mut self, most: usize) {
+        for _ in 0..most.min(self.entries.len()) {
+            self.swept_token = (self.swept_token + 1) % self.entries.len() as u32;
+            self.mark_hot(self.swept_token);
+        }
     }
 
     pub fn mark_cold(&mut self, token: u32) {
@@ -203,6 +209,19 @@ pub(super) fn position(offset: i64) -> FetchPosition {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sweeps_take_the_partitions_in_turn() {
+        let mut session = Session::default();
+        for partition in 0..5 {
+            session.put(TopicKey::Name(TopicName::default()), partition, position(0));
+        }
+        for expected in [[1, 2], [3, 4], [0, 1]] {
+            (0..5).for_each(|token| session.mark_cold(token));
+            session.sweep(2);
+            assert_eq!(session.hot(), expected);
+        }
+    }
     use crate::kafka::budget::Budget;
     use crate::kafka::disk_reads::{DiskReads, ReaderKind};
     use crate::kafka::handlers::testing::{OFFSETS, ORDERS};
@@ -235,7 +254,7 @@ mod tests {
         session.mark_cold(tokens[1]);
         session.move_to_back(tokens[1]);
         assert_eq!(session.hot(), [tokens[2], tokens[0]], "moving a partition does not make it hot");
-        session.mark_all_hot();
+        session.sweep(usize::MAX);
         assert_eq!(session.hot(), [tokens[2], tokens[0], tokens[1]]);
     }
 

@@ -1,6 +1,7 @@
 //! Keeps the fetch sessions of one kind of fetcher, bounded in number and in partitions.
 
 use super::session::Session;
+use crate::ids::BrokerId;
 use crate::kafka::errors::Code;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -15,6 +16,8 @@ pub const EPOCH_FIRST: i32 = 0;
 /// A client's session that was unused for this long makes room for a new one. Until then the new fetcher gets no
 /// session.
 const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
+/// The most sessions of one follower. It uses one for each durability; restarts and lost answers leave others behind.
+const FOLLOWER_SESSIONS_MAX: usize = 3;
 
 /// A session in the cache. `session` is `None` while a request uses it.
 struct CachedSession {
@@ -23,6 +26,7 @@ struct CachedSession {
     used: Instant,
     partitions: usize,
     by_id: bool,
+    follower: Option<BrokerId>,
 }
 
 /// Invariant: `partitions` is the sum over the sessions.
@@ -75,8 +79,11 @@ impl SessionCache {
     /// Keeps a new session, if there is room, under an id that `draw` proposes. Returns the id, or 0 if there is no
     /// room.
     pub fn insert(&self, session: Box<Session>, by_id: bool, now: Instant, mut draw: impl FnMut() -> i32) -> i32 {
-        let partitions = session.len();
+        let (partitions, follower) = (session.len(), session.follower);
         let mut inner = self.inner.lock();
+        if let Some(follower) = follower {
+            inner.make_room_for(follower);
+        }
         while self.is_full(&inner, partitions) {
             match self.evictable(&inner, now) {
                 Some(id) => inner.remove(id),
@@ -90,8 +97,14 @@ impl SessionCache {
             }
         };
         inner.partitions += partitions;
-        let cached =
-            CachedSession { session: Some(session), next_epoch: next_epoch(EPOCH_FIRST), used: now, partitions, by_id };
+        let cached = CachedSession {
+            session: Some(session),
+            next_epoch: next_epoch(EPOCH_FIRST),
+            used: now,
+            partitions,
+            by_id,
+            follower,
+        };
         inner.sessions.insert(id, cached);
         id
     }
@@ -132,6 +145,16 @@ impl SessionCache {
 }
 
 impl CachedSessions {
+    /// Removes a session of a follower that has as many as it may. One with a parked fetch goes last.
+    fn make_room_for(&mut self, follower: BrokerId) {
+        let own = self.sessions.iter().filter(|(_, cached)| cached.follower == Some(follower));
+        if own.clone().count() >= FOLLOWER_SESSIONS_MAX
+            && let Some((&id, _)) = own.min_by_key(|(_, cached)| (cached.session.is_none(), cached.used))
+        {
+            self.remove(id);
+        }
+    }
+
     fn remove(&mut self, id: i32) {
         if let Some(cached) = self.sessions.remove(&id) {
             self.partitions -= cached.partitions;
@@ -192,6 +215,24 @@ mod tests {
             next += 1;
             next - 1
         }
+    }
+
+    #[test]
+    fn a_follower_that_reconnects_leaves_few_sessions_behind() {
+        let (cache, start) = (SessionCache::of_replicas(100, 100), crate::platform::clock::now());
+        let open = |broker, id: i32| {
+            let mut session = session(1);
+            session.follower = Some(BrokerId(broker));
+            cache.insert(session, true, start + Duration::from_secs(id as u64), ids(id))
+        };
+        open(8, 1);
+        let _parked = cache.take(open(9, 2), 1, true, start).unwrap();
+        for id in 3..=20 {
+            open(9, id);
+        }
+        let mut kept: Vec<i32> = cache.inner.lock().sessions.keys().copied().collect();
+        kept.sort_unstable();
+        assert_eq!(kept, [1, 2, 19, 20]);
     }
 
     #[test]
