@@ -3,6 +3,8 @@
 
 #[path = "powercut/log_store.rs"]
 mod log_store;
+#[path = "powercut/many_logs.rs"]
+mod many_logs;
 mod support;
 
 use powercut::Policy;

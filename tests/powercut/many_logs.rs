@@ -1,0 +1,38 @@
+//! Cuts the power of a node with so many logs that they share their syncs.
+
+use super::support::load::{Load, assert_exactly_once, read_all};
+use super::support::powered::{PowerCutCluster, Under};
+use super::{DEADLINE, comes_up};
+use powercut::Policy;
+
+/// The topics are in page-cache mode, so only the start or the stop syncs their records.
+#[test]
+fn a_start_and_a_clean_stop_make_the_records_of_many_logs_durable() {
+    let mut powered = PowerCutCluster::new("many", 1);
+    powered.start(1, Under::Shim);
+    powered.create_topic("before", 1);
+    for round in ["killed", "stopped"] {
+        // A preallocated segment is not small, so a clean stop writes the files beside it.
+        let topics = [(260, "preallocate=false"), (2, "preallocate=true")].map(|(partitions, preallocate)| {
+            let topic = format!("{round}-{partitions}");
+            let configs = ["highwater.durability=page-cache", "segment.bytes=1048576", preallocate];
+            powered.cluster.create_topic(&topic, partitions, 1, &configs);
+            let mut load = Load::start(&powered.cluster.bootstrap(), &topic, partitions);
+            load.wait_acked(600, DEADLINE);
+            load.finish();
+            (topic, partitions, load)
+        });
+        if round == "killed" {
+            powered.kill(1);
+            assert!(comes_up(&mut powered, Under::Shim));
+            powered.kill(1);
+        } else {
+            powered.stop(1);
+        }
+        powered.cut(1, Policy::DropAll);
+        assert!(comes_up(&mut powered, Under::Shim));
+        for (topic, partitions, load) in topics {
+            assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), &topic, partitions));
+        }
+    }
+}
