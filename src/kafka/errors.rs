@@ -47,6 +47,7 @@ pub fn partition(error: &PartitionError) -> Code {
         PartitionError::OffsetNotAvailable => Code::OffsetNotAvailable,
         PartitionError::OutOfRange { .. } => Code::OffsetOutOfRange,
         PartitionError::UnknownReplica => Code::ReplicaNotAvailable,
+        PartitionError::TransactionEnded => Code::InvalidTxnState,
         PartitionError::Append(error) => append(error),
         // Retriable, with a metadata refresh: leadership is moving to a replica that is whole.
         PartitionError::Storage(_) | PartitionError::Damaged { .. } => Code::KafkaStorageError,
@@ -72,6 +73,9 @@ pub fn append(error: &AppendError) -> Code {
         AppendError::TooLarge { .. } => Code::MessageTooLarge,
         AppendError::OutOfOrderSequence { .. } => Code::OutOfOrderSequenceNumber,
         AppendError::InvalidProducerEpoch { .. } => Code::InvalidProducerEpoch,
+        AppendError::CoordinatorFenced { .. } => Code::TransactionCoordinatorFenced,
+        AppendError::OpenTransaction { .. } => Code::InvalidTxnState,
+        AppendError::TooManyTransactions { .. } => Code::PolicyViolation,
         // Only a follower's append fails like this, and it never answers a client.
         AppendError::NotContiguous { .. } => Code::UnknownServerError,
         AppendError::NoSpace | AppendError::Disk(_) | AppendError::Offline => Code::KafkaStorageError,

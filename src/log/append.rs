@@ -8,6 +8,7 @@ use super::producers::Staged;
 use crate::ids::*;
 use crate::platform::disk;
 use crate::records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
+use crate::records::control::marker_in;
 use crate::records::error::RecordError;
 use crate::records::validate::ValidBatches;
 use std::io::{self, IoSlice};
@@ -59,7 +60,8 @@ impl PartitionLog {
         let mut next = self.log_end;
         for batch in &records.batches {
             let header = BatchHeader { base_offset: next, leader_epoch: epoch, ..batch.header };
-            if let Some(original) = self.producers.stage(&mut staged, &header, now_ms)? {
+            let marker = marker_in(&header, batch.of(&records.bytes));
+            if let Some(original) = self.producers.stage(&mut staged, &header, marker, now_ms)? {
                 return Ok(Appended {
                     base_offset: original.base_offset,
                     end_offset: original.last_offset + 1,
@@ -118,7 +120,9 @@ impl PartitionLog {
             let end = after.first().map_or(last.position + last.size, |next| next.position);
             let headers: Vec<BatchHeader> = together.iter().map(|batch| batch.header).collect();
             self.write(&mut [IoSlice::new(&records.bytes[from.position..end])], &headers, now_ms)?;
-            headers.iter().for_each(|header| self.producers.remember(header, now_ms));
+            for batch in together {
+                self.producers.remember(&batch.header, marker_in(&batch.header, batch.of(&records.bytes)), now_ms);
+            }
             self.finish_append(from.header.base_offset)?;
             rest = after;
         }
@@ -155,7 +159,8 @@ impl PartitionLog {
         first_and_last(records)?;
         let config = &self.config;
         for BatchAt { header, size, .. } in &records.batches {
-            if *size > config.max_message_bytes as usize {
+            // A refused marker would leave its transaction open.
+            if *size > config.max_message_bytes as usize && !header.is_control() {
                 return Err(AppendError::TooLarge { size: *size, limit: config.max_message_bytes });
             }
             let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
@@ -279,7 +284,7 @@ impl PartitionLog {
     fn finish_append(&mut self, base: Offset) -> Result<(), AppendError> {
         assert!(self.log_start <= base && base < self.log_end, "an append moves the end forward");
         self.published.publish_end(self.log_end);
-        match self.active().spill_if_many() {
+        match self.active().spill_if_many().and_then(|()| self.spill_aborted()) {
             // The rows stay in memory, and a later append tries again.
             Err(error) if !disk::is_transient(&error) => {
                 self.go_offline(&error);

@@ -17,6 +17,12 @@ pub enum AppendError {
     OutOfOrderSequence { producer: ProducerId, given: i32, expected: i32 },
     #[error("producer {producer} sent epoch {given}, the current one is {current}")]
     InvalidProducerEpoch { producer: ProducerId, given: ProducerEpoch, current: ProducerEpoch },
+    #[error("a marker for producer {producer} has coordinator epoch {given}, the current one is {current}")]
+    CoordinatorFenced { producer: ProducerId, given: i32, current: i32 },
+    #[error("producer {producer} has a transaction open from offset {first_offset} on, and must end it first")]
+    OpenTransaction { producer: ProducerId, first_offset: Offset },
+    #[error("{limit} transactions are open in this partition, and no more may begin")]
+    TooManyTransactions { limit: usize },
     #[error("the fetched batch starts at offset {given}, but the log ends at {end}")]
     NotContiguous { given: Offset, end: Offset },
     /// The shortage passes ([`disk::is_transient`]). The log is intact and still serves reads (invariant 8).

@@ -23,6 +23,7 @@
 //! | `compaction/` | keeps the newest record of each key |
 //! | `scrub`, `damage`, `known_damage`, `patch` | flipped bits: found, noted, filled in place or cut off |
 //! | `epochs`, `producers`, `producer_snapshot` | leader epochs; the last batches of idempotent producers |
+//! | `transactions/` | the last stable offset, and the index of aborted transactions |
 //! | `segment/` | one segment, its indexes, and passes over its batches; knows nothing of the log that owns it |
 //! | `folder/` | one data folder: its logs, and the open files, free space and errors that they share |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
@@ -58,6 +59,7 @@ pub mod partition_log;
 pub mod patch;
 pub mod reader;
 pub mod scrub;
+pub mod transactions;
 
 #[cfg(test)]
 mod testing;

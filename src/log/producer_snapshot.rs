@@ -3,20 +3,29 @@
 //!
 //! The file holds a version byte, the CRC-32C of the rest, a count, and then each producer. A torn file fails its CRC,
 //! and an older one is used. Without any, the state is rebuilt from the log's first batch.
+//!
+//! Version 2 is for logs with transactions. It adds a coordinator epoch to each producer, and three counted lists at
+//! the end: markers that may not be replicated, and the blocks and the recent rows of aborted transactions.
 
 use super::error::ReadError;
 use super::partition_log::PartitionLog;
 use super::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producer, Producers, SentBatch};
-use super::segment::walk::Walk;
+use super::segment::walk::{LocatedBatch, Walk};
 use super::segment::{Segment, file_name};
+use super::transactions::aborted::{AbortedIndex, Block};
+use super::transactions::aborted_file::{decode_row, encode_rows};
+use super::transactions::unstable::Ended;
 use crate::ids::*;
 use crate::platform::disk;
+use crate::records::batch::BatchHeader;
+use crate::records::control::{Marker, marker_in};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const VERSION: u8 = 1;
+const VERSION_WITH_TRANSACTIONS: u8 = 2;
 const HEAD_BYTES: usize = 5;
 const BATCH_BYTES: usize = 24;
 
@@ -26,7 +35,7 @@ pub(super) struct DamagedSnapshot(&'static str);
 
 pub(super) fn encode(producers: &Producers) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + 4 + producers.len() * (28 + BATCH_BYTES));
-    bytes.push(VERSION);
+    bytes.push(if producers.has_transactions { VERSION_WITH_TRANSACTIONS } else { VERSION });
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&(producers.len() as u32).to_be_bytes());
     // Sorted, so that the same state gives the same bytes.
@@ -37,6 +46,9 @@ pub(super) fn encode(producers: &Producers) -> Vec<u8> {
         bytes.extend_from_slice(&producer.epoch.0.to_be_bytes());
         bytes.extend_from_slice(&producer.seen_ms.to_be_bytes());
         bytes.extend_from_slice(&producer.open_transaction.map_or(-1, |o| o.0).to_be_bytes());
+        if producers.has_transactions {
+            bytes.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
+        }
         bytes.push(producer.batches().len() as u8);
         for batch in producer.batches() {
             bytes.extend_from_slice(&batch.first_sequence.to_be_bytes());
@@ -45,6 +57,9 @@ pub(super) fn encode(producers: &Producers) -> Vec<u8> {
             bytes.extend_from_slice(&batch.last_offset.0.to_be_bytes());
         }
     }
+    if producers.has_transactions {
+        encode_transactions(producers, &mut bytes);
+    }
     let crc = checksum(&bytes[HEAD_BYTES..]);
     bytes[1..HEAD_BYTES].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -52,7 +67,8 @@ pub(super) fn encode(producers: &Producers) -> Vec<u8> {
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Producers, DamagedSnapshot> {
     let mut cursor = Cursor(bytes);
-    if cursor.take::<1>()? != [VERSION] {
+    let [version] = cursor.take()?;
+    if version != VERSION && version != VERSION_WITH_TRANSACTIONS {
         return Err(DamagedSnapshot("unknown version"));
     }
     if u32::from_be_bytes(cursor.take()?) != checksum(cursor.0) {
@@ -64,12 +80,16 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Producers, DamagedSnapshot> {
         return Err(DamagedSnapshot("too many producers"));
     }
     let mut producers = Producers::default();
+    producers.has_transactions = version == VERSION_WITH_TRANSACTIONS;
     for _ in 0..count {
         let id = ProducerId(i64::from_be_bytes(cursor.take()?));
         let epoch = ProducerEpoch(i16::from_be_bytes(cursor.take()?));
         let mut producer = Producer::new(epoch, i64::from_be_bytes(cursor.take()?));
         let open = i64::from_be_bytes(cursor.take()?);
         producer.open_transaction = (open >= 0).then_some(Offset(open));
+        if producers.has_transactions {
+            producer.coordinator_epoch = i32::from_be_bytes(cursor.take()?);
+        }
         let [batches] = cursor.take::<1>()?;
         if usize::from(batches) > BATCHES_REMEMBERED {
             return Err(DamagedSnapshot("too many batches"));
@@ -84,7 +104,42 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Producers, DamagedSnapshot> {
         }
         producers.insert(id, producer);
     }
+    if producers.has_transactions {
+        decode_transactions(&mut cursor, &mut producers)?;
+    }
     if cursor.0.is_empty() { Ok(producers) } else { Err(DamagedSnapshot("bytes are left over")) }
+}
+
+fn encode_transactions(producers: &Producers, bytes: &mut Vec<u8>) {
+    let count = |count: usize| (count as u32).to_be_bytes();
+    bytes.extend(count(producers.unstable.ended().len()));
+    for ended in producers.unstable.ended() {
+        bytes.extend([ended.first_offset, ended.marker_offset].iter().flat_map(|offset| offset.0.to_be_bytes()));
+    }
+    let index = producers.aborted.clone().unwrap_or_default();
+    bytes.extend(count(index.blocks.len()));
+    for Block { first_offset, first_marker, last_marker, id } in &index.blocks {
+        bytes.extend([first_offset, first_marker, last_marker].iter().flat_map(|offset| offset.0.to_be_bytes()));
+        bytes.extend(id.to_be_bytes());
+    }
+    bytes.extend(count(index.recent.len()));
+    bytes.extend(encode_rows(&index.recent));
+}
+
+fn decode_transactions(cursor: &mut Cursor<'_>, producers: &mut Producers) -> Result<(), DamagedSnapshot> {
+    for _ in 0..u32::from_be_bytes(cursor.take()?) {
+        producers.unstable.push_ended(Ended { first_offset: cursor.offset()?, marker_offset: cursor.offset()? });
+    }
+    let mut index = AbortedIndex::default();
+    for _ in 0..u32::from_be_bytes(cursor.take()?) {
+        let (first_offset, first_marker, last_marker) = (cursor.offset()?, cursor.offset()?, cursor.offset()?);
+        index.blocks.push(Block { first_offset, first_marker, last_marker, id: u32::from_be_bytes(cursor.take()?) });
+    }
+    for _ in 0..u32::from_be_bytes(cursor.take()?) {
+        index.recent.push(decode_row(&cursor.take()?));
+    }
+    producers.aborted = (!index.is_empty()).then(|| Arc::new(index));
+    Ok(())
 }
 
 impl PartitionLog {
@@ -169,10 +224,29 @@ pub(super) fn rebuild_producers(
             if step.header.base_offset >= to {
                 return Ok(());
             }
-            producers.remember(&step.header, now_ms);
+            take_in(producers, &walk, &step, now_ms)?;
         }
     }
     Ok(())
+}
+
+/// Takes the batch of the walk's last step into the producer state. In a log with transactions its CRC is checked: a
+/// flipped bit could turn an abort into a commit, and the wrong state would outlive the repair of that bit.
+pub(super) fn take_in(
+    producers: &mut Producers,
+    walk: &Walk<'_>,
+    step: &LocatedBatch,
+    now_ms: i64,
+) -> Result<(), ReadError> {
+    let is_checked = producers.has_transactions || step.header.is_transactional();
+    let marker = if is_checked { marker_in(&step.header, &walk.checked_bytes(step)?) } else { None };
+    producers.remember(&step.header, marker, now_ms);
+    Ok(())
+}
+
+/// Returns the marker in a batch that was checked a moment ago. Only control batches are read.
+pub(super) fn read_marker(file: &disk::File, header: &BatchHeader, position: u64) -> io::Result<Option<Marker>> {
+    Ok(if header.is_control() { marker_in(header, &file.read_vec_at(header.size(), position)?) } else { None })
 }
 
 fn checksum(bytes: &[u8]) -> u32 {
@@ -182,6 +256,10 @@ fn checksum(bytes: &[u8]) -> u32 {
 struct Cursor<'a>(&'a [u8]);
 
 impl Cursor<'_> {
+    fn offset(&mut self) -> Result<Offset, DamagedSnapshot> {
+        Ok(Offset(i64::from_be_bytes(self.take()?)))
+    }
+
     fn take<const N: usize>(&mut self) -> Result<[u8; N], DamagedSnapshot> {
         let (taken, rest) = self.0.split_first_chunk::<N>().ok_or(DamagedSnapshot("it is cut off"))?;
         self.0 = rest;

@@ -1,19 +1,26 @@
 //! The last batches of each idempotent producer. By them the leader recognises a retry as a duplicate and a gap as an
-//! error (KIP-98, KIP-360).
+//! error (KIP-98, KIP-360). The state also holds the transactions of these producers.
 //!
 //! The state is a function of the log, and every replica builds it as it appends. Snapshots save reading the log from
 //! its start, and a truncation rebuilds the state (replication.md, rule 18).
 
 use super::error::AppendError;
+use super::transactions::aborted::AbortedIndex;
+use super::transactions::types::{AbortedTransaction, ProducerState, TransactionMarker};
+use super::transactions::unstable::{Ended, Unstable};
 use crate::ids::*;
 use crate::platform::bugs::{self, Bug};
 use crate::records::batch::{BatchHeader, sequence_after};
+use crate::records::control::{Marker, Outcome};
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// Batches remembered of each producer. Kafka's clients have at most five in flight, so no older one is sent again.
 pub(super) const BATCHES_REMEMBERED: usize = 5;
 /// Bound on producers per partition. Beyond it those silent for longest are forgotten, a tenth at a time.
 pub(super) const PRODUCERS_MAX: usize = 100_000;
+/// Bound on open transactions per partition. Their producers cannot be forgotten.
+const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_MAX / 2;
 
 /// One batch of a producer, as the log holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,11 +41,37 @@ pub(super) struct Producer {
     pub seen_ms: i64,
     /// Where the producer's open transaction began.
     pub open_transaction: Option<Offset>,
+    /// The coordinator epoch of the producer's last marker; −1 if there was none.
+    pub coordinator_epoch: i32,
+    /// One past the newest decision of that coordinator whose marker this node appended as leader. Not in snapshots.
+    pub decisions_end: Offset,
+    /// One past the last marker without a new epoch that this node appended as leader. Not in snapshots.
+    markers_end: Offset,
 }
 
 impl Producer {
     pub fn new(epoch: ProducerEpoch, seen_ms: i64) -> Producer {
-        Producer { epoch, batches: Default::default(), count: 0, seen_ms, open_transaction: None }
+        Producer {
+            epoch,
+            batches: Default::default(),
+            count: 0,
+            seen_ms,
+            open_transaction: None,
+            coordinator_epoch: -1,
+            decisions_end: Offset::ZERO,
+            markers_end: Offset::ZERO,
+        }
+    }
+
+    pub fn describe(&self, id: ProducerId) -> ProducerState {
+        ProducerState {
+            id,
+            epoch: self.epoch,
+            last_sequence: self.batches().last().map_or(-1, |batch| batch.last_sequence),
+            last_timestamp_ms: self.seen_ms,
+            coordinator_epoch: self.coordinator_epoch,
+            transaction_start: self.open_transaction,
+        }
     }
 
     pub fn batches(&self) -> &[SentBatch] {
@@ -57,7 +90,7 @@ impl Producer {
     }
 
     /// Takes in a batch that is in the log, without checking it.
-    fn remember(&mut self, header: &BatchHeader, now_ms: i64) {
+    fn remember(&mut self, header: &BatchHeader, marker: Option<Marker>, now_ms: i64) {
         if header.producer_epoch != self.epoch {
             self.epoch = header.producer_epoch;
             self.count = 0;
@@ -65,10 +98,18 @@ impl Producer {
         self.seen_ms = now_ms;
         if header.is_control() {
             self.open_transaction = None;
+            if let Some(marker) = marker.filter(|marker| marker.coordinator_epoch != self.coordinator_epoch) {
+                self.coordinator_epoch = marker.coordinator_epoch;
+                self.decisions_end = Offset::ZERO;
+            }
             return;
         }
-        if header.is_transactional() && self.open_transaction.is_none() {
+        // Compaction may have removed the marker of a batch that it has emptied.
+        if header.is_transactional() && header.record_count > 0 && self.open_transaction.is_none() {
             self.open_transaction = Some(header.base_offset);
+        }
+        if !has_sequence(header) {
+            return;
         }
         self.push(SentBatch {
             first_sequence: header.base_sequence,
@@ -85,7 +126,7 @@ impl Producer {
             let (given, current) = (header.producer_epoch, self.epoch);
             return Err(AppendError::InvalidProducerEpoch { producer, given, current });
         }
-        if header.is_control() {
+        if !has_sequence(header) {
             return Ok(None);
         }
         let given = header.base_sequence;
@@ -107,15 +148,49 @@ impl Producer {
         let expected = sequence_after(newest.last_sequence, 1);
         if given == expected { Ok(None) } else { Err(AppendError::OutOfOrderSequence { producer, given, expected }) }
     }
+
+    /// Checks that the batch fits the producer's open transaction, and that no deposed coordinator sent the marker.
+    fn check_transaction(&self, header: &BatchHeader, marker: Option<Marker>) -> Result<(), AppendError> {
+        let (producer, current) = (header.producer_id, self.coordinator_epoch);
+        match (marker, self.open_transaction) {
+            (Some(Marker { coordinator_epoch: given, .. }), _) if given < current => {
+                Err(AppendError::CoordinatorFenced { producer, given, current })
+            }
+            // A transaction of an older epoch hangs. If this batch joined it, a commit would commit those records too.
+            (None, Some(first_offset)) if !header.is_transactional() || header.producer_epoch != self.epoch => {
+                Err(AppendError::OpenTransaction { producer, first_offset })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Markers have no sequence, nor have the offsets that a group's coordinator writes for a transaction.
+fn has_sequence(header: &BatchHeader) -> bool {
+    !header.is_control() && header.base_sequence >= 0
 }
 
 /// Producers as they will be once the batches of one append are in the log.
 #[derive(Default)]
-pub(super) struct Staged(Vec<(ProducerId, Producer)>);
+pub(super) struct Staged(Vec<StagedBatch>);
+
+struct StagedBatch {
+    header: BatchHeader,
+    marker: Option<Marker>,
+    /// The batch's producer afterwards.
+    producer: Producer,
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Producers {
     producers: HashMap<ProducerId, Producer>,
+    pub unstable: Unstable,
+    /// `None` while no transaction was aborted. Readers share it, and a change copies it if one of them is reading.
+    pub aborted: Option<Arc<AbortedIndex>>,
+    /// Whether the log ever held a batch of a transaction.
+    pub has_transactions: bool,
+    /// The highest `markers_end` of the producers that were forgotten.
+    forgotten_markers_end: Offset,
 }
 
 impl Producers {
@@ -125,64 +200,107 @@ impl Producers {
         &self,
         staged: &mut Staged,
         header: &BatchHeader,
+        marker: Option<Marker>,
         now_ms: i64,
     ) -> Result<Option<SentBatch>, AppendError> {
         if !header.has_producer() {
             return Ok(None);
         }
-        let before = staged.0.iter().rev().find(|(id, _)| *id == header.producer_id).map(|(_, p)| p);
-        let mut producer = match before.or_else(|| self.producers.get(&header.producer_id)) {
+        let before = staged.0.iter().rev().find(|batch| batch.header.producer_id == header.producer_id);
+        let mut producer = match before.map(|batch| &batch.producer).or_else(|| self.producers.get(&header.producer_id))
+        {
             Some(producer) => {
                 if let Some(original) = producer.check_sequence(header)? {
                     return Ok(Some(original));
                 }
+                producer.check_transaction(header, marker)?;
                 *producer
             }
             // As in Kafka, a producer without state may begin with any sequence: it was idle for long, or its earlier
             // records are gone. The caller has made sure that none of its earlier batches was refused a moment ago.
             None => Producer::new(header.producer_epoch, now_ms),
         };
-        producer.remember(header, now_ms);
-        staged.0.push((header.producer_id, producer));
+        let opens = header.is_transactional() && !header.is_control() && producer.open_transaction.is_none();
+        if opens && self.unstable.open.len() >= OPEN_TRANSACTIONS_MAX {
+            return Err(AppendError::TooManyTransactions { limit: OPEN_TRANSACTIONS_MAX });
+        }
+        producer.remember(header, marker, now_ms);
+        staged.0.push(StagedBatch { header: *header, marker, producer });
         Ok(None)
     }
 
     /// Remembers the staged batches, which are in the log now.
     pub fn commit(&mut self, staged: Staged) {
-        for (id, producer) in staged.0 {
-            self.insert(id, producer);
+        for StagedBatch { header, marker, producer } in staged.0 {
+            self.note_transaction(&header, marker);
+            self.insert(header.producer_id, producer);
         }
     }
 
     /// Takes in a batch that is in the log, without checking it: a follower's, or one that was read back.
-    pub fn remember(&mut self, header: &BatchHeader, now_ms: i64) {
+    /// `marker` is the content of a control batch.
+    pub fn remember(&mut self, header: &BatchHeader, marker: Option<Marker>, now_ms: i64) {
         if bugs::is(Bug::ForgetProducerState) {
             return;
         }
         if !header.has_producer() {
             return;
         }
-        if let Some(producer) = self.producers.get_mut(&header.producer_id) {
-            producer.remember(header, now_ms);
-        } else {
-            let mut producer = Producer::new(header.producer_epoch, now_ms);
-            producer.remember(header, now_ms);
-            self.insert(header.producer_id, producer);
+        self.note_transaction(header, marker);
+        let known = self.find(header.producer_id).copied();
+        let mut producer = known.unwrap_or_else(|| Producer::new(header.producer_epoch, now_ms));
+        producer.remember(header, marker, now_ms);
+        self.insert(header.producer_id, producer);
+    }
+
+    /// Notes the end of a transaction, if the batch is its marker. The producer must not have taken the batch in yet.
+    fn note_transaction(&mut self, header: &BatchHeader, marker: Option<Marker>) {
+        self.has_transactions |= header.is_transactional();
+        let (producer, marker_offset) = (header.producer_id, header.base_offset);
+        if header.is_control()
+            && let Some(first_offset) = self.find(producer).and_then(|known| known.open_transaction)
+        {
+            self.unstable.open.remove(&(first_offset, producer));
+            self.unstable.push_ended(Ended { first_offset, marker_offset });
+            if marker.is_some_and(|marker| marker.outcome == Outcome::Abort) {
+                let index = Arc::make_mut(self.aborted.get_or_insert_default());
+                index.recent.push(AbortedTransaction { producer, first_offset, marker_offset });
+            }
         }
+    }
+
+    /// Notes a marker that this node has appended as leader, and that ends at `end`.
+    pub fn note_marker(&mut self, marker: &TransactionMarker, end: Offset) {
+        let Some(producer) = self.producers.get_mut(&marker.producer) else { return };
+        if let Some(decision) = marker.decision {
+            producer.decisions_end = producer.decisions_end.max(Offset(decision.0.saturating_add(1)));
+        }
+        if !marker.has_new_epoch {
+            producer.markers_end = end;
+        }
+    }
+
+    /// Returns an offset above all of the producer's markers that were noted and had no new epoch.
+    pub fn markers_end(&self, id: ProducerId) -> Offset {
+        self.find(id).map_or(Offset::ZERO, |producer| producer.markers_end).max(self.forgotten_markers_end)
     }
 
     pub fn insert(&mut self, id: ProducerId, producer: Producer) {
         if self.producers.len() >= PRODUCERS_MAX && !self.producers.contains_key(&id) {
             self.forget_longest_silent(PRODUCERS_MAX / 10);
         }
+        self.unstable.open.extend(producer.open_transaction.map(|first_offset| (first_offset, id)));
         self.producers.insert(id, producer);
     }
 
     /// Forgets producers silent for longer than `expiration_ms`, unless a transaction of theirs is open.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         if expiration_ms > 0 {
-            self.producers
-                .retain(|_, p| p.open_transaction.is_some() || now_ms.saturating_sub(p.seen_ms) <= expiration_ms);
+            let expired = self
+                .producers
+                .extract_if(|_, p| p.open_transaction.is_none() && now_ms.saturating_sub(p.seen_ms) > expiration_ms);
+            self.forgotten_markers_end =
+                expired.map(|(_, p)| p.markers_end).fold(self.forgotten_markers_end, Offset::max);
         }
     }
 
@@ -197,6 +315,7 @@ impl Producers {
             .collect();
         silent.sort_unstable();
         for (_, id) in silent.into_iter().take(count) {
+            self.forgotten_markers_end = self.markers_end(id);
             self.producers.remove(&id);
         }
     }
@@ -211,8 +330,13 @@ impl Producers {
         self.producers.contains_key(&id)
     }
 
+    pub fn find(&self, id: ProducerId) -> Option<&Producer> {
+        self.producers.get(&id)
+    }
+
+    /// Whether there is nothing to keep over a restart.
     pub fn is_empty(&self) -> bool {
-        self.producers.is_empty()
+        self.producers.is_empty() && self.aborted.is_none() && self.unstable.ended().len() == 0
     }
 
     pub fn len(&self) -> usize {
@@ -230,122 +354,4 @@ impl Producers {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::log::testing::Batch;
-
-    /// A leader's log reduced to its producers.
-    #[derive(Default)]
-    struct Story {
-        producers: Producers,
-        end: i64,
-    }
-
-    impl Story {
-        /// Sends a batch; answers its base offset, and whether it was a duplicate.
-        fn send(&mut self, epoch: i16, sequence: i32, records: i32) -> Result<(i64, bool), AppendError> {
-            let bytes = Batch::at(self.end).records(records).producer(9, epoch, sequence).bytes();
-            let header = BatchHeader::parse(&bytes).unwrap();
-            let mut staged = Staged::default();
-            if let Some(original) = self.producers.stage(&mut staged, &header, 0)? {
-                return Ok((original.base_offset.0, true));
-            }
-            self.producers.commit(staged);
-            self.end += i64::from(records);
-            Ok((self.end - i64::from(records), false))
-        }
-    }
-
-    #[test]
-    fn retries_get_their_original_offset() {
-        let mut story = Story::default();
-        for i in 0..7 {
-            assert_eq!(story.send(0, i * 10, 10).unwrap(), (i64::from(i) * 10, false));
-        }
-        for i in 2..7 {
-            assert_eq!(story.send(0, i * 10, 10).unwrap(), (i64::from(i) * 10, true));
-        }
-        let forgotten = story.send(0, 10, 10).unwrap_err();
-        assert!(matches!(forgotten, AppendError::OutOfOrderSequence { given: 10, expected: 70, .. }));
-        let overlapping = story.send(0, 60, 11).unwrap_err();
-        assert!(matches!(overlapping, AppendError::OutOfOrderSequence { .. }));
-        let gap = story.send(0, 71, 1).unwrap_err();
-        assert!(matches!(gap, AppendError::OutOfOrderSequence { given: 71, expected: 70, .. }));
-        assert_eq!(story.send(0, 70, 1).unwrap(), (70, false), "an error changes nothing");
-    }
-
-    #[test]
-    fn epochs_fence() {
-        let mut story = Story::default();
-        story.send(3, 0, 5).unwrap();
-        assert!(matches!(story.send(2, 5, 1), Err(AppendError::InvalidProducerEpoch { .. })));
-        assert!(matches!(story.send(4, 5, 1), Err(AppendError::OutOfOrderSequence { expected: 0, .. })));
-        assert_eq!(story.send(4, 0, 1).unwrap(), (5, false), "a new epoch begins at 0, and is no duplicate");
-        assert!(matches!(story.send(3, 5, 1), Err(AppendError::InvalidProducerEpoch { .. })));
-    }
-
-    #[test]
-    fn a_producer_without_state_begins_with_any_sequence() {
-        let mut story = Story::default();
-        assert_eq!(story.send(0, 5, 1).unwrap(), (0, false));
-        assert_eq!(story.send(0, 5, 1).unwrap(), (0, true), "the producer is known after its first batch");
-        assert!(matches!(story.send(0, 7, 1), Err(AppendError::OutOfOrderSequence { given: 7, expected: 6, .. })));
-        story.producers.expire(1_000, 999);
-        assert_eq!(story.send(0, 6, 1).unwrap(), (1, false), "idle for longer than producer.id.expiration.ms");
-        // An epoch that is new to a known producer begins at 0; one that is new to the log with the producer does not.
-        assert!(matches!(story.send(1, 7, 1), Err(AppendError::OutOfOrderSequence { given: 7, expected: 0, .. })));
-        story.producers.expire(2_000, 999);
-        assert_eq!(story.send(1, 7, 1).unwrap(), (2, false));
-    }
-
-    #[test]
-    fn sequences_wrap_to_zero() {
-        let mut story = Story::default();
-        let near_end = BatchHeader {
-            base_sequence: i32::MAX - 4,
-            ..BatchHeader::parse(&Batch::at(0).records(3).producer(9, 0, 0).bytes()).unwrap()
-        };
-        story.producers.remember(&near_end, 0);
-        story.end = 3;
-        // MAX−1, MAX, 0, 1: the batch itself wraps.
-        assert_eq!(story.send(0, i32::MAX - 1, 4).unwrap(), (3, false));
-        assert_eq!(story.send(0, i32::MAX - 1, 4).unwrap(), (3, true));
-        assert_eq!(story.send(0, 2, 1).unwrap(), (7, false));
-    }
-
-    #[test]
-    fn batches_of_one_append_see_each_other() {
-        let producers = Producers::default();
-        let mut staged = Staged::default();
-        let header =
-            |base, sequence| BatchHeader::parse(&Batch::at(base).records(2).producer(1, 0, sequence).bytes()).unwrap();
-        assert_eq!(producers.stage(&mut staged, &header(0, 0), 0).unwrap(), None);
-        assert_eq!(producers.stage(&mut staged, &header(2, 2), 0).unwrap(), None);
-        assert!(producers.stage(&mut staged, &header(4, 5), 0).is_err());
-    }
-
-    #[test]
-    fn transactions_open_and_close() {
-        let mut producers = Producers::default();
-        let parse = |batch: Batch| BatchHeader::parse(&batch.bytes()).unwrap();
-        producers.remember(&parse(Batch::at(10).producer(1, 0, 0).transactional()), 0);
-        producers.remember(&parse(Batch::at(11).producer(1, 0, 1).transactional()), 0);
-        assert_eq!(producers.get(1).unwrap().open_transaction, Some(Offset(10)));
-        producers.expire(i64::MAX, 1);
-        assert_eq!(producers.len(), 1, "an open transaction keeps its producer");
-        producers.remember(&parse(Batch::at(12).producer(1, 0, -1).transactional().control()), 0);
-        assert_eq!(producers.get(1).unwrap().open_transaction, None);
-        assert_eq!(producers.get(1).unwrap().batches().len(), 2, "a marker is no batch of the producer");
-    }
-
-    #[test]
-    fn the_bound_forgets_the_producers_idle_for_longest() {
-        let mut producers = Producers::default();
-        for id in 0..=PRODUCERS_MAX as i64 {
-            producers.insert(ProducerId(id), Producer::new(ProducerEpoch(0), id));
-        }
-        assert!(producers.len() <= PRODUCERS_MAX);
-        assert!(producers.get(0).is_none());
-        assert!(producers.get(PRODUCERS_MAX as i64).is_some());
-    }
-}
+mod tests;

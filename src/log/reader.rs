@@ -4,6 +4,7 @@ use super::error::ReadError;
 use super::segment::Segment;
 use super::segment::walk::LocatedBatch;
 use super::timestamps;
+use super::transactions::types::AbortedTransaction;
 use super::view::{Published, View};
 use crate::ids::*;
 use crate::platform::disk::Reach;
@@ -26,6 +27,8 @@ pub struct Chunk {
     pub rest: Remaining,
     /// Below this offset, compaction may have removed records. Elsewhere a batch begins where the one before it ends.
     pub gaps_end: Offset,
+    /// The aborted transactions among these batches. Filled in only for read_committed consumers.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// The batches that a reader may find behind a chunk.

@@ -126,7 +126,7 @@ fn list_log_files(folder: &Path, context: &Context) -> io::Result<LogFiles> {
             Some((base, "index")) => drop(files.indexes.insert(base)),
             Some((base, "snapshot")) => drop(files.snapshots.insert(base)),
             Some((base, "timeindex")) => drop(files.time_indexes.insert(base)),
-            Some((_, "txnindex")) => {}
+            Some((_, "txnindex" | "aborted")) => {}
             _ if name.ends_with(disk::TEMPORARY_SUFFIX) => disk::remove_file(&folder.join(&name))?,
             _ if name.ends_with(DELETED_SUFFIX) => context.remover.remove(folder.join(&name)),
             _ if [CHECKPOINT_FILE, EPOCH_FILE, DAMAGE_FILE, COMPACTION_FILE].contains(&name.as_str()) => {}
@@ -383,7 +383,7 @@ impl Recovery<'_> {
             segment.note(header, position, &mut since_index, self.config.index_interval_bytes)?;
             self.offline_if_failed(segment.spill_if_many())?;
             epochs.assign(header.leader_epoch, header.base_offset);
-            producers.remember(header, self.now_ms);
+            producers.remember(header, producer_snapshot::read_marker(&file, header, position)?, self.now_ms);
             Ok(())
         })?;
         if let Some(reason) = &end.damage {

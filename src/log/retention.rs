@@ -53,6 +53,9 @@ impl PartitionLog {
             return Ok(0);
         }
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.forget_replicated_markers(high_watermark);
+        // A recovery or a truncation leaves the rows in memory. The next append reports a failed disk.
+        let _ = self.spill_aborted();
         let outcome = self.retain(now_ms, high_watermark);
         if let Err(error) = &outcome {
             self.go_offline_unless_transient(error);

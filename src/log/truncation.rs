@@ -3,7 +3,7 @@
 use super::checkpoint::{Content, PendingLogStart};
 use super::error::{ReadError, TruncateError};
 use super::partition_log::{PartitionLog, Writer};
-use super::producer_snapshot::{load_producers, rebuild_producers};
+use super::producer_snapshot::{load_producers, rebuild_producers, take_in};
 use super::producers::Producers;
 use super::segment::Segment;
 use super::segment::walk::Walk;
@@ -93,13 +93,19 @@ impl PartitionLog {
     /// Returns the offset from which headers cannot be followed any more, among those that a cut at `offset` reads.
     /// Returns `offset` if all of them can.
     fn first_lost_header(&self, offset: Offset) -> io::Result<Offset> {
-        let (from, _) = load_producers(&self.folder, &self.snapshots, offset);
+        let (from, mut producers) = load_producers(&self.folder, &self.snapshots, offset);
         let first = self.segments.partition_point(|s| s.base <= from).saturating_sub(1);
         for segment in self.segments[first..].iter().take_while(|s| s.base <= offset && s.size() > 0) {
             let (file, mut next) = (segment.log.get()?, segment.base);
             let mut walk = Walk::for_pass(&file, 0, segment.size());
             loop {
-                match walk.step() {
+                let step = walk.step().and_then(|step| match step {
+                    Some(step) if (from..offset).contains(&step.header.base_offset) => {
+                        take_in(&mut producers, &walk, &step, 0).map(|()| Some(step))
+                    }
+                    other => Ok(other),
+                });
+                match step {
                     Ok(Some(step)) => next = step.header.end_offset(),
                     Ok(None) => break,
                     Err(ReadError::Disk(error)) => return Err(error),
@@ -154,9 +160,15 @@ impl PartitionLog {
         self.writer = Writer { reserved: position, first_ms, is_first_unread: position > 0, ..Writer::default() };
         self.names_synced = self.names_made;
         self.drop_damage_outside();
-        self.producers = producers;
+        self.replace_producers(producers);
         // Last, because the cut may have freed the space that this needs. An opening corrects the file, too.
         self.compaction.cut(self.generation, end)
+    }
+
+    fn replace_producers(&mut self, producers: Producers) {
+        let blocks = self.aborted_blocks();
+        self.producers = producers;
+        self.remove_aborted_files(blocks);
     }
 
     /// Drops all records and starts the log anew at `offset`. A follower does this when its log ends below the leader's
@@ -176,7 +188,7 @@ impl PartitionLog {
         self.generation += 1;
         self.epochs = Default::default();
         self.gaps_end = Offset::ZERO;
-        self.producers = Default::default();
+        self.replace_producers(Producers::default());
         self.unsynced.clear();
         self.writer = Writer::default();
         self.published.publish_end(offset);
@@ -242,6 +254,7 @@ impl PartitionLog {
             self.published.restart_reads();
         }
         self.epochs.truncate_start(self.log_start);
+        self.forget_aborted_below(self.log_start);
         self.unsynced.retain(|rolled| rolled.segment.base >= self.segments[0].base);
         match self.checkpoint.note_log_start(self.log_start) {
             // A full disk, or too many open files, must not keep records from being deleted.

@@ -1,5 +1,6 @@
 //! Control records: the markers that end a transaction in a partition (KIP-98).
 
+use super::batch::BatchHeader;
 use super::builder::BatchBuilder;
 use super::error::RecordError;
 use super::record::{Record, Records};
@@ -9,6 +10,8 @@ use bytes::Bytes;
 const VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
+/// The most that is decompressed of a control batch. A marker has a few bytes.
+const CONTROL_BYTES_MAX: usize = 64 << 10;
 
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,11 @@ pub fn marker_batch(
     let mut builder = BatchBuilder::new().producer(producer_id, producer_epoch, -1).transactional().control();
     builder.append(timestamp_ms, Some(&key), Some(&value), &[]);
     builder.build()
+}
+
+/// Returns the marker in a batch whose CRC is good. `None` if it holds data, no record, or a record that is no marker.
+pub fn marker_in(header: &BatchHeader, batch: &[u8]) -> Option<Marker> {
+    if header.is_control() { decode_batch(batch, CONTROL_BYTES_MAX).ok().flatten() } else { None }
 }
 
 /// Returns the marker in a control batch, or `None` for a kind of control record that ends no transaction.

@@ -39,6 +39,9 @@ pub enum PartitionError {
     /// The fetching replica is not in the replica set, or its broker epoch is stale.
     #[error("the fetching replica is not known to this leader")]
     UnknownReplica,
+    /// A marker or a new leader epoch came since the guard was taken. Nothing was appended.
+    #[error("the producer's transaction may have ended in this partition since it was verified")]
+    TransactionEnded,
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error("the log cannot be read or written: {0}")]

@@ -38,6 +38,7 @@ mod retention;
 mod roles;
 pub(super) mod state;
 pub(super) mod suspicion;
+mod transactions;
 
 /// One partition hosted on this node.
 ///
@@ -202,6 +203,7 @@ impl Partition {
             is_leader: matches!(guard.role, Role::Leader(_)),
             log_start: of(PartitionLog::log_start),
             high_watermark: guard.high_watermark,
+            last_stable: guard.log.as_ref().map_or(guard.high_watermark, |log| log.last_stable(guard.high_watermark)),
             log_end: of(PartitionLog::log_end),
             durable_end: of(PartitionLog::durable_end),
             size_bytes: guard.log.as_ref().map_or(0, PartitionLog::size_bytes),

@@ -23,6 +23,16 @@ pub struct AppendOutcome {
 #[derive(Debug)]
 pub struct HighWatermarkWait(pub oneshot::Receiver<Result<(), PartitionError>>);
 
+/// The moment before a transaction is verified. With it an append finds out whether the verification still holds.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionGuard {
+    /// The transaction is open in this partition already, so its coordinator need not be asked.
+    pub is_open: bool,
+    pub(super) producer: (ProducerId, ProducerEpoch),
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) log_end: Offset,
+}
+
 /// A consumer's or a follower's request to read one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {

@@ -9,6 +9,8 @@ pub struct PartitionStatus {
     pub is_leader: bool,
     pub log_start: Offset,
     pub high_watermark: Offset,
+    /// Consumers with read_committed read up to here.
+    pub last_stable: Offset,
     pub log_end: Offset,
     pub durable_end: Offset,
     pub size_bytes: u64,

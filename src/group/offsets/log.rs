@@ -229,6 +229,7 @@ fn group_error(error: PartitionError) -> GroupError {
         PartitionError::Append(AppendError::TooLarge { .. }) => GroupError::OffsetMetadataTooLarge,
         PartitionError::NotEnoughReplicas
         | PartitionError::ReplicasBehind
+        | PartitionError::TransactionEnded
         | PartitionError::NotEnoughReplicasAfterAppend => GroupError::NotAvailable,
         error @ (PartitionError::OffsetNotAvailable
         | PartitionError::OutOfRange { .. }

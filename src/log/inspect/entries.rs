@@ -14,6 +14,8 @@ use crate::log::producers::{Producer, SentBatch};
 use crate::log::segment::offset_index::OffsetIndexRow;
 use crate::log::segment::table::Row;
 use crate::log::segment::time_index::TimeIndexRow;
+use crate::log::transactions::aborted_file;
+use crate::log::transactions::types::AbortedTransaction;
 use crate::platform::disk::{self, File};
 use std::io;
 use std::marker::PhantomData;
@@ -129,7 +131,11 @@ pub(super) fn decode(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String>
             let producers = producer_snapshot::decode(bytes).map_err(|error| error.to_string())?;
             let mut sorted: Vec<_> = producers.iter().collect();
             sorted.sort_unstable_by_key(|(id, _)| *id);
-            sorted.into_iter().flat_map(|(id, producer)| producer_entries(id, producer)).collect()
+            let aborted = producers.aborted.iter().flat_map(|index| &index.recent).map(aborted_entry);
+            sorted.into_iter().flat_map(|(id, producer)| producer_entries(id, producer)).chain(aborted).collect()
+        }
+        FileKind::AbortedTransactions => {
+            aborted_file::decode(bytes).ok_or_else(torn)?.1.iter().map(aborted_entry).collect()
         }
         FileKind::Segment | FileKind::OffsetIndex | FileKind::TimeIndex => {
             unreachable!("segments and indexes are never read as a whole")
@@ -156,6 +162,14 @@ fn producer_entries(id: ProducerId, producer: &Producer) -> Vec<Entry> {
         [] => vec![of_batch(None)],
         batches => batches.iter().map(|batch| of_batch(Some(batch))).collect(),
     }
+}
+
+fn aborted_entry(row: &AbortedTransaction) -> Entry {
+    vec![
+        number("aborted_producer_id", row.producer.0),
+        number("first_offset", row.first_offset.0),
+        number("marker_offset", row.marker_offset.0),
+    ]
 }
 
 fn number(name: &'static str, value: i64) -> (&'static str, Field) {

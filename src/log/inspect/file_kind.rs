@@ -18,6 +18,7 @@ pub enum FileKind {
     OffsetIndex,
     TimeIndex,
     ProducerSnapshot,
+    AbortedTransactions,
     Epochs,
     Checkpoint,
     Compaction,
@@ -26,11 +27,12 @@ pub enum FileKind {
     HighWatermarks,
 }
 
-const EXTENSIONS: [(&str, FileKind); 4] = [
+const EXTENSIONS: [(&str, FileKind); 5] = [
     (".log", FileKind::Segment),
     (".index", FileKind::OffsetIndex),
     (".timeindex", FileKind::TimeIndex),
     (".snapshot", FileKind::ProducerSnapshot),
+    (".aborted", FileKind::AbortedTransactions),
 ];
 
 const NAMES: [(&str, FileKind); 6] = [

@@ -2,7 +2,8 @@
 
 use crate::log::error::ReadError;
 use crate::platform::disk::{File, Reach};
-use crate::records::batch::{BatchHeader, HEADER_BYTES};
+use crate::records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use std::borrow::Cow;
 
 /// A batch and where it starts in its segment.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +47,19 @@ impl<'a> Walk<'a> {
 
     pub fn within(self, reach: Reach) -> Self {
         Walk { reach, ..self }
+    }
+
+    /// Returns the whole batch of the last step, if its CRC is good.
+    pub fn checked_bytes(&self, step: &LocatedBatch) -> Result<Cow<'_, [u8]>, ReadError> {
+        let (within, size) = ((step.position - self.buffer_position) as usize, step.header.size());
+        let bytes = match self.buffer.get(within..within + size) {
+            Some(bytes) => Cow::Borrowed(bytes),
+            None => Cow::Owned(self.file.read_vec_at(size, step.position)?),
+        };
+        if bytes.len() < size || compute_crc(&bytes) != step.header.crc {
+            return Err(ReadError::Damaged(format!("at position {}: the CRC does not match", step.position)));
+        }
+        Ok(bytes)
     }
 
     /// The next batch; `None` at the end.

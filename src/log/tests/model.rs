@@ -57,7 +57,7 @@ impl Model {
 
     fn producers(&self) -> Producers {
         let mut producers = Producers::default();
-        self.batches.iter().for_each(|(header, _)| producers.remember(header, 0));
+        self.batches.iter().for_each(|(header, _)| producers.remember(header, None, 0));
         producers
     }
 

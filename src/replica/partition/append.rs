@@ -4,15 +4,16 @@
 //! watermark, which releases the waiting reply (`PartitionState::apply_effects`).
 
 use super::Partition;
-use super::state::{Role, ends_of};
+use super::state::{PartitionState, PendingActions, Role, ends_of};
 use crate::config::topic::Durability;
 use crate::ids::*;
+use crate::log::partition_log::PartitionLog;
 use crate::platform::bugs::{self, Bug};
 use crate::platform::clock;
 use crate::records::validate::ValidBatches;
 use crate::replica::error::PartitionError;
 use crate::replica::leader::pace::Pace;
-use crate::replica::request::{AppendOutcome, HighWatermarkWait};
+use crate::replica::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
 
 impl Partition {
     /// Appends as leader. `acks`: 0, 1 or −1 (all). Never awaits.
@@ -28,46 +29,82 @@ impl Partition {
         epoch: LeaderEpoch,
     ) -> Result<AppendOutcome, PartitionError> {
         self.check_not_truncating()?;
-        let (now, now_ms) = (clock::now(), clock::wall_ms());
-        self.update(|state, actions| {
-            let hint = state.hint();
-            let log = state.log.as_mut().ok_or(PartitionError::NotHosted)?;
-            let Role::Leader(leader) = &mut state.role else {
-                return Err(state.refusals.not_leader(records, hint, now));
-            };
-            if epoch != LeaderEpoch::NONE && epoch != leader.epoch() {
-                return Err(PartitionError::FencedEpoch(hint));
-            }
-            // A batch must not overtake an earlier one of its producer that was refused just now (`state/refusals.rs`).
-            state.refusals.admit(records, |producer| log.knows_producer(producer), hint, now)?;
-            let outcome = if acks == -1 && !leader.has_min_isr() {
-                Err(PartitionError::NotEnoughReplicas)
-            } else if leader.pace(now) == Pace::TooFarBehind {
-                // An earlier flush may have failed temporarily, and without an append nothing else would queue another.
-                actions.flush = state.durability == Durability::Sync && log.durable_end() < log.log_end();
-                Err(PartitionError::ReplicasBehind)
-            } else {
-                log.append_as_leader(records, leader.epoch(), now_ms).map_err(PartitionError::from)
-            };
-            let appended = state.refusals.judge(records, outcome, hint, now)?;
-            let log_start = log.log_start();
-            if !appended.duplicate {
-                let effects = leader.on_append(ends_of(log, state.durability), records.bytes.len(), now);
-                actions.data = true;
-                actions.needs_tick = leader.needs_tick();
-                state.apply_effects(effects, actions);
-            }
-            // A retry queues a flush too: an earlier one may have failed temporarily, and nothing else would queue
-            // another.
-            actions.flush = state.log.as_ref().is_some_and(|log| match state.durability {
-                Durability::Sync => log.durable_end() < log.log_end(),
-                Durability::PageCache => log.has_rolled_at(appended.base_offset),
-            });
-            actions.needs_tick |= state.keep_flush_limits(now_ms, actions);
-            let waits = acks == -1 && appended.end_offset > state.high_watermark && !bugs::is(Bug::AckBeforeIsr);
-            let wait = waits.then(|| HighWatermarkWait(state.parked.park(appended.end_offset)));
-            Ok(AppendOutcome { appended, log_start, wait })
+        self.update(|state, actions| state.append(records, acks, epoch, Origin::Plain, actions))
+    }
+}
+
+/// The kind of an append.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    /// Records outside of any transaction.
+    Plain,
+    Transaction(TransactionGuard),
+    /// Markers are not paced: they are small, and consumers wait for them.
+    Marker,
+}
+
+impl Origin {
+    /// Whether all records of a transaction among `records` have a verification that still holds.
+    fn is_verified(self, records: &ValidBatches, log: &PartitionLog, epoch: LeaderEpoch) -> bool {
+        records.headers().filter(|header| header.is_transactional() && !header.is_control()).all(|header| {
+            let Origin::Transaction(guard) = self else { return false };
+            guard.producer == (header.producer_id, header.producer_epoch)
+                && guard.leader_epoch == epoch
+                && !log.has_marker_since(header.producer_id, guard.log_end)
         })
+    }
+}
+
+impl PartitionState {
+    pub(super) fn append(
+        &mut self,
+        records: &ValidBatches,
+        acks: i16,
+        epoch: LeaderEpoch,
+        origin: Origin,
+        actions: &mut PendingActions,
+    ) -> Result<AppendOutcome, PartitionError> {
+        let (now, now_ms) = (clock::now(), clock::wall_ms());
+        let hint = self.hint();
+        let log = self.log.as_mut().ok_or(PartitionError::NotHosted)?;
+        let Role::Leader(leader) = &mut self.role else {
+            return Err(self.refusals.not_leader(records, hint, now));
+        };
+        if epoch != LeaderEpoch::NONE && epoch != leader.epoch() {
+            return Err(PartitionError::FencedEpoch(hint));
+        }
+        if !origin.is_verified(records, log, leader.epoch()) {
+            return Err(PartitionError::TransactionEnded);
+        }
+        // A batch must not overtake an earlier one of its producer that was refused just now (`state/refusals.rs`).
+        self.refusals.admit(records, |producer| log.knows_producer(producer), hint, now)?;
+        let outcome = if acks == -1 && !leader.has_min_isr() {
+            Err(PartitionError::NotEnoughReplicas)
+        } else if leader.pace(now) == Pace::TooFarBehind && !matches!(origin, Origin::Marker) {
+            // An earlier flush may have failed temporarily, and without an append nothing else would queue another.
+            actions.flush = self.durability == Durability::Sync && log.durable_end() < log.log_end();
+            Err(PartitionError::ReplicasBehind)
+        } else {
+            log.append_as_leader(records, leader.epoch(), now_ms).map_err(PartitionError::from)
+        };
+        let appended = self.refusals.judge(records, outcome, hint, now)?;
+        let log_start = log.log_start();
+        if !appended.duplicate {
+            let effects = leader.on_append(ends_of(log, self.durability), records.bytes.len(), now);
+            actions.data = true;
+            actions.needs_tick = leader.needs_tick();
+            self.apply_effects(effects, actions);
+        }
+        // A retry queues a flush too: an earlier one may have failed temporarily, and nothing else would queue
+        // another.
+        actions.flush = self.log.as_ref().is_some_and(|log| match self.durability {
+            Durability::Sync => log.durable_end() < log.log_end(),
+            Durability::PageCache => log.has_rolled_at(appended.base_offset),
+        });
+        actions.needs_tick |= self.keep_flush_limits(now_ms, actions);
+        let waits = acks == -1 && appended.end_offset > self.high_watermark && !bugs::is(Bug::AckBeforeIsr);
+        let wait = waits.then(|| HighWatermarkWait(self.parked.park(appended.end_offset)));
+        Ok(AppendOutcome { appended, log_start, wait })
     }
 }
 

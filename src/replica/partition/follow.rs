@@ -120,6 +120,9 @@ impl Partition {
             actions.high_watermark = high_watermark > state.high_watermark;
             actions.flush = flush;
             state.high_watermark = high_watermark;
+            if let Some(log) = &mut state.log {
+                log.forget_replicated_markers(high_watermark);
+            }
             state.tombstones_needed_from = state.tombstones_needed_from.max(fetched.compaction.tombstones_needed_from);
             actions.needs_tick = state.keep_flush_limits(now_ms, actions);
             // A new log start needs another fetch as well, because the leader's deletion of records waits to hear of

@@ -15,22 +15,21 @@ impl Partition {
         read_committed: bool,
         current_leader_epoch: LeaderEpoch,
     ) -> Result<Option<FoundOffset>, PartitionError> {
-        // Without transactions the last stable offset is the high watermark.
-        let _ = read_committed;
         let (reader, upper, knows) = {
             let guard = self.state.lock();
             let (log, leader) = guard.leading(current_leader_epoch)?;
+            let upper = if read_committed { log.last_stable(guard.high_watermark) } else { guard.high_watermark };
             let found = |offset, epoch| Ok(Some(FoundOffset { offset, timestamp_ms: -1, epoch }));
             match spec {
                 OffsetSpec::Latest if !leader.knows_high_watermark() => return Err(PartitionError::OffsetNotAvailable),
-                OffsetSpec::Latest => return found(guard.high_watermark, leader.epoch()),
+                OffsetSpec::Latest => return found(upper, leader.epoch()),
                 OffsetSpec::Earliest => {
                     let start = log.log_start();
                     return found(start, log.epoch_at(start).unwrap_or(leader.epoch()));
                 }
                 OffsetSpec::MaxTimestamp | OffsetSpec::AtTime(_) => {}
             }
-            (log.reader(), guard.high_watermark, leader.knows_high_watermark())
+            (log.reader(), upper, leader.knows_high_watermark())
         };
         let found = match spec {
             OffsetSpec::AtTime(timestamp_ms) => reader.offset_for_time(timestamp_ms, upper),

@@ -10,6 +10,7 @@ use crate::ids::*;
 use crate::log::error::ReadError;
 use crate::log::partition_log::PartitionLog;
 use crate::log::reader::LogReader;
+use crate::log::transactions::reader::AbortedReader;
 use crate::platform::bugs::{self, Bug};
 use crate::platform::clock;
 use crate::platform::disk::Reach;
@@ -26,6 +27,8 @@ struct Planned {
     outcome: ReadOutcome,
     reader: Option<LogReader>,
     upper: Offset,
+    /// Set for a read_committed consumer.
+    aborted: Option<AbortedReader>,
 }
 
 impl Partition {
@@ -49,7 +52,7 @@ impl Partition {
 
     fn read_by(&self, reach: Reach, request: &ReadRequest, is_progress: bool) -> Result<ReadOutcome, PartitionError> {
         self.check_not_truncating()?;
-        let Planned { mut outcome, reader, upper } = match &request.follower {
+        let Planned { mut outcome, reader, upper, aborted } = match &request.follower {
             Some(follower) => self.plan_follower_read(request, follower, is_progress)?,
             None => self.plan_read(request)?,
         };
@@ -64,6 +67,10 @@ impl Partition {
         if let Some(reader) = reader.filter(|_| reads) {
             let (from, max_bytes) = (request.offset, request.max_bytes);
             let read = reader.read_within(reach, from, max_bytes, upper, request.at_least_one);
+            let read = match &aborted {
+                Some(aborted) => read.and_then(|chunk| aborted.add_to(chunk, reach)),
+                None => read,
+            };
             if let Err(ReadError::Damaged(_)) = &read {
                 self.suspect(request.offset);
             }
@@ -98,15 +105,17 @@ impl Partition {
         self.node.send_limit.lock().wait(rate, clock::now())
     }
 
-    /// Plans a consumer's read, which ends at the high watermark.
+    /// Plans a consumer's read, which ends at the high watermark. With read_committed it ends at the last stable offset.
     fn plan_read(&self, request: &ReadRequest) -> Result<Planned, PartitionError> {
         let guard = self.state.lock();
         let log = readable(&guard, request)?;
         let committed = if bugs::is(Bug::HighWatermarkJumps) { log.log_end() } else { guard.high_watermark };
-        let upper = guard.read_end(log, request.offset, committed)?;
+        let visible = if request.read_committed { log.last_stable(committed) } else { committed };
+        let upper = guard.read_end(log, request.offset, visible)?;
         assert!(upper <= committed, "no consumer sees an offset above the high watermark");
         let reader = (request.offset < upper).then(|| log.reader());
-        Ok(Planned { outcome: guard.outcome(log), reader, upper })
+        let aborted = (request.read_committed && reader.is_some()).then(|| log.aborted());
+        Ok(Planned { outcome: guard.outcome(log), reader, upper, aborted })
     }
 
     /// Plans a follower's read, which ends at the end of the log, and notes the follower's progress.
@@ -132,14 +141,14 @@ impl Partition {
                 && !bugs::is(Bug::NoTruncation)
             {
                 let outcome = ReadOutcome { diverging: Some(diverging), ..state.outcome(log) };
-                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO });
+                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO, aborted: None });
             }
             if follower.fills && request.offset == log.log_end() {
                 // The follower's log is longer than ours. We never sent it those records in this epoch, so report a
                 // divergence and let it truncate.
                 let epoch = epoch_before(log, log.log_end()).max(LeaderEpoch(0));
                 let outcome = ReadOutcome { diverging: Some((epoch, request.offset)), ..state.outcome(log) };
-                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO });
+                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO, aborted: None });
             }
             in_range(request.offset, log)?;
             let fetch = FollowerFetch {
@@ -157,7 +166,7 @@ impl Partition {
                 let diverging = Some((follower.last_fetched_epoch, start));
                 let compaction = LeaderCompaction { must_restart: true, ..LeaderCompaction::default() };
                 let outcome = ReadOutcome { diverging, compaction, ..state.outcome(log) };
-                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO });
+                return Ok(Planned { outcome, reader: None, upper: Offset::ZERO, aborted: None });
             }
             let Role::Leader(leader) = &mut state.role else { unreachable!("checked above, under the same lock") };
             let peers = NodePeers { node: &self.node, image: &image };
@@ -176,7 +185,7 @@ impl Partition {
             // the follower's progress.
             let upper = state.read_end(log, request.offset, log.log_end())?;
             let reader = (request.offset < upper).then(|| log.reader());
-            Ok(Planned { outcome: ReadOutcome { compaction, ..state.outcome(log) }, reader, upper })
+            Ok(Planned { outcome: ReadOutcome { compaction, ..state.outcome(log) }, reader, upper, aborted: None })
         })
     }
 }

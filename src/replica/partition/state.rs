@@ -161,7 +161,7 @@ impl PartitionState {
         ReadOutcome {
             chunk: Chunk::default(),
             high_watermark: self.high_watermark,
-            last_stable: self.high_watermark,
+            last_stable: log.last_stable(self.high_watermark),
             log_start: log.log_start(),
             diverging: None,
             preferred: None,

@@ -148,6 +148,7 @@ mod tests {
             is_leader: false,
             log_start: Offset(0),
             high_watermark: Offset(high_watermark),
+            last_stable: Offset(high_watermark),
             log_end: Offset(log_end),
             durable_end: Offset(log_end),
             size_bytes: 4_096,

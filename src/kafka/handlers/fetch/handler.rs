@@ -23,7 +23,7 @@ use crate::wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
 use crate::wire::compaction::FollowerCompaction;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{
-    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 use std::collections::HashMap;
@@ -244,11 +244,14 @@ fn respond(
 }
 
 fn found(version: i16, partition: i32, outcome: ReadOutcome, read_committed: bool) -> PartitionData {
+    let aborted = outcome.chunk.aborted.iter().map(|row| {
+        AbortedTransaction::default().with_producer_id(row.producer.0.into()).with_first_offset(row.first_offset.0)
+    });
     let mut data = PartitionData::default()
         .with_partition_index(partition)
         .with_high_watermark(outcome.high_watermark.0)
         .with_last_stable_offset(outcome.last_stable.0)
-        .with_aborted_transactions(read_committed.then(Vec::new))
+        .with_aborted_transactions(read_committed.then(|| aborted.collect()))
         // Never null, because clients take null for a broken answer.
         .with_records(Some(outcome.chunk.bytes));
     if version >= 5 {

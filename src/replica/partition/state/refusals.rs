@@ -239,7 +239,11 @@ impl Reason {
 }
 
 fn producers(records: &ValidBatches) -> impl Iterator<Item = &BatchHeader> {
-    records.batches.iter().map(|batch| &batch.header).filter(|header| header.has_producer() && !header.is_control())
+    records
+        .batches
+        .iter()
+        .map(|batch| &batch.header)
+        .filter(|header| header.has_producer() && header.base_sequence >= 0)
 }
 
 #[cfg(test)]

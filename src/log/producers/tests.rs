@@ -1,0 +1,117 @@
+use super::*;
+use crate::log::testing::Batch;
+
+/// A leader's log reduced to its producers.
+#[derive(Default)]
+struct Story {
+    producers: Producers,
+    end: i64,
+}
+
+impl Story {
+    /// Sends a batch; answers its base offset, and whether it was a duplicate.
+    fn send(&mut self, epoch: i16, sequence: i32, records: i32) -> Result<(i64, bool), AppendError> {
+        let bytes = Batch::at(self.end).records(records).producer(9, epoch, sequence).bytes();
+        let header = BatchHeader::parse(&bytes).unwrap();
+        let mut staged = Staged::default();
+        if let Some(original) = self.producers.stage(&mut staged, &header, None, 0)? {
+            return Ok((original.base_offset.0, true));
+        }
+        self.producers.commit(staged);
+        self.end += i64::from(records);
+        Ok((self.end - i64::from(records), false))
+    }
+}
+
+#[test]
+fn retries_get_their_original_offset() {
+    let mut story = Story::default();
+    for i in 0..7 {
+        assert_eq!(story.send(0, i * 10, 10).unwrap(), (i64::from(i) * 10, false));
+    }
+    for i in 2..7 {
+        assert_eq!(story.send(0, i * 10, 10).unwrap(), (i64::from(i) * 10, true));
+    }
+    let forgotten = story.send(0, 10, 10).unwrap_err();
+    assert!(matches!(forgotten, AppendError::OutOfOrderSequence { given: 10, expected: 70, .. }));
+    let overlapping = story.send(0, 60, 11).unwrap_err();
+    assert!(matches!(overlapping, AppendError::OutOfOrderSequence { .. }));
+    let gap = story.send(0, 71, 1).unwrap_err();
+    assert!(matches!(gap, AppendError::OutOfOrderSequence { given: 71, expected: 70, .. }));
+    assert_eq!(story.send(0, 70, 1).unwrap(), (70, false), "an error changes nothing");
+}
+
+#[test]
+fn epochs_fence() {
+    let mut story = Story::default();
+    story.send(3, 0, 5).unwrap();
+    assert!(matches!(story.send(2, 5, 1), Err(AppendError::InvalidProducerEpoch { .. })));
+    assert!(matches!(story.send(4, 5, 1), Err(AppendError::OutOfOrderSequence { expected: 0, .. })));
+    assert_eq!(story.send(4, 0, 1).unwrap(), (5, false), "a new epoch begins at 0, and is no duplicate");
+    assert!(matches!(story.send(3, 5, 1), Err(AppendError::InvalidProducerEpoch { .. })));
+}
+
+#[test]
+fn a_producer_without_state_begins_with_any_sequence() {
+    let mut story = Story::default();
+    assert_eq!(story.send(0, 5, 1).unwrap(), (0, false));
+    assert_eq!(story.send(0, 5, 1).unwrap(), (0, true), "the producer is known after its first batch");
+    assert!(matches!(story.send(0, 7, 1), Err(AppendError::OutOfOrderSequence { given: 7, expected: 6, .. })));
+    story.producers.expire(1_000, 999);
+    assert_eq!(story.send(0, 6, 1).unwrap(), (1, false), "idle for longer than producer.id.expiration.ms");
+    // An epoch that is new to a known producer begins at 0; one that is new to the log with the producer does not.
+    assert!(matches!(story.send(1, 7, 1), Err(AppendError::OutOfOrderSequence { given: 7, expected: 0, .. })));
+    story.producers.expire(2_000, 999);
+    assert_eq!(story.send(1, 7, 1).unwrap(), (2, false));
+}
+
+#[test]
+fn sequences_wrap_to_zero() {
+    let mut story = Story::default();
+    let near_end = BatchHeader {
+        base_sequence: i32::MAX - 4,
+        ..BatchHeader::parse(&Batch::at(0).records(3).producer(9, 0, 0).bytes()).unwrap()
+    };
+    story.producers.remember(&near_end, None, 0);
+    story.end = 3;
+    // MAX−1, MAX, 0, 1: the batch itself wraps.
+    assert_eq!(story.send(0, i32::MAX - 1, 4).unwrap(), (3, false));
+    assert_eq!(story.send(0, i32::MAX - 1, 4).unwrap(), (3, true));
+    assert_eq!(story.send(0, 2, 1).unwrap(), (7, false));
+}
+
+#[test]
+fn batches_of_one_append_see_each_other() {
+    let producers = Producers::default();
+    let mut staged = Staged::default();
+    let header =
+        |base, sequence| BatchHeader::parse(&Batch::at(base).records(2).producer(1, 0, sequence).bytes()).unwrap();
+    assert_eq!(producers.stage(&mut staged, &header(0, 0), None, 0).unwrap(), None);
+    assert_eq!(producers.stage(&mut staged, &header(2, 2), None, 0).unwrap(), None);
+    assert!(producers.stage(&mut staged, &header(4, 5), None, 0).is_err());
+}
+
+#[test]
+fn transactions_open_and_close() {
+    let mut producers = Producers::default();
+    let parse = |batch: Batch| BatchHeader::parse(&batch.bytes()).unwrap();
+    producers.remember(&parse(Batch::at(10).producer(1, 0, 0).transactional()), None, 0);
+    producers.remember(&parse(Batch::at(11).producer(1, 0, 1).transactional()), None, 0);
+    assert_eq!(producers.get(1).unwrap().open_transaction, Some(Offset(10)));
+    producers.expire(i64::MAX, 1);
+    assert_eq!(producers.len(), 1, "an open transaction keeps its producer");
+    producers.remember(&parse(Batch::at(12).producer(1, 0, -1).transactional().control()), None, 0);
+    assert_eq!(producers.get(1).unwrap().open_transaction, None);
+    assert_eq!(producers.get(1).unwrap().batches().len(), 2, "a marker is no batch of the producer");
+}
+
+#[test]
+fn the_bound_forgets_the_producers_idle_for_longest() {
+    let mut producers = Producers::default();
+    for id in 0..=PRODUCERS_MAX as i64 {
+        producers.insert(ProducerId(id), Producer::new(ProducerEpoch(0), id));
+    }
+    assert!(producers.len() <= PRODUCERS_MAX);
+    assert!(producers.get(0).is_none());
+    assert!(producers.get(PRODUCERS_MAX as i64).is_some());
+}

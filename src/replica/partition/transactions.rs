@@ -1,0 +1,140 @@
+//! Transactions on the leader: verified appends, markers, and the producers of the partition.
+//!
+//! ```text
+//! transaction_guard ─→ the coordinator confirms the transaction ─→ append_transactional
+//!                   └─ a marker meanwhile ─→ the append is refused: nobody would end the transaction that it opens
+//! ```
+
+use super::Partition;
+use super::append::Origin;
+use super::state::{PartitionState, PendingActions};
+use crate::ids::*;
+use crate::log::append::Appended;
+use crate::log::error::AppendError;
+use crate::log::transactions::types::{ProducerState, TransactionMarker};
+use crate::platform::clock;
+use crate::records::control::{Marker, Outcome, marker_batch};
+use crate::records::validate::ValidBatches;
+use crate::replica::error::PartitionError;
+use crate::replica::request::{AppendOutcome, TransactionGuard};
+
+impl Partition {
+    /// Begins a transactional append. The guard must be taken before the coordinator is asked.
+    pub fn transaction_guard(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Result<TransactionGuard, PartitionError> {
+        self.check_not_truncating()?;
+        let state = self.state.lock();
+        let (log, leader) = state.leading(LeaderEpoch::NONE)?;
+        let known = log.producer_state(producer);
+        if let Some(current) = known.map(|known| known.epoch).filter(|current| *current > epoch) {
+            return Err(AppendError::InvalidProducerEpoch { producer, given: epoch, current }.into());
+        }
+        Ok(TransactionGuard {
+            is_open: known.is_some_and(|known| known.epoch == epoch && known.transaction_start.is_some()),
+            producer: (producer, epoch),
+            leader_epoch: leader.epoch(),
+            log_end: log.log_end(),
+        })
+    }
+
+    /// As [`Partition::append_in`], for batches of a transaction. Unless the guard found the transaction open, its
+    /// coordinator must have confirmed it since.
+    pub fn append_transactional(
+        &self,
+        records: &ValidBatches,
+        acks: i16,
+        epoch: LeaderEpoch,
+        guard: TransactionGuard,
+    ) -> Result<AppendOutcome, PartitionError> {
+        self.check_not_truncating()?;
+        self.update(|state, actions| state.append(records, acks, epoch, Origin::Transaction(guard), actions))
+    }
+
+    /// Notes batches that could not be verified and will be sent again, so that later ones do not overtake them.
+    pub fn note_unverified(&self, records: &ValidBatches) {
+        if self.check_not_truncating().is_ok() {
+            let mut state = self.state.lock();
+            let hint = state.hint();
+            state.refusals.not_leader(records, hint, clock::now());
+        }
+    }
+
+    /// Ends a producer's transaction, with acks=all. A marker may be repeated, and may find no transaction open
+    /// (KAFKA-19999). `epoch` −1 is not checked.
+    pub fn append_marker(
+        &self,
+        marker: &TransactionMarker,
+        epoch: LeaderEpoch,
+    ) -> Result<AppendOutcome, PartitionError> {
+        self.check_not_truncating()?;
+        self.update(|state, actions| append_marker(state, marker, epoch, actions))
+    }
+
+    /// Aborts a transaction without its coordinator. Returns `None` if that very transaction is not open any more.
+    /// `epoch` is the leader epoch in which it was seen.
+    pub fn abort_transaction(
+        &self,
+        seen: &ProducerState,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<AppendOutcome>, PartitionError> {
+        self.check_not_truncating()?;
+        self.update(|state, actions| {
+            let is_same = |now: &ProducerState| {
+                now.transaction_start.is_some() && now.transaction_start == seen.transaction_start
+            };
+            let Some(now) = state.leading(epoch)?.0.producer_state(seen.id).filter(is_same) else { return Ok(None) };
+            let marker = TransactionMarker {
+                producer: now.id,
+                producer_epoch: now.epoch,
+                outcome: Outcome::Abort,
+                coordinator_epoch: now.coordinator_epoch,
+                has_new_epoch: false,
+                decision: None,
+            };
+            append_marker(state, &marker, epoch, actions).map(Some)
+        })
+    }
+
+    /// Returns the producers that the log remembers, by id. Followers answer too.
+    pub fn producers(&self) -> Result<Vec<ProducerState>, PartitionError> {
+        self.check_not_truncating()?;
+        let mut producers = self.state.lock().log.as_ref().ok_or(PartitionError::NotHosted)?.producer_states();
+        producers.sort_unstable_by_key(|producer| producer.id);
+        Ok(producers)
+    }
+
+    /// Returns the leader epoch, and the producers with an open transaction. Only the leader answers.
+    pub fn open_transactions(&self) -> Result<(LeaderEpoch, Vec<ProducerState>), PartitionError> {
+        self.check_not_truncating()?;
+        let state = self.state.lock();
+        let (log, leader) = state.leading(LeaderEpoch::NONE)?;
+        Ok((leader.epoch(), log.open_transactions().collect()))
+    }
+}
+
+fn append_marker(
+    state: &mut PartitionState,
+    marker: &TransactionMarker,
+    epoch: LeaderEpoch,
+    actions: &mut PendingActions,
+) -> Result<AppendOutcome, PartitionError> {
+    let (log, _) = state.leading(epoch)?;
+    if log.is_late_copy(marker) {
+        // The coordinator let the next transaction begin, so the first copy is below the high watermark.
+        let end = state.high_watermark;
+        let appended = Appended { base_offset: end, end_offset: end, log_append_time_ms: -1, duplicate: true };
+        return Ok(AppendOutcome { appended, log_start: log.log_start(), wait: None });
+    }
+    let content = Marker { outcome: marker.outcome, coordinator_epoch: marker.coordinator_epoch };
+    let batch = marker_batch(marker.producer, marker.producer_epoch, content, clock::wall_ms());
+    let batch = batch.and_then(ValidBatches::from_broker).map_err(AppendError::from)?;
+    let outcome = state.append(&batch, -1, epoch, Origin::Marker, actions)?;
+    if let Some(log) = &mut state.log {
+        log.note_marker(marker);
+        log.forget_replicated_markers(state.high_watermark);
+    }
+    Ok(outcome)
+}
