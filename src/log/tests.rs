@@ -12,3 +12,4 @@ mod reading;
 mod recovering;
 mod removing;
 mod rolling;
+mod transactions;

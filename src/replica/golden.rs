@@ -7,6 +7,7 @@
 mod actions;
 mod commands;
 mod fetches;
+mod transactions;
 mod world;
 
 use crate::platform::disk;

@@ -76,8 +76,13 @@ impl World {
             ["produces", value, rest @ ..] => self.produce(broker, value, rest),
             ["fetches", "from", leader, rest @ ..] => self.fetch(broker, number(leader) as i32, rest).await,
             ["consumes", "from", offset, rest @ ..] => self.consume(broker, number(offset), rest),
-            ["latest"] => {
-                let found = self.process(broker).partition.find_offset(OffsetSpec::Latest, false, LeaderEpoch::NONE);
+            ["for", producer, rest @ ..] => self.transaction(broker, producer, rest),
+            ["latest", rest @ ..] => {
+                let found = self.process(broker).partition.find_offset(
+                    OffsetSpec::Latest,
+                    has(rest, "committed"),
+                    LeaderEpoch::NONE,
+                );
                 vec![match found {
                     Ok(Some(found)) => format!("latest is {}", found.offset),
                     Ok(None) => "there is none".into(),

@@ -35,12 +35,12 @@ impl World {
     /// With `in E` the consumer names the leader epoch that it knows. With `waiting` it waits if there are no records.
     pub fn consume(&mut self, broker: i32, offset: i64, rest: &[&str]) -> Vec<String> {
         let request = ReadRequest {
-            any_replica: false,
+            any_replica: has(rest, "nearby"),
             offset: Offset(offset),
             max_bytes: 1 << 20,
             at_least_one: true,
             current_leader_epoch: LeaderEpoch(after(rest, "in").map_or(-1, |epoch| number(epoch) as i32)),
-            read_committed: false,
+            read_committed: has(rest, "committed"),
             follower: None,
         };
         let at = self.process(broker).partition.clone();
@@ -172,7 +172,9 @@ impl World {
 
 fn consumed(answer: &Answer) -> String {
     match answer {
-        Ok(outcome) => values(&outcome.chunk.bytes),
+        Ok(outcome) => outcome.chunk.aborted.iter().fold(values(&outcome.chunk.bytes), |text, row| {
+            format!("{text} · {} aborted from {}", row.producer, row.first_offset)
+        }),
         Err(error) => error_name(error),
     }
 }

@@ -13,6 +13,7 @@ use crate::metadata::image::Image;
 use crate::platform::clock;
 use crate::platform::disk::faults::Armed;
 use crate::records::batch::batches;
+use crate::records::control::marker_in;
 use crate::records::record::Records;
 use crate::replica::config::{ReplicaConfig, log_config};
 use crate::replica::context::ReplicaContext;
@@ -20,7 +21,7 @@ use crate::replica::error::PartitionError;
 use crate::replica::partition::flush::sync_all;
 use crate::replica::partition::{IntegrityEvent, Partition, Proposed, TaskQueues, TaskReceivers};
 use crate::replica::reconcile::folders::{is_assigned, strays};
-use crate::replica::request::HighWatermarkWait;
+use crate::replica::request::{HighWatermarkWait, TransactionGuard};
 use crate::replica::status::RoleSnapshot;
 use crate::replica::testing::{id, topic_config};
 use bytes::Bytes;
@@ -82,6 +83,8 @@ pub struct World {
     /// Proposals on their way to the controller, whose senders wait no longer.
     pub delayed: Vec<(i32, BrokerEpoch, IsrProposal)>,
     pub parked: Vec<ParkedFetch>,
+    /// The guard of a verification that is under way.
+    pub guard: Option<TransactionGuard>,
 }
 
 fn endpoint() -> Endpoint {
@@ -126,6 +129,10 @@ pub fn values(bytes: &Bytes) -> String {
             break;
         };
         let epoch = at.header.leader_epoch;
+        if let Some(marker) = marker_in(&at.header, at.of(bytes)) {
+            all.push(format!("{:?}({})@{epoch}", marker.outcome, at.header.producer_id));
+            continue;
+        }
         match Records::open(at.of(bytes), 1 << 20) {
             Ok(records) => {
                 for record in records.iter() {
@@ -151,6 +158,7 @@ impl World {
             proposed: BTreeMap::new(),
             delayed: Vec::new(),
             parked: Vec::new(),
+            guard: None,
         }
     }
 
