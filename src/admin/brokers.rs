@@ -2,11 +2,13 @@
 
 use super::proto::brokers_server::Brokers;
 use super::proto::{
-    BrokerSummary, ListBrokersRequest, ListBrokersResponse, Liveness, MoveAwayRequest, MoveAwayResponse,
-    SetDrainingRequest, SetDrainingResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    BrokerSummary, ListBrokersRequest, ListBrokersResponse, ListLogFoldersRequest, ListLogFoldersResponse, Liveness,
+    MoveAwayRequest, MoveAwayResponse, SetDrainingRequest, SetDrainingResponse, UnregisterBrokerRequest,
+    UnregisterBrokerResponse,
 };
-use super::{errors, intents};
+use super::{errors, intents, log_folders};
 use crate::ids::BrokerId;
+use crate::log::folder_set::FolderSet;
 use crate::metadata::command::MetadataError;
 use crate::metadata::image::Image;
 use crate::metadata::image::brokers::Broker;
@@ -17,6 +19,8 @@ use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
 pub struct BrokersService {
+    pub node: BrokerId,
+    pub folders: FolderSet,
     pub quorum: Quorum,
     pub controller: Arc<dyn ControllerChannel>,
 }
@@ -25,6 +29,13 @@ pub struct BrokersService {
 impl Brokers for BrokersService {
     async fn list(&self, _request: Request<ListBrokersRequest>) -> Result<Response<ListBrokersResponse>, Status> {
         Ok(Response::new(ListBrokersResponse { brokers: summaries(&self.quorum.image()) }))
+    }
+
+    async fn list_log_folders(
+        &self,
+        _request: Request<ListLogFoldersRequest>,
+    ) -> Result<Response<ListLogFoldersResponse>, Status> {
+        Ok(Response::new(ListLogFoldersResponse { node: self.node.0, folders: log_folders::describe(&self.folders) }))
     }
 
     async fn set_draining(

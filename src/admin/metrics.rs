@@ -130,6 +130,7 @@ fn write_node(page: &Page, local_partitions: &LocalPartitions) {
     page.set(&names::COMPACTIONS, gauges.compactions());
     page.set(&names::COMPACTED_BYTES, gauges.compacted_bytes());
     page.set(&names::DAMAGE_FOUND, gauges.damage_found());
+    super::log_folders::write_metrics(page, local_partitions.folders());
     let strays = local_partitions.stray_totals();
     page.set(&names::STRAYS, strays.folders as u64);
     page.set(&names::STRAY_BYTES, strays.bytes);

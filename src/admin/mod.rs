@@ -20,6 +20,7 @@ mod errors;
 mod events;
 mod groups;
 mod intents;
+mod log_folders;
 mod metrics;
 pub mod parts;
 pub mod proto;

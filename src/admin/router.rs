@@ -26,6 +26,15 @@ pub struct AdminRouter {
     routes: Arc<[(&'static str, Route)]>,
     ready: watch::Receiver<HealthState>,
     metrics: Page,
+    disk_troubles: Arc<dyn Fn() -> String + Send + Sync>,
+}
+
+impl AdminRouter {
+    /// Sets the source of the lines about full and failed disks. Such disks fail only `/healthz/disks`, because a node
+    /// that is restarted or taken out of service for them would serve even less.
+    pub fn with_disk_troubles(self, lines: impl Fn() -> String + Send + Sync + 'static) -> AdminRouter {
+        AdminRouter { disk_troubles: Arc::new(lines), ..self }
+    }
 }
 
 /// Collects the services behind an [`AdminRouter`].
@@ -52,7 +61,7 @@ impl Routes {
     }
 
     pub fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
-        AdminRouter { routes: self.0.into(), ready, metrics }
+        AdminRouter { routes: self.0.into(), ready, metrics, disk_troubles: Arc::new(String::new) }
     }
 }
 
@@ -82,7 +91,11 @@ impl Service<Request<Body>> for AdminRouter {
                     })
                 });
             }
-            "/healthz" => page(StatusCode::OK, PLAIN, "ok\n"),
+            "/healthz/disks" => match (self.disk_troubles)() {
+                lines if lines.is_empty() => page(StatusCode::OK, PLAIN, "ok\n"),
+                lines => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, lines),
+            },
+            "/healthz" => page(StatusCode::OK, PLAIN, format!("ok\n{}", (self.disk_troubles)())),
             "/readyz" => match &*self.ready.borrow() {
                 HealthState::Ready => page(StatusCode::OK, PLAIN, "ready\n"),
                 other => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{other}\n")),

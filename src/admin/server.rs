@@ -5,6 +5,7 @@ use super::cluster::ClusterService;
 use super::counts::{self, Counts};
 use super::events::EventsService;
 use super::groups::GroupsService;
+use super::log_folders;
 use super::metrics::Metrics;
 use super::parts::AdminParts;
 use super::proto::DESCRIPTORS;
@@ -54,7 +55,13 @@ pub async fn serve(
     let node = parts.config.node_id;
     let (reporter, health) = tonic_health::server::health_reporter();
     let broken = |error: tonic_reflection::server::Error| io::Error::other(format!("descriptors: {error}"));
-    let brokers_controller = parts.controller.clone();
+    let folders = parts.local_partitions.folders().clone();
+    let brokers = BrokersService {
+        node,
+        folders: folders.clone(),
+        quorum: parts.quorum.clone(),
+        controller: parts.controller.clone(),
+    };
     let reassignments = ReassignmentsService {
         quorum: parts.quorum.clone(),
         controller: parts.controller.clone(),
@@ -81,7 +88,7 @@ pub async fn serve(
             local_partitions: parts.local_partitions,
             controller: parts.controller,
         }))
-        .with(BrokersServer::new(BrokersService { quorum: parts.quorum.clone(), controller: brokers_controller }))
+        .with(BrokersServer::new(brokers))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
         .with(EventsServer::new(EventsService::new(parts.quorum, stop.clone())))
@@ -89,6 +96,7 @@ pub async fn serve(
         .with(reflection().build_v1().map_err(broken)?)
         .with(reflection().build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
+    let router = router.with_disk_troubles(move || log_folders::troubles(&folders));
 
     let task = tokio::spawn(async move {
         let incoming = TcpListenerStream::new(socket).map(|stream| {

@@ -3,7 +3,8 @@
 //! ```text
 //! <data_dir>/meta.json    node id, directory id, cluster id once known
 //!            metadata/    the quorum's log and snapshot
-//!            partitions/  the logs
+//!            partitions/  the logs, unless `log_dirs` names other folders
+//!            log-folders.json  the log folders of the last run
 //!            clean-stop   exists only between a clean stop and the next start
 //! ```
 

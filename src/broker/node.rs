@@ -4,7 +4,6 @@ use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::parts::StartedParts;
 use crate::config::node::NodeConfig;
-use crate::log::folder::LogFolder;
 use crate::telemetry::health::Health;
 use std::future::Future;
 use std::pin::pin;
@@ -13,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
-/// Interval at which the disk is checked. A failed disk ends the process, so that the broker is fenced at once and its
-/// leaders move to replicas on working disks.
+/// Interval at which the disks are checked. The last failed one ends the process, so that the broker is fenced at once
+/// and its leaders move to replicas on working disks.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs one node until `stop` resolves (on SIGTERM, for example), then stops it cleanly. An error means that the node
@@ -57,9 +56,7 @@ async fn supervise(parts: &StartedParts) -> Result<(), BrokerError> {
         if let Ok(Err(RecvError::Closed)) = tokio::time::timeout(DISK_CHECK_INTERVAL, updates.recv()).await {
             return Err(BrokerError::QuorumFailed("it sends no more updates".to_string()));
         }
-        if parts.logs_folder.as_ref().is_some_and(LogFolder::is_offline) {
-            return Err(BrokerError::DiskFailed { path: parts.folder.path().to_path_buf() });
-        }
+        parts.check_log_folders()?;
         if quorum.is_removed() && !parts.config.is_broker {
             parts.health.starting("removed from the quorum: stop this controller, or start it again to join anew");
         } else if let Some(why) = quorum.disconnection_hint() {

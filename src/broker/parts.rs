@@ -8,8 +8,8 @@ use crate::cluster::session;
 use crate::cluster::states::LocalReplicas;
 use crate::config::node::NodeConfig;
 use crate::ids::*;
-use crate::log::flusher::Flusher;
-use crate::log::folder::LogFolder;
+use crate::log::flusher_set::FlusherSet;
+use crate::log::folder_set::FolderSet;
 use crate::metadata::image::Image;
 use crate::metadata::intent::ControllerChannel;
 use crate::platform::disk::free_space::FreeSpace;
@@ -47,8 +47,8 @@ pub struct StartedParts {
     /// The same partitions as `hosted`, for requests from other nodes.
     pub replicas: LocalReplicas,
     pub local_partitions: Option<LocalPartitions>,
-    pub logs_folder: Option<LogFolder>,
-    pub flusher: Option<Flusher>,
+    pub log_folders: Option<FolderSet>,
+    pub flusher: Option<FlusherSet>,
     /// The task that follows the image.
     pub local_partitions_task: Option<JoinHandle<()>>,
     /// The tasks of the open Kafka, replica and admin ports.
@@ -79,11 +79,19 @@ impl StartedParts {
             cluster: None,
             replicas: LocalReplicas::default(),
             local_partitions: None,
-            logs_folder: None,
+            log_folders: None,
             flusher: None,
             local_partitions_task: None,
             ports: Vec::new(),
         })
+    }
+
+    /// Fails once every log folder is offline.
+    pub fn check_log_folders(&self) -> Result<(), BrokerError> {
+        let Some(folders) = self.log_folders.as_ref().filter(|folders| folders.is_offline()) else { return Ok(()) };
+        // The data folder may lie on the failed disk. Then only the marker in the log folder tells the next start.
+        let _ = folders.note_failures();
+        Err(BrokerError::DiskFailed { path: self.config.log_folders()[0].clone() })
     }
 
     /// Tells whether the image shows the present registration of this broker as unfenced.

@@ -4,7 +4,7 @@ use super::error::BrokerError;
 use super::folder::DataFolder;
 use crate::config::node::{ListenerConfig, NodeConfig};
 use crate::ids::*;
-use crate::log::folder::LogFolder;
+use crate::log::folder_set::FolderSet;
 use crate::metadata::command::{BrokerRegistration, Endpoint};
 use crate::platform::{disk, random};
 
@@ -13,10 +13,10 @@ use crate::platform::{disk, random};
 pub struct UnfinishedRegistration(BrokerRegistration);
 
 impl UnfinishedRegistration {
-    /// Completes the registration. If an earlier run had a disk error, the data in this folder cannot be trusted
-    /// (replication.md, rule 19).
-    pub fn complete(self, logs: &LogFolder) -> BrokerRegistration {
-        BrokerRegistration { data_lost: logs.may_have_lost_writes(), ..self.0 }
+    /// Completes the registration. It reports a loss of all replicas (replication.md, rule 19). If only some log
+    /// folders are lost, their replicas are reported one by one afterwards.
+    pub fn complete(self, logs: &FolderSet) -> BrokerRegistration {
+        BrokerRegistration { data_lost: logs.has_lost_all(), ..self.0 }
     }
 }
 
@@ -55,6 +55,7 @@ fn endpoint(listener: &ListenerConfig) -> Result<Endpoint, BrokerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::folder_set::opening::FolderSetConfig;
 
     #[test]
     fn a_folder_whose_disk_failed_is_registered_as_lossy_until_that_was_told() {
@@ -63,6 +64,7 @@ mod tests {
         let config = NodeConfig {
             node_id: BrokerId(1),
             data_dir: data.path().into(),
+            log_dirs: Vec::new(),
             is_broker: true,
             is_controller: true,
             rack: None,
@@ -75,15 +77,16 @@ mod tests {
         };
         let folder = DataFolder::open(data.path(), BrokerId(1)).unwrap();
         let registers = || {
-            let logs = LogFolder::open(data.path(), true).unwrap();
+            let logs = FolderSet::open(&FolderSetConfig::of_data_dir(data.path(), true)).unwrap();
             (registration(&config, &folder).unwrap().complete(&logs).data_lost, logs)
         };
+        registers().1.note_loss_reported().unwrap();
         assert!(!registers().0);
         disk::write_atomic(&data.path().join("partitions/.lossy"), b"").unwrap();
         assert!(registers().0);
         let (lost, logs) = registers();
         assert!(lost, "the loss is reported until a process has registered");
-        assert!(logs.forget_loss().unwrap());
+        assert!(logs.forget_loss());
         drop(logs);
         assert!(!registers().0);
     }

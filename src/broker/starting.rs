@@ -19,8 +19,9 @@ use crate::ids::*;
 use crate::kafka::context::Services;
 use crate::kafka::listener as kafka;
 use crate::kafka::state::KafkaState;
-use crate::log::flusher::Flusher;
-use crate::log::folder::LogFolder;
+use crate::log::flusher_set::FlusherSet;
+use crate::log::folder_set::FolderSet;
+use crate::log::folder_set::opening::FolderSetConfig;
 use crate::metadata::command::BrokerRegistration;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::{Quorum, QuorumConfig};
@@ -63,8 +64,8 @@ impl StartedParts {
         self.form(&node).await?;
 
         self.health.starting("opening the logs");
-        let (local_partitions, logs_folder) = self.open_logs(&node.quorum, channel.clone()).await?;
-        let registration = registration.complete(&logs_folder);
+        let (local_partitions, log_folders) = self.open_logs(&node.quorum, channel.clone()).await?;
+        let registration = registration.complete(&log_folders);
         let local_groups = LocalGroups::default();
         let parts = AdminParts {
             groups: local_groups.clone(),
@@ -85,6 +86,8 @@ impl StartedParts {
         self.health.starting("registering with the controller");
         let epoch = self.register(&node, registration).await;
         local_partitions.set_broker_epoch(epoch);
+        local_partitions.report_lost_replicas().await;
+        folder::retry_while_full(&self.health, async || Ok(log_folders.note_loss_reported()?)).await?;
         // The coordinator follows which partitions this broker leads, so start it before the broker leads any.
         let groups = Coordinator::start(CoordinatorParts {
             config: self.config.clone(),
@@ -108,12 +111,10 @@ impl StartedParts {
         // Serve the fetches of followers before this broker can be elected leader of any partition.
         self.serve_kafka(&services, &self.config.replica_listener.clone(), true).await?;
         self.wait_for_logs(&local_partitions).await;
-        if logs_folder.is_offline() {
-            return Err(BrokerError::DiskFailed { path: self.folder.path().to_path_buf() });
-        }
+        self.check_log_folders()?;
         // Forget the loss only now. If a process ends while it recovers logs, the next one must distrust them as well.
         // It then reports the loss again, which costs a catch-up at most.
-        if logs_folder.may_have_lost_writes() && !logs_folder.forget_loss()? {
+        if !log_folders.forget_loss() {
             tracing::warn!(
                 "not every log could be recovered from a disk error: the next start will report the loss again"
             );
@@ -183,27 +184,34 @@ impl StartedParts {
         Ok(())
     }
 
-    /// Opens the folder of the partitions. Their logs are opened later, when the node follows the image.
+    /// Opens the log folders. Their logs are opened later, when the node follows the image.
     async fn open_logs(
         &mut self,
         quorum: &Quorum,
         controller: Arc<dyn ControllerChannel>,
-    ) -> Result<(LocalPartitions, LogFolder), BrokerError> {
+    ) -> Result<(LocalPartitions, FolderSet), BrokerError> {
         self.folder.begin_use()?;
-        let (path, clean) = (self.folder.path().to_path_buf(), self.folder.was_clean());
+        let config = FolderSetConfig {
+            data_dir: self.folder.path().to_path_buf(),
+            folders: self.config.log_folders().to_vec(),
+            node: self.config.node_id,
+            cluster: self.folder.cluster_id().unwrap_or_default(),
+            clean: self.folder.was_clean(),
+            free_space: self.free_space.clone(),
+        };
         let opened = async || {
-            let (path, free_space) = (path.clone(), self.free_space.clone());
-            let opened = tokio::task::spawn_blocking(move || LogFolder::open_sharing(&path, clean, free_space)).await;
+            let config = config.clone();
+            let opened = tokio::task::spawn_blocking(move || FolderSet::open(&config)).await;
             Ok(opened.map_err(|e| BrokerError::Runtime(io::Error::other(e)))??)
         };
-        let folder = folder::retry_while_full(&self.health, opened).await?;
+        let folders = folder::retry_while_full(&self.health, opened).await?;
         let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
-        let flusher = Flusher::start(threads);
+        let flusher = FlusherSet::start(&folders, threads);
         self.flusher = Some(flusher.clone());
         let local_partitions = LocalPartitions::new(LocalPartitionsParts {
             broker: self.config.node_id,
             quorum: quorum.clone(),
-            folder: folder.clone(),
+            folders: folders.clone(),
             flusher,
             controller,
             config: replica_config(&self.config),
@@ -211,8 +219,8 @@ impl StartedParts {
         });
         self.replicas.set(local_partitions.clone());
         self.local_partitions = Some(local_partitions.clone());
-        self.logs_folder = Some(folder.clone());
-        Ok((local_partitions, folder))
+        self.log_folders = Some(folders.clone());
+        Ok((local_partitions, folders))
     }
 
     /// Starts the session. Returns the broker epoch once this node's own image includes the registration.

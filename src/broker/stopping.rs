@@ -4,7 +4,7 @@
 use super::parts::StartedParts;
 use crate::cluster::session;
 use crate::ids::*;
-use crate::log::flusher::Flusher;
+use crate::log::flusher_set::FlusherSet;
 use crate::metadata::image::Image;
 use crate::metadata::intent::{ControllerChannel, Intent};
 use crate::metadata::quorum::Quorum;
@@ -45,7 +45,7 @@ impl StartedParts {
             let flusher = self.flusher;
             let closing = tokio::task::spawn_blocking(move || {
                 let closed = local_partitions.close();
-                flusher.inspect(Flusher::stop);
+                flusher.inspect(FlusherSet::stop);
                 closed
             });
             closed = closing.await.unwrap_or(false);

@@ -1,4 +1,4 @@
-//! `highwater broker`: list, drain, undrain, remove.
+//! `highwater broker`: list, disks, drain, undrain, remove.
 
 use super::cluster_access::{BrokersClient, ClusterAccess, ReassignmentsClient, call_error};
 use super::output::{self, Format, Table, or_dash};
@@ -21,6 +21,7 @@ const FAILURES_MAX: u32 = 10;
 #[command(after_help = "\
 Examples:
   highwater broker list
+  highwater broker disks
   highwater broker drain 3        move leadership away; the broker keeps its replicas in sync
   highwater broker undrain 3
   highwater broker remove 3       move its replicas to other brokers, then remove it
@@ -34,6 +35,8 @@ pub struct Broker {
 enum Command {
     /// List the brokers with their state, and the numbers of partitions that they lead and host
     List,
+    /// List the log folders of all brokers: online, full or offline, with their space and replicas
+    Disks,
     /// Move leadership away from a broker, and place no new replicas on it, until it is undrained
     Drain { broker: i32 },
     /// Let a drained broker lead partitions and get new replicas again
@@ -60,6 +63,7 @@ pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyh
     let mut brokers = access.brokers().await?;
     match broker.command {
         Command::List => list(&mut brokers, format).await,
+        Command::Disks => super::disks::list(access, format).await,
         Command::Drain { broker } => set_draining(&mut brokers, broker, true, format).await,
         Command::Undrain { broker } => set_draining(&mut brokers, broker, false, format).await,
         Command::Remove { broker, cancel: true, .. } => cancel(access, &mut brokers, broker, format).await,

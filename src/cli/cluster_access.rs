@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn options_win_over_the_dev_cluster_and_that_over_the_defaults() {
-        let dev = ClusterFile { nodes: 2, port: 19_092, set: Default::default(), racks: Vec::new() };
+        let dev = ClusterFile { nodes: 2, port: 19_092, set: Default::default(), racks: Vec::new(), disks: None };
         assert_eq!(ClusterAccess::resolve(&global(None), None).admin, ["127.0.0.1:9094"]);
         let found = ClusterAccess::resolve(&global(None), Some(&dev));
         assert_eq!(found.admin, ["127.0.0.1:19094", "127.0.0.1:19104"]);

@@ -79,6 +79,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::SetDraining { .. }
         | Intent::MoveAway { .. }
         | Intent::DescribeQuorum
+        | Intent::ReportLoss { .. }
         | Intent::ReportDamage { .. } => true,
         Intent::CreateTopics { validate_only, .. } | Intent::CreatePartitions { validate_only, .. } => *validate_only,
         Intent::AlterIsr { .. }

@@ -41,6 +41,9 @@ pub fn parts(intent: Intent) -> Vec<Intent> {
         Intent::AlterReassignments { wishes, keep_replication_factor } => {
             in_parts(wishes, |wishes| Intent::AlterReassignments { wishes, keep_replication_factor })
         }
+        Intent::ReportLoss { broker, epoch, reports } => {
+            in_parts(reports, |reports| Intent::ReportLoss { broker, epoch, reports })
+        }
         Intent::ReportDamage { broker, epoch, reports } => {
             in_parts(reports, |reports| Intent::ReportDamage { broker, epoch, reports })
         }

@@ -151,13 +151,20 @@ const WORKING: &[Definition] = &[
     int("group.max.session.timeout.ms", "1800000", 1, I32, "The longest session timeout a member may ask for."),
     int("group.max.size", "5000", 1, I32, "The most members one group may have, 5000 at most (Kafka: without limit)."),
     int("group.min.session.timeout.ms", "6000", 1, I32, "The shortest session timeout a member may ask for."),
+    int(
+        "highwater.disk.reserve.bytes",
+        "-1",
+        -1,
+        i64::MAX,
+        "Free bytes below which a log folder refuses records; -1 means 1 % of its disk, at most 1 GiB.",
+    ),
     one_of(
         "highwater.durability",
         "sync",
         super::topic::DURABILITIES,
         "When a replica counts a record as held: after fdatasync (sync), or once in the page cache.",
     ),
-    int("highwater.flush.threads", "4", 1, 64, "Threads that fdatasync dirty logs in parallel."),
+    int("highwater.flush.threads", "4", 1, 64, "Threads that fdatasync dirty logs in parallel, for each log folder."),
     int("highwater.group.lag.interval.ms", "5000", 500, 3_600_000, "How often the lag of consumer groups is measured."),
     int(
         "highwater.group.lag.metrics.max",
@@ -345,7 +352,7 @@ const WORKING: &[Definition] = &[
         "9223372036854775807",
         1,
         i64::MAX,
-        "Accepted for compatibility; a broker has one log folder, and moves nothing between several.",
+        "Bytes a second that a broker copies between its log folders, over all moves.",
     ),
     int("replica.fetch.max.bytes", "1048576", 1_024, I32, "Bytes a follower fetches per partition."),
     int("replica.fetch.response.max.bytes", "10485760", 1_024, I32, "Bytes a follower fetches at a time."),
@@ -399,8 +406,9 @@ pub fn defined(name: &str) -> &'static Definition {
 pub const CLUSTER_WIDE: [&str; 3] = ["highwater.durability", "min.insync.replicas", "unclean.leader.election.enable"];
 
 /// Broker configs that can be changed while brokers run, in addition to the defaults of topic configs.
-pub const DYNAMIC: [&str; 10] = [
+pub const DYNAMIC: [&str; 11] = [
     "follower.replication.throttled.rate",
+    "highwater.disk.reserve.bytes",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",

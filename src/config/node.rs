@@ -22,6 +22,8 @@ pub struct ListenerConfig {
 pub struct NodeConfig {
     pub node_id: BrokerId,
     pub data_dir: PathBuf,
+    /// The folders for the logs of partitions. If there are none, the logs lie in `data_dir`.
+    pub log_dirs: Vec<PathBuf>,
     pub is_broker: bool,
     pub is_controller: bool,
     pub rack: Option<String>,
@@ -35,7 +37,9 @@ pub struct NodeConfig {
     pub kafka: BrokerConfigs,
 }
 
-const TOP_KEYS: [&str; 5] = ["node_id", "data_dir", "roles", "rack", "controllers"];
+/// Each log folder has threads of its own, and a share of the open files.
+const LOG_DIRS_MAX: usize = 64;
+const TOP_KEYS: [&str; 6] = ["node_id", "data_dir", "log_dirs", "roles", "rack", "controllers"];
 const FIXED_LISTENERS: [(&str, u16); 3] =
     [("replica_listener", 9095), ("cluster_listener", 9093), ("admin_listener", 9094)];
 /// Variables that belong to the command line and the log, and not to the node's configuration.
@@ -73,6 +77,11 @@ impl NodeConfig {
             flat.insert(if known { key.clone() } else { format!("kafka.{key}") }, value.clone());
         }
         assemble(flat)
+    }
+
+    /// Returns the folders that hold the logs of partitions: at least one.
+    pub fn log_folders(&self) -> &[PathBuf] {
+        if self.log_dirs.is_empty() { std::slice::from_ref(&self.data_dir) } else { &self.log_dirs }
     }
 }
 
@@ -192,6 +201,7 @@ fn assemble(mut flat: FlatKeys) -> Result<NodeConfig, ConfigError> {
     Ok(NodeConfig {
         node_id: BrokerId(node_id),
         data_dir: PathBuf::from(data_dir),
+        log_dirs: log_dirs(&flat.remove("log_dirs").unwrap_or_default())?,
         is_broker,
         is_controller,
         rack: flat.remove("rack").filter(|rack| !rack.is_empty()),
@@ -202,6 +212,20 @@ fn assemble(mut flat: FlatKeys) -> Result<NodeConfig, ConfigError> {
         controllers,
         kafka,
     })
+}
+
+fn log_dirs(list: &str) -> Result<Vec<PathBuf>, ConfigError> {
+    let mut found = Vec::new();
+    for path in list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(PathBuf::from) {
+        if found.contains(&path) {
+            return Err(ConfigError(format!("log_dirs: {} is listed twice", path.display())));
+        }
+        if found.len() == LOG_DIRS_MAX {
+            return Err(ConfigError(format!("log_dirs: a node has at most {LOG_DIRS_MAX} log folders")));
+        }
+        found.push(path);
+    }
+    Ok(found)
 }
 
 fn roles(text: &str) -> Result<(bool, bool), ConfigError> {

@@ -19,7 +19,7 @@ impl NodeConfig {
             ("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")),
             ("listener.security.protocol.map", protocols.collect::<Vec<_>>().join(",")),
             ("listeners", listeners(|one| &one.bind)),
-            ("log.dirs", self.data_dir.display().to_string()),
+            ("log.dirs", self.log_folders().iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(",")),
             ("node.id", self.node_id.to_string()),
             (
                 "process.roles",

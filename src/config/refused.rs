@@ -15,11 +15,11 @@ pub(super) const FAMILIES: &[Family] = &[
     },
     Family { doc: "The node's rack: set rack in the node's configuration.", configs: &[("broker.rack", "", TEXT)] },
     Family {
-        doc: "The node's folder: set data_dir in the node's configuration. A node has one.",
+        doc: "The node's folders: set data_dir in the node's configuration, and log_dirs for several disks.",
         configs: &[("log.dir", "/tmp/kafka-logs", LIST), ("log.dirs", "", LIST), ("metadata.log.dir", "", TEXT)],
     },
     Family {
-        doc: "Folders that take no new partitions. A node has one folder: `highwater broker drain` keeps partitions off it.",
+        doc: "Folders that take no new partitions. `highwater broker drain` keeps partitions off a whole node.",
         configs: &[("cordoned.log.dirs", "", LIST)],
     },
     Family {

@@ -140,7 +140,12 @@ impl Controller {
                 Ok((image.index, IntentAnswer::Voters(result)))
             }
             Intent::ReportDamage { broker, epoch, reports } => {
-                self.commit_results(&image, isr_change::plan_damage(broker, epoch, reports)).await
+                let plan = isr_change::plan_damage(reports, |reports| Command::ReportDamage { broker, epoch, reports });
+                self.commit_results(&image, plan).await
+            }
+            Intent::ReportLoss { broker, epoch, reports } => {
+                let plan = isr_change::plan_damage(reports, |reports| Command::ReportLoss { broker, epoch, reports });
+                self.commit_results(&image, plan).await
             }
         }
     }

@@ -209,6 +209,7 @@ mod tests {
         let config = NodeConfig {
             node_id: BrokerId(1),
             data_dir: folder.path().into(),
+            log_dirs: Vec::new(),
             is_broker: true,
             is_controller: true,
             rack: None,

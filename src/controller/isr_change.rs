@@ -31,8 +31,8 @@ pub fn plan(image: &Image, broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<
     Plan { commands: packer.into_commands(|proposals| Command::AlterIsr { broker, epoch, proposals }), items }
 }
 
-/// Packs reports of damaged replicas into commands. `apply` checks each report.
-pub fn plan_damage(broker: BrokerId, epoch: BrokerEpoch, reports: Vec<DamageReport>) -> Plan<()> {
+/// Packs reports of damaged or lost replicas into commands. `apply` checks each report.
+pub fn plan_damage(reports: Vec<DamageReport>, command: impl Fn(Vec<DamageReport>) -> Command) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let items = reports
         .into_iter()
@@ -41,7 +41,7 @@ pub fn plan_damage(broker: BrokerId, epoch: BrokerEpoch, reports: Vec<DamageRepo
             Err(_) => Item::Decided(Err(IntentError::InvalidRequest("the report is too large".to_string()))),
         })
         .collect();
-    Plan { commands: packer.into_commands(|reports| Command::ReportDamage { broker, epoch, reports }), items }
+    Plan { commands: packer.into_commands(command), items }
 }
 
 #[cfg(test)]

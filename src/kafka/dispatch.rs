@@ -86,6 +86,7 @@ pub fn start(
         OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
         DESCRIBE_CONFIGS => later!(DescribeConfigsRequest, configs::describe::handle),
         ALTER_CONFIGS => later!(AlterConfigsRequest, configs::replace::handle),
+        ALTER_REPLICA_LOG_DIRS => later!(AlterReplicaLogDirsRequest, cluster::alter_log_dirs::handle),
         DESCRIBE_LOG_DIRS if version == cluster::log_dirs::WITH_CORDONED => {
             let request = codec::decode_request::<DescribeLogDirsRequest>(key, version - 1, body)?;
             Started::Later(Box::pin(async move {

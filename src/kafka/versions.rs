@@ -46,6 +46,7 @@ pub const WRITE_TXN_MARKERS: i16 = 27;
 pub const TXN_OFFSET_COMMIT: i16 = 28;
 pub const DESCRIBE_CONFIGS: i16 = 32;
 pub const ALTER_CONFIGS: i16 = 33;
+pub const ALTER_REPLICA_LOG_DIRS: i16 = 34;
 pub const DESCRIBE_LOG_DIRS: i16 = 35;
 pub const CREATE_PARTITIONS: i16 = 37;
 pub const DELETE_GROUPS: i16 = 42;
@@ -104,6 +105,7 @@ pub const TABLE: &[Api] = &[
     both(OFFSET_FOR_LEADER_EPOCH, 2, 4),
     client(DESCRIBE_CONFIGS, 1, 4),
     client(ALTER_CONFIGS, 0, 2),
+    client(ALTER_REPLICA_LOG_DIRS, 1, 2),
     client(DESCRIBE_LOG_DIRS, 1, 5),
     client(CREATE_PARTITIONS, 0, 3),
     client(DELETE_GROUPS, 0, 2),

@@ -215,7 +215,11 @@ impl PartitionLog {
     ) -> io::Result<()> {
         // Ask even where blocks are reserved already. A full disk then refuses the appends to all logs at once, and not
         // to one log after another.
-        self.context.free_space.ask(length)?;
+        // Markers may take the reserve, because an open transaction holds up its readers.
+        match self.may_use_reserve || headers.iter().all(|header| header.is_control()) {
+            true => self.context.free_space.ask(length)?,
+            false => self.context.free_space.ask_above_reserve(length)?,
+        }
         if self.must_roll(length, headers, now_ms) {
             self.roll()?;
         }
@@ -264,14 +268,14 @@ impl PartitionLog {
             false => reserved.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX),
         };
         let wanted = (reserved + ahead).min(self.segment_bytes()).max(end);
-        let ask = |bytes| self.context.free_space.ask(bytes);
-        match ask(wanted - reserved).and_then(|()| file.preallocate(reserved, wanted - reserved)) {
+        let space = &self.context.free_space;
+        match space.ask_above_reserve(wanted - reserved).and_then(|()| file.preallocate(reserved, wanted - reserved)) {
             Ok(()) => {
                 self.writer.reserved = wanted;
                 Ok(())
             }
-            Err(error) if disk::is_full(&error) && wanted > end => {
-                ask(end - reserved)?;
+            Err(error) if disk::is_full(&error) => {
+                space.ask(end - reserved)?;
                 file.preallocate(reserved, end - reserved)?;
                 self.writer.reserved = end;
                 Ok(())

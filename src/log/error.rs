@@ -74,6 +74,10 @@ pub enum FolderError {
     InUse { path: PathBuf },
     #[error("{path}: this log is open already")]
     AlreadyOpen { path: PathBuf },
+    #[error("the log folder {path} is offline")]
+    Offline { path: PathBuf },
+    #[error("the log folder {path} {reason}")]
+    Misconfigured { path: PathBuf, reason: String },
 }
 
 impl FolderError {
@@ -82,7 +86,25 @@ impl FolderError {
         match self {
             FolderError::Io { source, .. } => disk::is_transient(source),
             FolderError::AlreadyOpen { .. } => true,
-            FolderError::Damaged { .. } | FolderError::InUse { .. } => false,
+            FolderError::Damaged { .. }
+            | FolderError::InUse { .. }
+            | FolderError::Offline { .. }
+            | FolderError::Misconfigured { .. } => false,
         }
     }
+}
+
+/// The reasons for which a replica does not move to another log folder.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveError {
+    #[error("{0} is not among this broker's log_dirs")]
+    UnknownFolder(PathBuf),
+    #[error("the replica has {bytes} bytes, but {path} has room for only {room}")]
+    NoRoom { path: PathBuf, bytes: u64, room: u64 },
+    #[error("the move was cancelled, or the replica is no longer served here")]
+    Cancelled,
+    #[error("a file of the log is missing or too short")]
+    Changed,
+    #[error(transparent)]
+    Folder(#[from] FolderError),
 }

@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
 pub(super) mod context;
+mod copies;
 pub(super) mod high_watermarks;
 pub(super) mod open_files;
 pub(super) mod open_logs;
@@ -40,7 +41,11 @@ const TOPIC_NAME_CHARS: usize = 170;
 const FOLDER_BYTES: u64 = 16 * 1024;
 /// The folder with the partitions' folders, within a node's data folder.
 pub(super) const PARTITIONS: &str = "partitions";
-const LOSS_MARKER: &str = ".lossy";
+pub(super) const LOSS_MARKER: &str = ".lossy";
+/// The file that tells this folder from the node's other log folders.
+pub(super) const IDENTITY_FILE: &str = "folder.json";
+/// Ends the name of a replica's folder that is still being copied from another log folder.
+const COPY_SUFFIX: &str = ".future";
 /// Open files that are left for other uses than logs: sockets, the metadata store, temporary files.
 const OTHER_FILES_MIN: u64 = 1024;
 
@@ -88,12 +93,7 @@ impl LogFolder {
     /// As [`LogFolder::open`], on a disk whose free space is shared: logs grow only by the bytes that `free_space`
     /// grants.
     pub fn open_sharing(path: &Path, clean: bool, free_space: Arc<FreeSpace>) -> Result<LogFolder, FolderError> {
-        let limit = disk::raise_open_files_limit().unwrap_or_else(|error| {
-            tracing::warn!(%error, "the limit on open files cannot be raised");
-            OTHER_FILES_MIN
-        });
-        let for_logs = limit.saturating_sub(OTHER_FILES_MIN).max(limit / 4);
-        Self::open_with(path, clean, usize::try_from(for_logs).unwrap_or(usize::MAX).min(OPEN_FILES_MAX), free_space)
+        Self::open_with(path, clean, open_files_max(), free_space)
     }
 
     /// As [`LogFolder::open_sharing`], with the caller's own bound on open files.
@@ -119,6 +119,7 @@ impl LogFolder {
             shared_sync: SharedSync::open(&path).map_err(failed)?,
             free_space,
             offline: AtomicBool::new(false),
+            went_offline: Default::default(),
             loss_marker,
         };
         let (mut names, mut strays) = (BTreeMap::new(), Strays::default());
@@ -131,6 +132,7 @@ impl LogFolder {
                     let bytes = disk::bytes_in(&path.join(&entry.name)).unwrap_or_default();
                     strays.add(entry.name, Stray { since_ms, bytes });
                 }
+                _ if entry.name.starts_with(IDENTITY_FILE) || entry.name.ends_with(COPY_SUFFIX) => {}
                 _ if entry.name.starts_with('.') || entry.name.starts_with(high_watermarks::FILE_NAME) => {}
                 _ => tracing::warn!(
                     folder = %path.display(), name = entry.name,
@@ -158,6 +160,17 @@ impl LogFolder {
     /// Opens or creates one partition's log, and recovers it if the last stop was not clean. A partition has one open
     /// log at a time: the earlier one must have been dropped.
     pub fn log(&self, id: TopicPartition, topic: &str, config: LogConfig) -> Result<PartitionLog, FolderError> {
+        self.open_log(id, topic, config, self.inner.clean)
+    }
+
+    /// As [`LogFolder::log`]. `clean` says that this log was closed cleanly.
+    pub(super) fn open_log(
+        &self,
+        id: TopicPartition,
+        topic: &str,
+        config: LogConfig,
+        clean: bool,
+    ) -> Result<PartitionLog, FolderError> {
         let known = self.inner.names.lock().get(&id).cloned();
         let name = known.clone().unwrap_or_else(|| folder_name(topic, id));
         let folder: Arc<Path> = self.inner.path.join(&name).into();
@@ -172,11 +185,9 @@ impl LogFolder {
         }
         let context = self.inner.context.clone();
         let opened =
-            recovery::open(id, &folder, &context, &config, self.inner.clean, clock::wall_ms()).map_err(|error| {
-                match error {
-                    ReadError::Disk(source) => failed(source),
-                    other => FolderError::Damaged { path: folder.to_path_buf(), reason: other.to_string() },
-                }
+            recovery::open(id, &folder, &context, &config, clean, clock::wall_ms()).map_err(|error| match error {
+                ReadError::Disk(source) => failed(source),
+                other => FolderError::Damaged { path: folder.to_path_buf(), reason: other.to_string() },
             })?;
         self.inner.unrecovered.lock().remove(&id);
         let mut log = PartitionLog::new(folder, context, config, opened);
@@ -191,11 +202,26 @@ impl LogFolder {
     /// were deleted while this node was running. The log must have been dropped. A folder that is not there is no
     /// error.
     pub fn delete(&self, id: TopicPartition) -> Result<(), FolderError> {
-        let Some((_, path)) = self.closed(id)? else { return Ok(()) };
-        let failed = |source| FolderError::Io { path: path.clone(), source };
-        self.inner.context.remover.remove_later(&path).map_err(failed)?;
+        self.delete_all(&[id])
+    }
+
+    /// As [`LogFolder::delete`] for many partitions, with one sync for all. Goes on after an error, and returns the
+    /// first.
+    pub fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+        let renamed: Vec<_> = ids.iter().filter(|id| self.holds(**id)).map(|id| self.rename_deleted(*id)).collect();
+        if !renamed.is_empty() {
+            disk::sync_dir(self.path()).map_err(|source| FolderError::Io { path: self.path().into(), source })?;
+        }
+        // Files go only now. Otherwise a power cut could bring a folder back under its old name, with half its files.
+        renamed.iter().flatten().flatten().for_each(|aside| self.inner.context.remover.remove(aside.clone()));
+        renamed.into_iter().try_for_each(|outcome| outcome.map(drop))
+    }
+
+    fn rename_deleted(&self, id: TopicPartition) -> Result<Option<PathBuf>, FolderError> {
+        let Some((_, path)) = self.closed(id)? else { return Ok(None) };
+        let aside = remover::rename_aside(&path).map_err(|source| FolderError::Io { path, source })?;
         self.forget(id);
-        disk::sync_dir(&self.inner.path).map_err(failed)
+        Ok(aside)
     }
 
     /// Sets aside the folder of a partition that the cluster does not know any more: it is kept for a grace time under
@@ -266,6 +292,34 @@ impl LogFolder {
         self.inner.context.offline.load(Ordering::Relaxed)
     }
 
+    /// Takes the folder offline for the rest of this run.
+    pub fn go_offline(&self, error: &dyn std::fmt::Display) {
+        if !self.is_offline() {
+            tracing::error!(
+                folder = %self.path().display(), %error,
+                "the log folder goes offline; replace the disk and restart the node"
+            );
+        }
+        self.inner.context.go_offline();
+    }
+
+    /// Resolves once the folder is offline.
+    pub async fn until_offline(&self) {
+        let notified = self.inner.context.went_offline.notified();
+        if !self.is_offline() {
+            notified.await;
+        }
+    }
+
+    /// Whether the partition has a folder here.
+    pub fn holds(&self, id: TopicPartition) -> bool {
+        self.inner.names.lock().contains_key(&id)
+    }
+
+    pub(super) fn free_space(&self) -> &FreeSpace {
+        &self.inner.context.free_space
+    }
+
     /// Whether an earlier run had a disk error. Bytes that it took for durable may be lost, so the registration must
     /// say so (replication.md, rules 9 and 19), and every log is recovered.
     pub fn may_have_lost_writes(&self) -> bool {
@@ -320,6 +374,16 @@ impl LogFolder {
     }
 }
 
+/// Raises the process's limit on open files, and returns how many all logs together may have open.
+pub(super) fn open_files_max() -> usize {
+    let limit = disk::raise_open_files_limit().unwrap_or_else(|error| {
+        tracing::warn!(%error, "the limit on open files cannot be raised");
+        OTHER_FILES_MIN
+    });
+    let for_logs = limit.saturating_sub(OTHER_FILES_MIN).max(limit / 4);
+    usize::try_from(for_logs).unwrap_or(usize::MAX).min(OPEN_FILES_MAX)
+}
+
 /// "orders-3.0123456789abcdef0123456789abcdef"
 fn folder_name(topic: &str, id: TopicPartition) -> String {
     // Topic names are ASCII letters, digits and ". _ -". Other characters do not reach the disk.
@@ -339,7 +403,7 @@ pub(super) fn is_partition_folder(path: &Path) -> bool {
     parse_name(name).is_some()
 }
 
-fn parse_name(name: &str) -> Option<TopicPartition> {
+pub(super) fn parse_name(name: &str) -> Option<TopicPartition> {
     let (shown, topic) = name.rsplit_once('.')?;
     let (_, partition) = shown.rsplit_once('-')?;
     let is_ours = topic.len() == 32 && topic.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));

@@ -25,7 +25,8 @@
 //! | `epochs`, `producers`, `producer_snapshot` | leader epochs; the last batches of idempotent producers |
 //! | `transactions/` | the last stable offset, and the index of aborted transactions |
 //! | `segment/` | one segment, its indexes, and passes over its batches; knows nothing of the log that owns it |
-//! | `folder/` | one data folder: its logs, and the open files, free space and errors that they share |
+//! | `folder/` | one log folder: its logs, and the open files, free space and errors that they share |
+//! | `folder_set/`, `flusher_set` | all folders of a node: placement, failures, moves |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
 //! | `config`, `error` | the configs and errors of a log |
 
@@ -53,7 +54,9 @@ pub mod damage;
 pub mod error;
 pub mod flush;
 pub mod flusher;
+pub mod flusher_set;
 pub mod folder;
+pub mod folder_set;
 pub mod inspect;
 pub mod partition_log;
 pub mod patch;

@@ -65,6 +65,8 @@ pub struct PartitionLog {
     /// The active segment was checked at the opening, so the files of an earlier clean close are gone.
     pub(super) was_recovered: bool,
     pub(super) offline: bool,
+    /// Appends may take the reserve of the disk.
+    pub(super) may_use_reserve: bool,
     /// The known damage with the lowest offset.
     pub(super) damage: Option<Damage>,
     pub(super) patches: Patches,
@@ -166,6 +168,7 @@ impl PartitionLog {
             folder_name_unsynced: false,
             was_recovered: recovered_length.is_some(),
             offline: false,
+            may_use_reserve: false,
             damage,
             patches: Patches::default(),
             _open_guard: None,
@@ -199,6 +202,10 @@ impl PartitionLog {
     /// Takes over changed configs. Appends obey them at once, and retention in its next pass.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
+    }
+    /// Lets appends go on in the reserve of a full disk.
+    pub fn allow_reserve(&mut self) {
+        self.may_use_reserve = true;
     }
     /// The folder that holds the log's files.
     pub fn folder(&self) -> &Path {

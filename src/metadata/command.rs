@@ -88,6 +88,13 @@ pub enum Command {
         epoch: BrokerEpoch,
         reports: Vec<DamageReport>,
     },
+    /// Reports replicas that were lost with a log folder. Unlike a damaged replica, even the last one leaves the ISR.
+    /// Known since 0.2.0.
+    ReportLoss {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        reports: Vec<DamageReport>,
+    },
 }
 
 /// A new target for one partition's replicas.

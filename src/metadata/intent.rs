@@ -94,6 +94,13 @@ pub enum Intent {
         epoch: BrokerEpoch,
         reports: Vec<DamageReport>,
     },
+    /// Reports replicas that were lost with a log folder. Unlike a damaged replica, even the last one leaves the ISR.
+    /// Known since 0.2.0.
+    ReportLoss {
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        reports: Vec<DamageReport>,
+    },
 }
 
 /// A requested move of one partition.

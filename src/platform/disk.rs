@@ -139,6 +139,12 @@ pub fn file_number(path: &Path) -> io::Result<u64> {
     Ok(fs::metadata(path)?.ino())
 }
 
+/// Returns a number that is the same for all paths on one file system.
+pub fn file_system_number(path: &Path) -> io::Result<u64> {
+    use std::os::unix::fs::MetadataExt;
+    Ok(fs::metadata(path)?.dev())
+}
+
 pub fn exists(path: &Path) -> bool {
     path.exists()
 }

@@ -61,7 +61,7 @@ impl Settings {
 }
 
 /// Returns the brokers that cannot copy a compacted log. They still wait for their upgrade.
-fn old_brokers(image: &Image) -> Vec<BrokerId> {
+pub(super) fn old_brokers(image: &Image) -> Vec<BrokerId> {
     let is_old = |version: &str| release(version) < Some(KNOWS_GAPS);
     let old = image.brokers.iter().filter(|(_, broker)| is_old(&broker.registration.version));
     old.map(|(id, _)| *id).collect()

@@ -7,7 +7,7 @@ use super::gauges::Gauges;
 use super::leader::isr::Peers;
 use super::throttle::TokenBucket;
 use crate::ids::*;
-use crate::log::flusher::Flusher;
+use crate::log::flusher_set::FlusherSet;
 use crate::metadata::image::Image;
 use crate::platform::clock;
 use arc_swap::ArcSwap;
@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 pub(super) struct ReplicaContext {
     pub broker: BrokerId,
     pub config: ReplicaConfig,
-    pub flusher: Flusher,
+    pub flusher: FlusherSet,
     /// The image that the partitions act on. It is never older than an image that any of them has seen.
     pub image: ArcSwap<Image>,
     pub gauges: Gauges,
@@ -41,11 +41,16 @@ pub(super) struct ReplicaContext {
 }
 
 impl ReplicaContext {
-    pub fn new(broker: BrokerId, config: ReplicaConfig, flusher: Flusher, image: Arc<Image>) -> Arc<ReplicaContext> {
+    pub fn new(
+        broker: BrokerId,
+        config: ReplicaConfig,
+        flusher: impl Into<FlusherSet>,
+        image: Arc<Image>,
+    ) -> Arc<ReplicaContext> {
         Arc::new(ReplicaContext {
             broker,
             config,
-            flusher,
+            flusher: flusher.into(),
             image: ArcSwap::new(image),
             gauges: Gauges::default(),
             contacts: Contacts::default(),

@@ -11,12 +11,13 @@ use super::proposals::send_proposals;
 use super::reconcile::Reconciler;
 use super::registry::{LeadershipListener, PartitionRegistry};
 use super::upkeep;
+use super::{folder_moves, folder_watch};
 use crate::config::node::NodeConfig;
 use crate::ids::*;
 use crate::log::close_many::close_all;
-use crate::log::flusher::Flusher;
-use crate::log::folder::LogFolder;
+use crate::log::flusher_set::FlusherSet;
 use crate::log::folder::strays::StrayTotals;
+use crate::log::folder_set::FolderSet;
 use crate::metadata::image::Image;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
@@ -33,8 +34,8 @@ use tokio::task::JoinSet;
 pub struct LocalPartitionsParts {
     pub broker: BrokerId,
     pub quorum: Quorum,
-    pub folder: LogFolder,
-    pub flusher: Flusher,
+    pub folders: FolderSet,
+    pub flusher: FlusherSet,
     pub controller: Arc<dyn ControllerChannel>,
     pub config: ReplicaConfig,
     /// The node's own configuration. Its Kafka-named configs are the defaults of topic configs.
@@ -54,7 +55,7 @@ impl LocalPartitions {
         let image = parts.quorum.image();
         let node = ReplicaContext::new(parts.broker, parts.config, parts.flusher, image);
         let (queues, receivers) = TaskQueues::new();
-        let registry = PartitionRegistry::new(node, queues, parts.quorum, parts.folder, parts.controller, parts.node);
+        let registry = PartitionRegistry::new(node, queues, parts.quorum, parts.folders, parts.controller, parts.node);
         LocalPartitions { registry: Arc::new(registry), receivers: Arc::new(Mutex::new(Some(receivers))) }
     }
 
@@ -74,6 +75,12 @@ impl LocalPartitions {
         self.registry.ready.subscribe()
     }
 
+    /// Returns once the controller relies on no replica that was lost with a log folder. Must be called after the
+    /// registration and before `run`, which makes empty logs for such replicas.
+    pub async fn report_lost_replicas(&self) {
+        folder_watch::report_lost_at_start(&self.registry).await;
+    }
+
     /// Follows the image until told to stop. Opens logs, makes partitions leaders or followers, drops deleted ones,
     /// proposes ISR changes, applies retention and stores high watermarks. Runs once.
     pub async fn run(&self, mut stop: watch::Receiver<bool>) {
@@ -87,6 +94,10 @@ impl LocalPartitions {
         tasks.spawn(compaction::compact(registry.clone()));
         tasks.spawn(integrity::watch_over(registry.node.clone(), registry.controller.clone(), integrity_events));
         tasks.spawn(integrity::scrub(registry.clone()));
+        tasks.spawn(folder_moves::run(registry.clone()));
+        for number in 0..registry.folders.members().len() {
+            tasks.spawn(folder_watch::watch(registry.clone(), number));
+        }
         let mut reconciler = Reconciler::new(registry.clone(), Fetchers::new(registry.node.clone())).await;
         tokio::select! {
             () = reconciler.follow_image() => {}
@@ -105,13 +116,13 @@ impl LocalPartitions {
         self.registry.all()
     }
 
-    pub fn folder(&self) -> &LogFolder {
-        &self.registry.folder
+    pub fn folders(&self) -> &FolderSet {
+        &self.registry.folders
     }
 
     /// Folders of unknown partitions that are kept for a grace time.
     pub fn stray_totals(&self) -> StrayTotals {
-        self.registry.folder.stray_totals()
+        self.registry.folders.stray_totals()
     }
 
     /// How many partitions have a replica here.
@@ -159,7 +170,11 @@ impl LocalPartitions {
     pub fn close(&self) -> bool {
         self.registry.store_high_watermarks();
         let mut logs: Vec<_> = self.all().iter().filter_map(|partition| partition.stop_and_take_log()).collect();
-        close_all(&mut logs) && *self.registry.ready.borrow() && self.registry.failed_opens.load(Ordering::Relaxed) == 0
+        close_all(&mut logs)
+            && !self.registry.folders.is_offline()
+            && self.registry.folders.note_failures().is_ok()
+            && *self.registry.ready.borrow()
+            && self.registry.failed_opens.load(Ordering::Relaxed) == 0
     }
 }
 

@@ -20,6 +20,7 @@
 //! | `reconcile/` | follows the metadata image |
 //! | `local_partitions`, `registry` | all partitions of this node; `context` is the state that they share |
 //! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
+//! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
 //! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
 //! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
 
@@ -29,6 +30,8 @@ mod contact;
 mod context;
 pub mod error;
 mod fetch;
+mod folder_moves;
+mod folder_watch;
 pub mod gauges;
 #[cfg(test)]
 mod golden;

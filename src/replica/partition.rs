@@ -16,10 +16,11 @@ use super::status::{PartitionStatus, RoleSnapshot};
 use super::watcher::{Watcher, Watchers};
 use crate::config::topic::{Durability, TopicConfig};
 use crate::ids::*;
+use crate::log::flusher::Flusher;
 use crate::log::partition_log::PartitionLog;
 use crate::metadata::command::IsrProposal;
 use parking_lot::{Condvar, Mutex};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
 
@@ -28,6 +29,7 @@ mod check;
 mod compaction;
 mod deletion;
 pub(super) mod flush;
+mod folder_move;
 mod follow;
 mod nearby;
 mod offsets;
@@ -39,6 +41,9 @@ mod roles;
 pub(super) mod state;
 pub(super) mod suspicion;
 mod transactions;
+
+/// Topics that may grow into the reserve of a full disk, so that consumers can commit and transactions can end.
+const TOPICS_IN_RESERVE: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
 /// One partition hosted on this node.
 ///
@@ -54,6 +59,8 @@ pub struct Partition {
     queues: Arc<TaskQueues>,
     me: Weak<Partition>,
     state: Mutex<PartitionState>,
+    /// The number of the flusher of the log's folder.
+    flusher_number: AtomicUsize,
     queued_for_flush: AtomicBool,
     queued_for_tick: AtomicBool,
     /// Notified when a flush of this log ends.
@@ -80,11 +87,15 @@ impl Partition {
         queues: Arc<TaskQueues>,
         id: TopicPartition,
         topic: Arc<str>,
-        log: PartitionLog,
+        mut log: PartitionLog,
         known: Offset,
         config: &TopicConfig,
     ) -> Arc<Partition> {
+        if TOPICS_IN_RESERVE.contains(&&*topic) {
+            log.allow_reserve();
+        }
         Arc::new_cyclic(|me| Partition {
+            flusher_number: AtomicUsize::new(node.flusher.number_for(&log)),
             id,
             topic,
             node,
@@ -174,10 +185,14 @@ impl Partition {
     fn queue_for_flush(&self) {
         if !self.queued_for_flush.swap(true, Ordering::AcqRel)
             && let Some(me) = self.me.upgrade()
-            && !self.node.flusher.enqueue(me)
+            && !self.flusher().enqueue(me)
         {
             self.no_flush_follows();
         }
+    }
+
+    fn flusher(&self) -> &Flusher {
+        self.node.flusher.get(self.flusher_number.load(Ordering::Relaxed))
     }
 
     /// Releases the tasks that wait for a flush, because the flusher has stopped and no flush follows.

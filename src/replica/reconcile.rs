@@ -15,6 +15,7 @@ use self::folders::{delete_folders, is_assigned, set_strays_aside};
 use self::opening::{Job, Opened, Opener};
 use self::role_changes::apply_all;
 use super::fetch::fetchers::Fetchers;
+use super::folder_watch::report_lost;
 use super::integrity::report_failed_opens;
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
@@ -36,6 +37,7 @@ use tokio::task::JoinSet;
 mod affected;
 mod failed_opens;
 pub(super) mod folders;
+mod offline;
 mod opening;
 mod role_changes;
 
@@ -59,7 +61,7 @@ pub(super) struct Reconciler {
 
 impl Reconciler {
     pub async fn new(registry: Arc<PartitionRegistry>, fetchers: Fetchers) -> Reconciler {
-        let folder = registry.folder.clone();
+        let folder = registry.folders.clone();
         let loaded = tokio::task::spawn_blocking(move || folder.load_high_watermarks()).await;
         let checkpoint = match loaded {
             Ok(Ok(marks)) => marks,
@@ -73,7 +75,7 @@ impl Reconciler {
         // The image is taken after subscribing, so that no update is missed in between.
         let updates = registry.quorum.subscribe();
         let image = registry.quorum.image();
-        let opener = Opener::new(registry.node.clone(), registry.queues.clone(), registry.folder.clone());
+        let opener = Opener::new(registry.node.clone(), registry.queues.clone(), registry.folders.clone());
         Reconciler {
             registry,
             fetchers,
@@ -99,6 +101,7 @@ impl Reconciler {
                 },
                 opened = self.opener.opened(ADOPTED_MAX) => self.adopt(opened).await,
                 () = self.registry.node.ready_released.notified() => self.update_readiness().await,
+                () = self.registry.folder_failed.notified() => self.give_up_offline_replicas(),
                 () = wait_until(due) => self.retry_failed_opens(),
             }
         }
@@ -184,7 +187,7 @@ impl Reconciler {
         self.drop_all(to_drop).await;
         if !gone.is_empty() {
             self.note_failed();
-            delete_folders(self.registry.folder.clone(), gone).await;
+            delete_folders(self.registry.folders.clone(), gone).await;
         }
         self.open(to_open);
         self.update_readiness().await;
@@ -250,7 +253,7 @@ impl Reconciler {
             self.announce(&partition, before, RoleSnapshot::Stopped);
             ids.push(partition.id);
         }
-        delete_folders(self.registry.folder.clone(), ids).await;
+        delete_folders(self.registry.folders.clone(), ids).await;
     }
 
     fn open(&mut self, ids: Vec<TopicPartition>) {
@@ -285,6 +288,9 @@ impl Reconciler {
             }
         }
         self.open(to_open);
+        let is_lost = |report: &DamageReport| self.registry.folders.is_replica_offline(report.partition);
+        let (lost, reports): (Vec<_>, Vec<_>) = reports.into_iter().partition(is_lost);
+        self.reports.spawn(report_lost(self.registry.clone(), lost));
         if !reports.is_empty() {
             self.reports.spawn(report_failed_opens(self.registry.clone(), reports));
         }
@@ -310,6 +316,10 @@ impl Reconciler {
                     gone.push(id);
                 }
                 Err(_) if !self.is_assigned(id) => gone.push(id),
+                // The failure of the folder is in the node's log already.
+                Err(_) if self.registry.folders.is_replica_offline(id) => {
+                    drop(self.failed.note(id, false, clock::now()))
+                }
                 Err(error) => {
                     let turns = self.failed.note(id, error.is_transient(), clock::now());
                     if !error.is_transient() {
@@ -340,6 +350,9 @@ impl Reconciler {
         let role_changes = apply_all(adopted, image).await;
         for (partition, _, role_snapshot) in role_changes {
             self.registry.insert(partition.clone());
+            if self.registry.folders.is_replica_offline(partition.id) {
+                self.registry.folder_failed.notify_one();
+            }
             if self.failed.forget(partition.id) {
                 tracing::info!(?partition, "this replica is served: its log could be opened after earlier failures");
             }
@@ -350,13 +363,15 @@ impl Reconciler {
         self.note_failed();
         self.fetchers.kick();
         if !gone.is_empty() {
-            delete_folders(self.registry.folder.clone(), gone).await;
+            delete_folders(self.registry.folders.clone(), gone).await;
         }
         self.update_readiness().await;
     }
 
     fn note_failed(&self) {
-        self.registry.failed_opens.store(self.failed.len(), Ordering::Relaxed);
+        // An offline folder is recovered at the next start in any case, so it does not spoil a clean stop of the others.
+        let offline = self.failed.ids().filter(|id| self.registry.folders.is_replica_offline(*id)).count();
+        self.registry.failed_opens.store(self.failed.len() - offline, Ordering::Relaxed);
     }
 
     async fn update_readiness(&mut self) {
@@ -366,7 +381,8 @@ impl Reconciler {
         }
         if !self.strays_set_aside {
             self.strays_set_aside = true;
-            let (node, folder) = (&self.registry.node, self.registry.folder.clone());
+            self.registry.previous_high_watermarks.lock().retain(|id, _| self.is_assigned(*id));
+            let (node, folder) = (&self.registry.node, self.registry.folders.clone());
             set_strays_aside(folder, &self.image, node.broker, node.config.stray_retention_ms).await;
         }
         // Readiness does not wait for logs that fail again and again. Each attempt may take long, and the other

@@ -4,14 +4,14 @@ use super::context::ReplicaContext;
 use super::partition::{Partition, TaskQueues};
 use crate::config::node::NodeConfig;
 use crate::ids::*;
-use crate::log::folder::LogFolder;
+use crate::log::folder_set::FolderSet;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// Learns when the leadership of a partition changes here. Group coordinators load and unload their groups by it. Its
 /// methods must not block.
@@ -26,7 +26,9 @@ pub(super) struct PartitionRegistry {
     pub node: Arc<ReplicaContext>,
     pub queues: Arc<TaskQueues>,
     pub quorum: Quorum,
-    pub folder: LogFolder,
+    pub folders: FolderSet,
+    /// Notified when a log folder has gone offline.
+    pub folder_failed: Notify,
     pub controller: Arc<dyn ControllerChannel>,
     pub config: Arc<NodeConfig>,
     pub listeners: RwLock<Vec<Arc<dyn LeadershipListener>>>,
@@ -45,7 +47,7 @@ impl PartitionRegistry {
         node: Arc<ReplicaContext>,
         queues: Arc<TaskQueues>,
         quorum: Quorum,
-        folder: LogFolder,
+        folders: FolderSet,
         controller: Arc<dyn ControllerChannel>,
         config: Arc<NodeConfig>,
     ) -> PartitionRegistry {
@@ -53,7 +55,8 @@ impl PartitionRegistry {
             node,
             queues,
             quorum,
-            folder,
+            folders,
+            folder_failed: Notify::new(),
             controller,
             config,
             listeners: RwLock::default(),
@@ -88,7 +91,7 @@ impl PartitionRegistry {
     pub fn store_high_watermarks(&self) {
         let mut marks = self.previous_high_watermarks.lock().clone();
         marks.extend(self.all().iter().map(|p| (p.id, p.high_watermark())));
-        if let Err(error) = self.folder.store_high_watermarks(&marks) {
+        if let Err(error) = self.folders.store_high_watermarks(&marks) {
             tracing::warn!(%error, "the high watermarks could not be stored; check the disk");
         }
     }

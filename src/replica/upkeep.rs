@@ -54,7 +54,7 @@ pub(super) async fn retention(registry: Arc<PartitionRegistry>) {
         let registry = registry.clone();
         let _done_or_logged = tokio::task::spawn_blocking(move || {
             let grace_ms = registry.node.config.stray_retention_ms;
-            for StrayFolder { path, bytes } in registry.folder.remove_old_strays(clock::wall_ms(), grace_ms) {
+            for StrayFolder { path, bytes } in registry.folders.remove_old_strays(clock::wall_ms(), grace_ms) {
                 tracing::warn!(path = %path.display(), bytes, "removed a stray folder, because its grace time is over");
             }
             for partition in registry.all() {

@@ -87,6 +87,25 @@ pub static COMPACTIONS: Metric =
 pub static COMPACTED_BYTES: Metric =
     counter("highwater_compaction_bytes_total", "bytes", "Read and written by compaction on this node.");
 
+pub static LOG_FOLDER_OFFLINE: Metric =
+    gauge("highwater_log_folder_offline", "folders", "1 if the log folder has failed or is missing, else 0.")
+        .of(&["folder"]);
+pub static LOG_FOLDER_FULL: Metric =
+    gauge("highwater_log_folder_full", "folders", "1 if the log folder refuses records for want of space, else 0.")
+        .of(&["folder"]);
+pub static LOG_FOLDER_SIZE_BYTES: Metric =
+    gauge("highwater_log_folder_size_bytes", "bytes", "The size of the log folder's disk.").of(&["folder"]);
+pub static LOG_FOLDER_FREE_BYTES: Metric =
+    gauge("highwater_log_folder_free_bytes", "bytes", "Free space on the log folder's disk, the reserve included.")
+        .of(&["folder"]);
+pub static LOG_FOLDER_REPLICAS: Metric =
+    gauge("highwater_log_folder_replicas", "replicas", "Replicas in the log folder.").of(&["folder"]);
+pub static LOG_FOLDER_ARRIVING: Metric = gauge(
+    "highwater_log_folder_arriving_replicas",
+    "replicas",
+    "Replicas that are moving into the log folder from another one.",
+)
+.of(&["folder"]);
 pub static STRAYS: Metric = gauge(
     "highwater_stray_folders",
     "folders",
@@ -238,7 +257,7 @@ pub static PROCESS_CPU: Metric =
     counter("highwater_process_cpu_seconds_total", "seconds", "CPU time of the process, in whole seconds.");
 
 /// All metrics, in the order of `docs/metrics.md`.
-pub static ALL: [&Metric; 45] = [
+pub static ALL: [&Metric; 51] = [
     &PARTITIONS_LED,
     &PARTITIONS_UNDER_REPLICATED,
     &PARTITIONS_UNDER_MIN_ISR,
@@ -251,6 +270,12 @@ pub static ALL: [&Metric; 45] = [
     &COMPACTION_DUE,
     &COMPACTIONS,
     &COMPACTED_BYTES,
+    &LOG_FOLDER_OFFLINE,
+    &LOG_FOLDER_FULL,
+    &LOG_FOLDER_SIZE_BYTES,
+    &LOG_FOLDER_FREE_BYTES,
+    &LOG_FOLDER_REPLICAS,
+    &LOG_FOLDER_ARRIVING,
     &STRAYS,
     &STRAY_BYTES,
     &CLUSTER_PARTITIONS,

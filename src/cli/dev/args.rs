@@ -53,6 +53,9 @@ struct UpArgs {
     /// Racks of the nodes, for example a,b,c; nodes get them in turn; later starts keep them
     #[arg(long, value_name = "RACK,…", value_delimiter = ',')]
     racks: Vec<String>,
+    /// Log folders of each node: D/node-1/disk-1, disk-2 … [default: the logs lie in the node's `data`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
+    disks: Option<u16>,
     /// Run the nodes in the background
     #[arg(long, conflicts_with = "demo")]
     detach: bool,
@@ -107,8 +110,8 @@ fn checked_pair(text: &str) -> Result<(String, String), String> {
 pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     match dev.command {
         None => {
-            let UpArgs { nodes, port, set, racks, detach, fresh, demo, folder } = dev.up;
-            up::run(up::StartOptions { dir: folder.dir, nodes, port, set, racks, detach, fresh, demo }).await
+            let UpArgs { nodes, port, set, racks, disks, detach, fresh, demo, folder } = dev.up;
+            up::run(up::StartOptions { dir: folder.dir, nodes, port, set, racks, disks, detach, fresh, demo }).await
         }
         Some(Command::Status(folder)) => control::status(&folder.dir, format).await,
         Some(Command::Stop(folder)) => control::stop(&folder.dir).await,

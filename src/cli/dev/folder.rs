@@ -47,6 +47,9 @@ pub struct ClusterFile {
     /// The racks. Node i is in rack (i − 1) mod their number, and in none if the list is empty.
     #[serde(default)]
     pub racks: Vec<String>,
+    /// The number of log folders of each node. `None` if the logs lie in its data folder.
+    #[serde(default)]
+    pub disks: Option<u16>,
 }
 
 impl ClusterFile {
@@ -106,6 +109,11 @@ impl ClusterFile {
         let mut text = String::from("# Written by `highwater dev` at each start.\n");
         let _ = writeln!(text, "node_id = {node}\ndata_dir = {}\nroles = {roles}", quoted(data));
         let _ = writeln!(text, "controllers = [{}]", controllers.join(", "));
+        if let Some(disks) = self.disks {
+            let folders = (1..=disks).map(|disk| Path::new(data).with_file_name(format!("disk-{disk}")));
+            let folders = toml::Value::Array(folders.map(|path| quoted(&path.to_string_lossy())).collect());
+            let _ = writeln!(text, "log_dirs = {folders}");
+        }
         if !self.racks.is_empty() {
             let rack = &self.racks[usize::from(node - 1) % self.racks.len()];
             let _ = writeln!(text, "rack = {}", quoted(rack));
@@ -228,7 +236,7 @@ mod tests {
     use crate::config::node::NodeConfig;
 
     fn cluster(nodes: u16) -> ClusterFile {
-        ClusterFile { nodes, port: 9092, set: BTreeMap::new(), racks: Vec::new() }
+        ClusterFile { nodes, port: 9092, set: BTreeMap::new(), racks: Vec::new(), disks: None }
     }
 
     #[test]
@@ -239,7 +247,11 @@ mod tests {
         assert_eq!(Ports::of(65_533, 1), None);
         assert_eq!(Ports::of(65_532, 2), None);
         assert_eq!(Ports::of(9092, 0), None, "nodes count from 1");
-        assert!(ClusterFile { nodes: 50, port: 65_100, set: BTreeMap::new(), racks: Vec::new() }.check().is_err());
+        assert!(
+            ClusterFile { nodes: 50, port: 65_100, set: BTreeMap::new(), racks: Vec::new(), disks: None }
+                .check()
+                .is_err()
+        );
     }
 
     #[test]

@@ -45,7 +45,7 @@ mod tests {
         let port = taken.local_addr().unwrap().port();
         // The taken port is node 2's admin port.
         let Some(base) = port.checked_sub(12).filter(|base| *base > 1_024) else { return };
-        let file = ClusterFile { nodes: 2, port: base, set: BTreeMap::new(), racks: Vec::new() };
+        let file = ClusterFile { nodes: 2, port: base, set: BTreeMap::new(), racks: Vec::new(), disks: None };
         if file.check().is_err() {
             return;
         }

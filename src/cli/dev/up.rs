@@ -28,6 +28,8 @@ pub struct StartOptions {
     pub set: Vec<(String, String)>,
     /// If empty, the racks stay as they were.
     pub racks: Vec<String>,
+    /// If `None`, the log folders stay as they were.
+    pub disks: Option<u16>,
     pub detach: bool,
     pub fresh: bool,
     pub demo: bool,
@@ -135,7 +137,14 @@ fn combine_settings(wanted: &StartOptions, held: Option<ClusterFile>) -> anyhow:
         port: wanted.port.unwrap_or(DEFAULT_PORT),
         set: BTreeMap::new(),
         racks: Vec::new(),
+        disks: wanted.disks,
     });
+    anyhow::ensure!(
+        wanted.disks.is_none() || file.disks.is_some_and(|held| wanted.disks >= Some(held)),
+        "--disks can only add folders to a cluster that was made with it; to replace {} and delete its data, give --fresh",
+        wanted.dir.display()
+    );
+    file.disks = wanted.disks.or(file.disks);
     if !wanted.racks.is_empty() {
         file.racks.clone_from(&wanted.racks);
     }
@@ -209,13 +218,23 @@ mod tests {
 
     fn wanted(nodes: Option<u16>, fresh: bool) -> StartOptions {
         let set = vec![("num.partitions".to_string(), "6".to_string())];
-        StartOptions { dir: "d".into(), nodes, port: None, set, racks: Vec::new(), detach: false, fresh, demo: false }
+        StartOptions {
+            dir: "d".into(),
+            nodes,
+            port: None,
+            set,
+            racks: Vec::new(),
+            disks: None,
+            detach: false,
+            fresh,
+            demo: false,
+        }
     }
 
     #[test]
     fn a_cluster_with_data_keeps_its_nodes_ports_and_configs() {
         let set = BTreeMap::from([("log.retention.ms".to_string(), "1000".to_string())]);
-        let held = ClusterFile { nodes: 5, port: 19_092, set, racks: Vec::new() };
+        let held = ClusterFile { nodes: 5, port: 19_092, set, racks: Vec::new(), disks: None };
         let settled = combine_settings(&wanted(None, false), Some(held.clone())).unwrap();
         assert_eq!((settled.nodes, settled.port, settled.set.len()), (5, 19_092, 2));
         let refused = combine_settings(&wanted(Some(3), false), Some(held.clone())).unwrap_err().to_string();

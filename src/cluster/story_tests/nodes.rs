@@ -93,6 +93,7 @@ impl Cluster {
         NodeConfig {
             node_id: BrokerId(id),
             data_dir: PathBuf::new(),
+            log_dirs: Vec::new(),
             is_broker: true,
             is_controller: true,
             rack: None,

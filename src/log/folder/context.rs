@@ -20,6 +20,8 @@ pub struct Context {
     /// Set by the first disk error of any log. From then on no log of the folder takes writes (replication.md, rule
     /// 19).
     pub offline: AtomicBool,
+    /// Notified when `offline` is set.
+    pub went_offline: tokio::sync::Notify,
     /// An earlier run had a disk error, so the page cache may show bytes that never reached the disk.
     pub may_have_lost_writes: bool,
     /// Path of a file that is made when the folder goes offline, so that the next start knows of the loss.
@@ -44,9 +46,9 @@ impl Context {
     /// Takes all logs of the folder offline. The first disk error of any log calls this: nothing in the folder is
     /// written or synced any more, and a marker file tells the next start (replication.md, rule 19).
     pub fn go_offline(&self) {
-        if !self.offline.swap(true, Ordering::Relaxed)
-            && let Err(error) = note_loss(&self.loss_marker)
-        {
+        let was_offline = self.offline.swap(true, Ordering::Relaxed);
+        self.went_offline.notify_waiters();
+        if !was_offline && let Err(error) = note_loss(&self.loss_marker) {
             tracing::error!(
                 path = %self.loss_marker.display(), %error,
                 "cannot make the file that tells the next start of lost writes"

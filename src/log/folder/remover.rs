@@ -42,14 +42,8 @@ impl Remover {
 
     /// Renames `path` out of the way and removes it later. A path that is not there is no error.
     pub fn remove_later(&self, path: &Path) -> io::Result<()> {
-        let mut name = path.as_os_str().to_os_string();
-        // The random part is needed because a path of the same name can be removed again before this one is gone.
-        name.push(format!(".{:08x}{DELETED_SUFFIX}", random::between(0..1 << 32)));
-        let aside = PathBuf::from(name);
-        match disk::rename(path, &aside) {
-            Ok(()) => self.remove(aside),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            Err(e) => return Err(e),
+        if let Some(aside) = rename_aside(path)? {
+            self.remove(aside);
         }
         Ok(())
     }
@@ -70,6 +64,19 @@ impl Remover {
         let (done, told) = channel();
         self.orders.send(Order::Tell(done)).unwrap();
         told.recv().unwrap();
+    }
+}
+
+/// Renames `path` to `….deleted`, and returns that path. Returns `None` if it is not there.
+pub fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
+    let mut name = path.as_os_str().to_os_string();
+    // The random part is needed because a path of the same name can be removed again before this one is gone.
+    name.push(format!(".{:08x}{DELETED_SUFFIX}", random::between(0..1 << 32)));
+    let aside = PathBuf::from(name);
+    match disk::rename(path, &aside) {
+        Ok(()) => Ok(Some(aside)),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(e),
     }
 }
 

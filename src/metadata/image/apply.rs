@@ -24,7 +24,7 @@ use crate::ids::*;
 use crate::metadata::command::{Answer, Command, ElectionReason, MetadataError};
 use crate::metadata::event::Event;
 use std::sync::Arc;
-use transition::{Decision, apply_decision};
+use transition::{Decision, apply_decision, damaged, lost};
 
 /// The result of applying one command.
 pub struct Applied {
@@ -59,7 +59,8 @@ impl Image {
             Command::FormCluster { cluster_id } => change.form_cluster(*cluster_id),
             Command::AlterReassignments { changes } => Ok(change.alter_reassignments(changes)),
             Command::SetDraining { broker, draining } => change.set_draining(*broker, *draining),
-            Command::ReportDamage { broker, epoch, reports } => change.report_damage(*broker, *epoch, reports),
+            Command::ReportDamage { broker, epoch, reports } => change.report_damage(*broker, *epoch, reports, damaged),
+            Command::ReportLoss { broker, epoch, reports } => change.report_damage(*broker, *epoch, reports, lost),
         };
         let events = change.events;
         Applied { answer: answer.unwrap_or_else(Answer::Refused), events }

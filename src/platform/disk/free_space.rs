@@ -1,10 +1,11 @@
 //! Divides the free space of a file system: a part is kept for the metadata store, and partition logs share the rest.
 //!
 //! ```text
-//! free space  ├── kept for the metadata store (`keep`) ──┤── for partition logs, which `ask` before they grow ──┤
+//! free space  ├── the metadata store (`keep`) ──┤── the reserve (`ask`) ──┤── records (`ask_above_reserve`) ──┤
 //! ```
 //!
-//! So a full disk refuses produce requests, while the node can still commit metadata.
+//! So a full disk refuses produce requests, while the node can still commit metadata. In the reserve, logs can still be
+//! compacted, rolled and closed.
 //!
 //! The free space is measured at most every few milliseconds, because each measurement is a system call. In between,
 //! granted bytes are subtracted from the last measurement, so an append hardly notices that it asks. Disk quotas do not
@@ -36,6 +37,8 @@ pub struct FreeSpace {
     began: Instant,
     /// Bytes that [`ask`](Self::ask) does not give away.
     kept: AtomicU64,
+    /// Further bytes that [`ask_above_reserve`](Self::ask_above_reserve) does not give away.
+    reserve: AtomicU64,
     /// Bytes that `ask` may still grant before the next measurement.
     left: AtomicI64,
     /// Nanoseconds since `began` until which `left` is valid.
@@ -64,6 +67,7 @@ impl FreeSpace {
             measure: Box::new(measure),
             began: clock::now(),
             kept: AtomicU64::new(0),
+            reserve: AtomicU64::new(0),
             left: AtomicI64::new(0),
             valid_until: AtomicU64::new(0),
             measured_at: Mutex::new(None),
@@ -87,8 +91,26 @@ impl FreeSpace {
     /// Grants `bytes` of the space that is not kept, or fails with `StorageFull`. Call it before a write that makes a
     /// file grow.
     pub fn ask(&self, bytes: u64) -> io::Result<()> {
+        self.ask_leaving(bytes, 0)
+    }
+
+    /// As [`ask`](FreeSpace::ask), but leaves the reserve free too.
+    pub fn ask_above_reserve(&self, bytes: u64) -> io::Result<()> {
+        self.ask_leaving(bytes, i64::try_from(self.reserve.load(Ordering::Relaxed)).unwrap_or(i64::MAX))
+    }
+
+    pub fn set_reserve(&self, bytes: u64) {
+        self.reserve.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the kept bytes and the reserve together.
+    pub fn withheld(&self) -> u64 {
+        self.kept.load(Ordering::Relaxed).saturating_add(self.reserve.load(Ordering::Relaxed))
+    }
+
+    fn ask_leaving(&self, bytes: u64, floor: i64) -> io::Result<()> {
         let wanted = i64::try_from(bytes).unwrap_or(i64::MAX);
-        if self.is_valid() && self.take(wanted) {
+        if self.is_valid() && self.take(wanted, floor) {
             return Ok(());
         }
         let mut measured_at = self.measured_at.lock();
@@ -103,16 +125,16 @@ impl FreeSpace {
             self.valid_until.store(nanoseconds(until), Ordering::Release);
             *measured_at = Some(now);
         }
-        if self.take(wanted) { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+        if self.take(wanted, floor) { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn is_valid(&self) -> bool {
         nanoseconds(clock::now().saturating_duration_since(self.began)) < self.valid_until.load(Ordering::Acquire)
     }
 
-    /// Subtracts `wanted` from the bytes left. Returns false, and subtracts nothing, if there are too few.
-    fn take(&self, wanted: i64) -> bool {
-        if self.left.fetch_sub(wanted, Ordering::Relaxed) >= wanted {
+    /// Subtracts `wanted` from the bytes left. Returns false, and subtracts nothing, if less than `floor` would stay.
+    fn take(&self, wanted: i64, floor: i64) -> bool {
+        if self.left.fetch_sub(wanted, Ordering::Relaxed) >= wanted.saturating_add(floor) {
             return true;
         }
         self.left.fetch_add(wanted, Ordering::Relaxed);

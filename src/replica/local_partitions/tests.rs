@@ -1,6 +1,7 @@
 //! One node with a real quorum of one and real logs, from the metadata command to the acked record.
 
 use super::*;
+use crate::log::folder_set::opening::FolderSetConfig;
 use crate::metadata::command::*;
 use crate::metadata::intent::{Intent, IntentAnswer, SubmitFuture};
 use crate::metadata::quorum::QuorumConfig;
@@ -86,11 +87,17 @@ fn local_partitions(folder: &Path, quorum: &Quorum) -> LocalPartitions {
 }
 
 fn hosted_with(folder: &Path, quorum: &Quorum, config: ReplicaConfig) -> LocalPartitions {
-    hosted_over(LogFolder::open(folder, true).unwrap(), folder, quorum, config, Arc::default())
+    hosted_over(
+        FolderSet::open(&FolderSetConfig::of_data_dir(folder, true)).unwrap(),
+        folder,
+        quorum,
+        config,
+        Arc::default(),
+    )
 }
 
 fn hosted_over(
-    logs: LogFolder,
+    logs: FolderSet,
     folder: &Path,
     quorum: &Quorum,
     config: ReplicaConfig,
@@ -101,6 +108,7 @@ fn hosted_over(
     let node = NodeConfig {
         node_id: BrokerId(1),
         data_dir: folder.into(),
+        log_dirs: Vec::new(),
         is_broker: true,
         is_controller: true,
         rack: None,
@@ -114,8 +122,8 @@ fn hosted_over(
     LocalPartitions::new(LocalPartitionsParts {
         broker: BrokerId(1),
         quorum: quorum.clone(),
-        folder: logs,
-        flusher: Flusher::start(2),
+        flusher: FlusherSet::start(&logs, 2),
+        folders: logs,
         controller,
         config,
         node: Arc::new(node),
@@ -221,7 +229,7 @@ async fn a_checkpoint_keeps_the_marks_of_logs_that_are_not_open_yet() {
     let id = TopicPartition::new(TopicId(random::uuid()), 3);
     local_partitions.registry.previous_high_watermarks.lock().insert(id, Offset(42));
     local_partitions.registry.store_high_watermarks();
-    assert_eq!(local_partitions.registry.folder.load_high_watermarks().unwrap().get(&id), Some(&Offset(42)));
+    assert_eq!(local_partitions.registry.folders.load_high_watermarks().unwrap().get(&id), Some(&Offset(42)));
     quorum.shutdown().await;
 }
 
@@ -297,10 +305,10 @@ async fn started_with(fault: Fault) -> Again {
     drop((first, partition));
 
     let epoch = register(&quorum).await;
-    let mut logs = LogFolder::open(folder.path(), false);
+    let mut logs = FolderSet::open(&FolderSetConfig::of_data_dir(folder.path(), false));
     until("the first process has released the folder", || {
         if logs.is_err() {
-            logs = LogFolder::open(folder.path(), false);
+            logs = FolderSet::open(&FolderSetConfig::of_data_dir(folder.path(), false));
         }
         logs.is_ok()
     })
@@ -357,9 +365,9 @@ async fn a_log_that_can_never_be_opened_is_reported_and_not_trusted_later() {
     again.stop.send(true).unwrap();
     again.running.await.unwrap();
     assert!(!again.local_partitions.close());
-    let logs = &again.local_partitions.registry.folder;
+    let logs = &again.local_partitions.registry.folders;
     assert!(logs.is_offline(), "a sync that failed is final for the whole folder (rule 19)");
-    assert!(!logs.forget_loss().unwrap());
+    assert!(!logs.forget_loss());
     assert!(again.folder.path().join("partitions/.lossy").exists(), "the next start learns of the loss");
     again.quorum.shutdown().await;
     drop(again.folder);

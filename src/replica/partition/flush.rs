@@ -5,7 +5,8 @@ use super::Partition;
 use super::state::{PendingActions, Role, ends_of};
 use crate::config::topic::Durability;
 use crate::log::flush::FlushTask;
-use crate::log::flusher::{Flushable, Flusher};
+use crate::log::flusher::Flushable;
+use crate::log::flusher_set::FlusherSet;
 use crate::platform::clock;
 use std::io;
 use std::sync::Arc;
@@ -65,12 +66,12 @@ impl Flushable for Partition {
 
 /// Hands each log to the flusher, which syncs them in parallel. Returns once the flusher has dealt with everything that
 /// the logs hold now. Their durable ends show whether it succeeded.
-pub async fn sync_all(flusher: &Flusher, partitions: Vec<Arc<Partition>>) {
+pub async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
     // Nothing is sent: the channel closes with the last of its senders.
     let (open, mut closed) = mpsc::channel::<()>(1);
     for partition in partitions {
         partition.state.lock().flushing.wait(open.clone());
-        if !flusher.enqueue(partition.clone()) {
+        if !flushers.get(partition.flusher_number.load(Ordering::Relaxed)).enqueue(partition.clone()) {
             partition.no_flush_follows();
         }
     }

@@ -3,21 +3,21 @@
 
 use crate::ids::*;
 use crate::log::folder::strays::kept_until;
-use crate::log::folder::{LogFolder, PartitionFolder, StrayFolder};
+use crate::log::folder::{PartitionFolder, StrayFolder};
+use crate::log::folder_set::FolderSet;
 use crate::metadata::image::Image;
 use crate::platform::clock;
 
 /// Removes the folders of partitions that the image has taken from this broker.
-pub async fn delete_folders(folder: LogFolder, ids: Vec<TopicPartition>) {
+pub async fn delete_folders(folders: FolderSet, ids: Vec<TopicPartition>) {
     let _done_or_logged = tokio::task::spawn_blocking(move || {
-        for id in ids {
-            match folder.delete(id) {
-                Ok(()) => tracing::info!(partition = %id, "removed the folder: the partition left this broker"),
-                Err(error) => tracing::warn!(
-                    partition = %id, %error,
-                    "the folder of a partition that left this broker could not be removed; check the disk"
-                ),
-            }
+        let (Some(partition), others) = (ids.first(), ids.len().saturating_sub(1)) else { return };
+        match folders.delete_all(&ids) {
+            Ok(()) => tracing::info!(%partition, others, "removed the folder: the partition left this broker"),
+            Err(error) => tracing::warn!(
+                %error,
+                "the folder of a partition that left this broker could not be removed; check the disk"
+            ),
         }
     })
     .await;
@@ -27,8 +27,8 @@ pub async fn delete_folders(folder: LogFolder, ids: Vec<TopicPartition>) {
 ///
 /// Rule 13: the image must have caught up, because only then does it tell of everything that was deleted while this
 /// node was away. This node did not see the deletion happen, so it destroys nothing at once.
-pub async fn set_strays_aside(folder: LogFolder, image: &Image, me: BrokerId, grace_ms: i64) {
-    let searched = folder.clone();
+pub async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, grace_ms: i64) {
+    let searched = folders.clone();
     let strays = match tokio::task::spawn_blocking(move || searched.found()).await {
         Ok(Ok(found)) => strays(found, image, me),
         Ok(Err(error)) => {
@@ -42,7 +42,7 @@ pub async fn set_strays_aside(folder: LogFolder, image: &Image, me: BrokerId, gr
     }
     let _done_or_logged = tokio::task::spawn_blocking(move || {
         for id in strays {
-            match folder.keep_as_stray(id, clock::wall_ms()) {
+            match folders.keep_as_stray(id, clock::wall_ms()) {
                 Ok(Some(StrayFolder { path, bytes })) => tracing::warn!(
                     partition = %id, path = %path.display(), bytes, until = kept_until(clock::wall_ms(), grace_ms),
                     "set the folder aside, because the partition has no replica on this broker any more; it is \

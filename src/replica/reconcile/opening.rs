@@ -3,7 +3,7 @@
 use crate::config::topic::TopicConfig;
 use crate::ids::*;
 use crate::log::error::FolderError;
-use crate::log::folder::LogFolder;
+use crate::log::folder_set::FolderSet;
 use crate::platform::clock;
 use crate::replica::config::log_config;
 use crate::replica::context::ReplicaContext;
@@ -44,7 +44,7 @@ struct Queue {
 pub struct Opener {
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
-    folder: LogFolder,
+    folder: FolderSet,
     queue: Arc<Mutex<Queue>>,
     handed_over_at: Instant,
     tasks: JoinSet<()>,
@@ -53,7 +53,7 @@ pub struct Opener {
 }
 
 impl Opener {
-    pub fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: LogFolder) -> Opener {
+    pub fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: FolderSet) -> Opener {
         let (done, opened) = mpsc::unbounded_channel();
         let (queue, handed_over_at) = (Arc::default(), clock::now());
         Opener { node, queues, folder, queue, handed_over_at, tasks: JoinSet::new(), done, opened }
@@ -124,7 +124,7 @@ fn next_job(queue: &Mutex<Queue>) -> Option<Job> {
 fn open_one(
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
-    folder: &LogFolder,
+    folder: &FolderSet,
     job: &Job,
 ) -> Result<Arc<Partition>, FolderError> {
     let log = folder.log(job.id, &job.topic, log_config(&job.config))?;

@@ -33,6 +33,7 @@ pub const REQUESTS: &[Api] = &[
     Api::new(28, "TxnOffsetCommit", 0, 5, 3, transactions::OFFSET_COMMIT_REQUEST),
     Api::new(32, "DescribeConfigs", 1, 4, 4, DESCRIBE_CONFIGS),
     Api::new(33, "AlterConfigs", 0, 2, 2, ALTER_CONFIGS),
+    Api::new(34, "AlterReplicaLogDirs", 1, 2, 2, ALTER_REPLICA_LOG_DIRS),
     Api::new(35, "DescribeLogDirs", 1, 4, 2, DESCRIBE_LOG_DIRS),
     Api::new(37, "CreatePartitions", 0, 3, 2, CREATE_PARTITIONS),
     Api::new(42, "DeleteGroups", 0, 2, 2, DELETE_GROUPS),
@@ -266,6 +267,9 @@ const ALTER_CONFIGS: &[Field] = &[
     ),
     fixed("validate_only", 1),
 ];
+
+const ALTER_REPLICA_LOG_DIRS: &[Field] =
+    &[structs("dirs", &[text("path"), structs("topics", &[text("name"), fixeds("partitions", 4)])])];
 
 const DESCRIBE_LOG_DIRS: &[Field] = &[structs("topics", &[text("topic"), fixeds("partitions", 4)])];
 

@@ -1,13 +1,15 @@
 //! DescribeLogDirs (KIP-113, KIP-827): tells where this broker's logs lie, how large they are, and how much space is
 //! left.
 //!
-//! A broker has one log folder. It answers only for replicas that it has itself: kafka-reassign-partitions and
+//! A broker answers only for replicas that it has itself: kafka-reassign-partitions and
 //! kafka-log-dirs ask each broker for its own.
 
-use crate::kafka::context::RequestContext;
+use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::errors::Code;
 use crate::kafka::names::{text, topic_name};
 use crate::kafka::versions::DESCRIBE_LOG_DIRS;
+use crate::log::folder_set::Move;
+use crate::log::folder_set::member::Member;
 use crate::platform::disk;
 use crate::replica::status::PartitionStatus;
 use crate::wire::codec::CodecError;
@@ -31,27 +33,34 @@ const UNKNOWN: i64 = -1;
 pub async fn describe(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let services = context.services.clone();
     // The kernel may have to ask the disk for the size of the file system.
-    let read = tokio::task::spawn_blocking(move || {
-        let folder = services.local_partitions.folder();
-        if folder.is_offline() {
-            return refused(folder.path());
+    let read = tokio::task::spawn_blocking(move || describe_folders(&services, &request));
+    // The task fails only when the node is stopping.
+    DescribeLogDirsResponse::default().with_results(read.await.unwrap_or_default())
+}
+
+fn describe_folders(services: &Services, request: &DescribeLogDirsRequest) -> Vec<DescribeLogDirsResult> {
+    let (folders, asked) = (services.local_partitions.folders(), RequestedPartitions::of(request));
+    let moves = folders.moves();
+    let mut rows = vec![BTreeMap::<String, Vec<DescribeLogDirsPartition>>::new(); folders.members().len()];
+    for partition in services.local_partitions.all() {
+        let id = partition.id;
+        let Some(number) = folders.number_of(id).filter(|_| asked.has(&partition.topic, id.partition)) else {
+            continue;
+        };
+        let status = partition.status();
+        let mut add = |number: usize, row| rows[number].entry(partition.topic.to_string()).or_default().push(row);
+        add(number, of_partition(id.partition, &status));
+        if let Some(moving) = moves.get(&id).filter(|moving| moving.target != number) {
+            add(moving.target, of_copy(id.partition, &status, moving));
         }
-        let asked = RequestedPartitions::of(&request);
-        let mut rows: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-        for partition in services.local_partitions.all() {
-            if asked.has(&partition.topic, partition.id.partition) {
-                let row = of_partition(partition.id.partition, &partition.status());
-                rows.entry(partition.topic.to_string()).or_default().push(row);
-            }
-        }
-        let space = (disk::total_space(folder.path()), disk::free_space(folder.path()));
-        found(folder.path(), rows, space)
-    });
-    match read.await {
-        Ok(dir) => DescribeLogDirsResponse::default().with_results(vec![dir]),
-        // The node is stopping.
-        Err(_) => DescribeLogDirsResponse::default(),
     }
+    let describe = |(member, rows): (&Member, _)| {
+        let Ok(folder) = member.online() else { return refused(&member.path) };
+        // Tools compare this name with the one in `log_dirs`. Without that key, it is the name that 0.1.0 gave.
+        let name = if services.config.log_dirs.is_empty() { folder.path() } else { &member.path };
+        found(name, rows, (disk::total_space(folder.path()), disk::free_space(folder.path())))
+    };
+    folders.members().iter().zip(rows).map(describe).collect()
 }
 
 /// Encodes a whole response frame of version 5. No folder is ever cordoned here.
@@ -63,7 +72,7 @@ pub fn encode_with_cordoned(correlation_id: i32, response: &DescribeLogDirsRespo
     frame.put_u8(NO_TAGS);
     frame.put_i32(response.throttle_time_ms);
     frame.put_i16(response.error_code);
-    // A compact length, which takes one byte up to this count. A broker has one folder.
+    // A compact length, which takes one byte up to this count. A broker has fewer folders.
     let count = u8::try_from(response.results.len() + 1).ok().filter(|count| *count < 0x80);
     frame.put_u8(count.ok_or_else(|| refused("too many folders".to_string()))?);
     for folder in &response.results {
@@ -107,6 +116,15 @@ fn of_partition(partition: i32, status: &PartitionStatus) -> DescribeLogDirsPart
         .with_partition_index(partition)
         .with_partition_size(i64::try_from(status.size_bytes).unwrap_or(i64::MAX))
         .with_offset_lag(behind.max(0))
+}
+
+/// Returns the row of the unfinished copy of a moving replica, which Kafka calls a future replica.
+fn of_copy(partition: i32, status: &PartitionStatus, moving: &Move) -> DescribeLogDirsPartition {
+    DescribeLogDirsPartition::default()
+        .with_partition_index(partition)
+        .with_partition_size(i64::try_from(moving.copied_bytes).unwrap_or(i64::MAX))
+        .with_offset_lag((status.log_end - moving.copied_end.max(status.log_start)).max(0))
+        .with_is_future_key(true)
 }
 
 fn found(

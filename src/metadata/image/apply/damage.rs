@@ -3,10 +3,15 @@
 
 use super::Change;
 use super::isr::find;
-use super::transition::damaged;
+use super::transition::Decision;
 use crate::ids::*;
 use crate::metadata::command::*;
 use crate::metadata::event::Event;
+use crate::metadata::image::Image;
+use crate::metadata::image::topics::Partition;
+
+/// Decides how a replica leaves; `None` if it must stay.
+type Decide = fn(&Partition, BrokerId, &Image) -> Option<Decision>;
 
 impl Change<'_> {
     pub(super) fn report_damage(
@@ -14,12 +19,13 @@ impl Change<'_> {
         broker: BrokerId,
         epoch: BrokerEpoch,
         reports: &[DamageReport],
+        decide: Decide,
     ) -> Result<Answer, MetadataError> {
         self.check_epoch(broker, epoch)?;
-        Ok(Answer::Elections(reports.iter().map(|report| self.report_one(broker, report)).collect()))
+        Ok(Answer::Elections(reports.iter().map(|report| self.report_one(broker, report, decide)).collect()))
     }
 
-    fn report_one(&mut self, broker: BrokerId, report: &DamageReport) -> Result<(), MetadataError> {
+    fn report_one(&mut self, broker: BrokerId, report: &DamageReport, decide: Decide) -> Result<(), MetadataError> {
         let old = find(self.image, report.partition)?;
         if old.leader_epoch != report.leader_epoch {
             return Err(MetadataError::StaleLeaderEpoch { given: report.leader_epoch, current: old.leader_epoch });
@@ -27,7 +33,7 @@ impl Change<'_> {
         if !old.replicas.contains(&broker) {
             return Err(MetadataError::IneligibleReplica(broker));
         }
-        let next = damaged(old, broker, self.image).ok_or(MetadataError::NoOtherReplica(broker))?;
+        let next = decide(old, broker, self.image).ok_or(MetadataError::NoOtherReplica(broker))?;
         let topic = self.image.topic(report.partition.topic).ok_or(MetadataError::UnknownTopic)?.name.clone();
         let before = self.events.len();
         self.change_partition(report.partition, ElectionReason::Damaged, |_, _, _| Some(next));

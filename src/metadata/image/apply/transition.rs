@@ -193,6 +193,12 @@ pub fn damaged(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decis
     Some(Decision { lost: vec![broker], begins_epoch: true, ..Decision::new(isr, leader) })
 }
 
+/// Decides after `broker` lost its copy with a log folder. As [`damaged`], but if no other replica can take over, the
+/// partition has no leader (rule 11).
+pub fn lost(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
+    damaged(old, broker, image).or_else(|| Some(on_fenced(old, &[broker], image)))
+}
+
 /// Decides on a `leader` that an operator or the controller chose. Returns `None` unless the choice is clean: the
 /// replica is in the ISR, or in the ELR of a partition without a leader.
 pub fn choose(old: &Partition, leader: BrokerId, image: &Image) -> Option<Decision> {

@@ -11,6 +11,7 @@ pub type Waiter = mpsc::Sender<()>;
 #[derive(Debug, Default)]
 pub struct Flushing {
     under_way: bool,
+    is_paused: bool,
     /// Another flush was asked for while one was under way.
     again: bool,
     /// Wait for the next flush. Bound: one for each round of this log's fetcher.
@@ -24,6 +25,11 @@ impl Flushing {
         self.under_way
     }
 
+    /// No flush begins during a pause. The caller queues one afterwards.
+    pub fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
     pub fn wait(&mut self, waiter: Waiter) {
         self.waiting.push(waiter);
     }
@@ -31,7 +37,7 @@ impl Flushing {
     /// Returns whether a flush may begin. If one is under way, another is begun after it.
     pub fn may_begin(&mut self) -> bool {
         self.again |= self.under_way;
-        !self.under_way
+        !self.under_way && !self.is_paused
     }
 
     /// Begins a flush if `has_task` says that there is something to flush. Otherwise returns the waiters, which need

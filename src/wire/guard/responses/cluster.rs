@@ -62,6 +62,14 @@ pub const INCREMENTAL_ALTER_CONFIGS: &[Field] = &[
     ),
 ];
 
+pub const ALTER_REPLICA_LOG_DIRS: &[Field] = &[
+    fixed("throttle_time_ms", 4),
+    structs(
+        "results",
+        &[text("topic_name"), structs("partitions", &[fixed("partition_index", 4), fixed("error_code", 2)])],
+    ),
+];
+
 pub const DESCRIBE_LOG_DIRS: &[Field] = &[
     fixed("throttle_time_ms", 4),
     fixed("error_code", 2).since(3),

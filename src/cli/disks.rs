@@ -1,0 +1,71 @@
+//! `highwater broker disks`: the log folders of all brokers. Each broker answers for its own.
+
+use super::cluster_access::{BrokersClient, ClusterAccess, call_error, probe};
+use super::output::{self, Format, Table, or_dash, thousands};
+use crate::admin::proto::{
+    DescribeClusterRequest, ListLogFoldersRequest, ListLogFoldersResponse, LogFolder, LogFolderState,
+};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    let cluster = access.cluster().await?.describe(DescribeClusterRequest::default()).await.map_err(call_error)?;
+    let mut brokers = cluster.into_inner().nodes;
+    brokers.retain(|node| node.broker);
+    // The given addresses are asked too, because the advertised ones may not be reachable from here.
+    let addresses: BTreeSet<&String> = brokers.iter().map(|node| &node.admin_address).chain(&access.admin).collect();
+    let answers = futures::future::join_all(addresses.into_iter().map(|address| ask(address))).await;
+    let answers: BTreeMap<_, _> = answers.into_iter().flatten().map(|answer| (answer.node, answer.folders)).collect();
+    let (mut rows, mut silent) = (Vec::new(), Vec::new());
+    for node in &brokers {
+        match answers.get(&node.id) {
+            Some(folders) => rows.extend(folders.iter().map(|folder| (node.id, folder))),
+            None => silent.push(node.id),
+        }
+    }
+    if format == Format::Json {
+        let folders = rows.iter().map(|(broker, folder)| {
+            json!({
+                "broker": broker, "path": folder.path, "state": state(folder), "total_bytes": folder.total_bytes,
+                "free_bytes": folder.free_bytes, "reserve_bytes": folder.reserve_bytes, "replicas": folder.replicas,
+                "arriving": folder.arriving,
+            })
+        });
+        return output::json(&json!({ "folders": folders.collect::<Vec<_>>(), "unanswered": silent }));
+    }
+    let mut table = Table::new(&["broker", "is", "size", "free", "reserve", "replicas", "arriving", "folder"]);
+    for (broker, folder) in rows {
+        let mib = |bytes: u64| or_dash((folder.total_bytes > 0).then(|| format!("{} MiB", thousands(bytes >> 20))));
+        table.row(vec![
+            broker.to_string(),
+            state(folder).to_string(),
+            mib(folder.total_bytes),
+            mib(folder.free_bytes),
+            mib(folder.reserve_bytes),
+            folder.replicas.to_string(),
+            folder.arriving.to_string(),
+            folder.path.clone(),
+        ]);
+    }
+    table.print()?;
+    for broker in silent {
+        output::note(&format!(
+            "broker {broker} does not answer: it is down, not upgraded, or needs its address in --admin"
+        ));
+    }
+    Ok(())
+}
+
+async fn ask(address: &str) -> Option<ListLogFoldersResponse> {
+    let (channel, _) = probe(address).await.ok()?;
+    Some(BrokersClient::new(channel).list_log_folders(ListLogFoldersRequest {}).await.ok()?.into_inner())
+}
+
+fn state(folder: &LogFolder) -> &'static str {
+    match folder.state() {
+        LogFolderState::Unspecified => "unknown",
+        LogFolderState::Online => "online",
+        LogFolderState::Full => "full",
+        LogFolderState::Offline => "offline",
+    }
+}
