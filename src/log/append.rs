@@ -1,10 +1,11 @@
 //! Appending: the client's bytes go to the page cache as they came. Only the first 16 bytes of each batch are written
-//! anew, because the base offset and the leader epoch lie outside the CRC. Nothing is copied, synced or done per
+//! anew, because the base offset and the leader epoch lie outside the CRC. Nothing is synced or done per
 //! record: a client's records were checked before the log was locked.
 
 use super::error::AppendError;
 use super::partition_log::PartitionLog;
 use super::producers::Staged;
+use super::recent::BATCH_BYTES_MAX;
 use crate::ids::*;
 use crate::platform::disk;
 use crate::records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
@@ -83,6 +84,7 @@ impl PartitionLog {
             slices.push(IoSlice::new(&batch.of(&records.bytes)[PREFIX_BYTES..]));
         }
         self.write(&mut slices, &headers, now_ms)?;
+        self.keep_recent(records, &headers, now_ms);
         self.producers.commit(staged);
         self.finish_append(headers[0].base_offset)?;
         let log_append_time_ms = if self.config.log_append_time { now_ms } else { -1 };
@@ -132,6 +134,16 @@ impl PartitionLog {
             log_append_time_ms: -1,
             duplicate: false,
         })
+    }
+
+    /// Copies a client's batches into memory that the followers and consumers share.
+    fn keep_recent(&self, records: &ValidBatches, headers: &[BatchHeader], now_ms: i64) {
+        let version = self.published.version_of(self.active());
+        for (batch, header) in records.batches.iter().zip(headers).filter(|(batch, _)| batch.size <= BATCH_BYTES_MAX) {
+            let prefix = header.prefix_with(header.base_offset, header.leader_epoch);
+            let bytes = [&prefix[..], &batch.of(&records.bytes)[PREFIX_BYTES..]].concat();
+            self.context.recent.keep(version, header.base_offset..header.end_offset(), bytes.into(), now_ms);
+        }
     }
 
     /// Returns the append time of the batch that begins at `base`, or −1 if its records have the producer's timestamps.
@@ -224,6 +236,9 @@ impl PartitionLog {
             self.roll()?;
         }
         let position = self.active().size();
+        if self.durable_end == self.log_end {
+            self.writer.durable_bytes = position;
+        }
         let file = match &self.writer.file {
             Some(file) => file.clone(),
             None => {

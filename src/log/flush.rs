@@ -2,10 +2,12 @@
 
 use super::checkpoint::Checkpoint;
 use super::epochs::Epochs;
+use super::journal::entry::SegmentName;
+use super::journal::writer::{APPEND_BYTES_MAX, Journal, StagedEntry};
 use super::partition_log::PartitionLog;
 use super::segment::{Segment, file_name};
 use super::unsynced::NewestRecords;
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicPartition};
 use crate::platform::bugs::{self, Bug};
 use crate::platform::disk::{self, File};
 use std::io;
@@ -18,6 +20,10 @@ pub struct FlushTask {
     pub end: Offset,
     /// The log's generation when the flush began. A flush begun before a truncation never raises the durable end.
     generation: u64,
+    /// The base offset and the size of the active segment, if this flush covers it.
+    active: Option<(Offset, u64)>,
+    /// The log's newest bytes, if they go into the journal. No file is synced then.
+    staged: Option<StagedEntry>,
     /// `.log` files with bytes that are not durable.
     pub(super) files: Vec<Arc<File>>,
     /// The log's folder if it has names that are not durable, and the folder above for the same reason.
@@ -32,6 +38,8 @@ pub struct FlushTask {
 
 /// Sealed segments that this flush makes durable for good.
 struct Sealed {
+    log: TopicPartition,
+    journal: Arc<Journal>,
     segments: Vec<Arc<Segment>>,
     /// Their indexes and the producer snapshots.
     beside: Vec<PathBuf>,
@@ -41,10 +49,13 @@ struct Sealed {
 }
 
 impl FlushTask {
-    /// Syncs every file with fdatasync. The flusher calls this outside all locks.
+    /// Commits the journal, or syncs every file with fdatasync. The flusher calls this outside all locks.
     pub fn sync(&self) -> io::Result<()> {
         if bugs::is(Bug::NoFsync) {
             return Ok(());
+        }
+        if let Some(staged) = &self.staged {
+            return staged.commit();
         }
         for file in &self.files {
             file.sync_data()?;
@@ -61,6 +72,8 @@ impl FlushTask {
 
 impl Sealed {
     fn raise_recovery_point(&self, generation: u64) -> io::Result<()> {
+        // After this flush, compaction may give the names of these segments to other files.
+        self.journal.release(self.log)?;
         for path in &self.beside {
             // An index without rows has no file.
             unless_gone(File::open(path).and_then(|file| file.sync_data()))?;
@@ -95,6 +108,24 @@ impl PartitionLog {
             self.newest = NewestRecords { since_ms: None, flushing_to: Some(self.log_end) };
         }
         self.unless_failed(task)
+    }
+
+    /// As [`PartitionLog::begin_flush`], but through the journal. Returns `None` unless a few bytes at the end of the
+    /// active segment are all that needs a flush.
+    pub fn begin_journaled_flush(&mut self) -> Option<FlushTask> {
+        let (active, position) = (self.active().clone(), self.writer.durable_bytes);
+        let length = active.size().saturating_sub(position);
+        let has_new_names = self.names_made > self.names_synced || self.folder_name_unsynced;
+        let needs_more = has_new_names || self.has_unsynced_segments() || self.has_unsynced_patches();
+        if self.is_offline() || needs_more || !(1..=APPEND_BYTES_MAX).contains(&length) {
+            return None;
+        }
+        // These bytes were written a moment ago, so the page cache has them.
+        let bytes = self.writer.file.as_ref()?.read_vec_at(length as usize, position).ok();
+        let bytes = bytes.filter(|bytes| bytes.len() as u64 == length)?;
+        let segment = SegmentName { log: self.id, base: active.base };
+        let staged = self.context.journal.stage(segment, || active.log.path(), position, &bytes)?;
+        Some(FlushTask { staged: Some(staged), ..self.begin_flush()? })
     }
 
     /// As [`PartitionLog::begin_flush`], but only for sealed segments and for damage that was filled in place. This is
@@ -132,6 +163,8 @@ impl PartitionLog {
             folders.extend(parent_of(&self.folder));
         }
         let sealed = (!self.unsynced.is_empty()).then(|| Sealed {
+            log: self.id,
+            journal: self.context.journal.clone(),
             segments: self.unsynced.iter().map(|rolled| rolled.segment.clone()).collect(),
             beside: self.unsynced.iter().flat_map(|rolled| self.files_beside(&rolled.segment)).collect(),
             checkpoint: self.checkpoint.clone(),
@@ -139,7 +172,8 @@ impl PartitionLog {
             epochs: self.epochs.clone(),
         });
         let (generation, names, patches) = (self.generation, self.names_made, self.patches.made);
-        Ok(FlushTask { end, generation, files, folders, names, patches, sealed })
+        let active = with_active.then(|| (self.active().base, self.active().size()));
+        Ok(FlushTask { end, generation, active, staged: None, files, folders, names, patches, sealed })
     }
 
     /// Returns the files that must be durable with a sealed segment: its indexes, and the producer snapshot at its end.
@@ -170,6 +204,9 @@ impl PartitionLog {
         }
         if task.generation == self.generation && !self.is_offline() {
             self.durable_end = self.durable_end.max(task.end);
+            if let Some((_, size)) = task.active.filter(|(base, _)| *base == self.active().base) {
+                self.writer.durable_bytes = size;
+            }
             if let Some(sealed) = &task.sealed {
                 self.unsynced.retain(|rolled| !sealed.segments.iter().any(|done| Arc::ptr_eq(&rolled.segment, done)));
             }

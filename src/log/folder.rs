@@ -10,6 +10,8 @@ use self::shared_sync::SharedSync;
 use self::strays::{Stray, StrayTotals, Strays};
 use super::config::LogConfig;
 use super::error::{FolderError, ReadError};
+use super::journal::checkpointer::Checkpointer;
+use super::journal::writer::Journal;
 use super::partition_log::PartitionLog;
 use super::recovery;
 use crate::ids::*;
@@ -26,6 +28,7 @@ use uuid::Uuid;
 pub(super) mod context;
 mod copies;
 pub(super) mod high_watermarks;
+mod journaling;
 pub(super) mod open_files;
 pub(super) mod open_logs;
 pub(super) mod remover;
@@ -80,6 +83,7 @@ struct Inner {
     strays: Mutex<Strays>,
     /// If an earlier run may have lost writes: the logs whose bytes this run has not yet compared with the disk.
     unrecovered: Mutex<BTreeSet<TopicPartition>>,
+    checkpointer: Mutex<Option<Checkpointer>>,
     _lock: disk::FolderLock,
 }
 
@@ -112,10 +116,12 @@ impl LogFolder {
         })?;
         let loss_marker = path.join(LOSS_MARKER);
         let may_have_lost_writes = disk::exists(&loss_marker);
-        let context = Context {
+        let mut context = Context {
             may_have_lost_writes,
             files: OpenFiles::new(open_files_max, free_space.clone()),
             remover: Remover::start().map_err(failed)?,
+            recent: Arc::default(),
+            journal: Journal::new(&path, free_space.clone()).map_err(failed)?,
             shared_sync: SharedSync::open(&path).map_err(failed)?,
             free_space,
             offline: AtomicBool::new(false),
@@ -140,6 +146,8 @@ impl LogFolder {
                 ),
             }
         }
+        Self::replay_journal(&path, &names, &mut context).map_err(failed)?;
+        let may_have_lost_writes = context.may_have_lost_writes;
         if !may_have_lost_writes {
             context.shared_sync.note_found(names.keys().copied().collect());
         }
@@ -147,7 +155,18 @@ impl LogFolder {
             Mutex::new(if may_have_lost_writes { names.keys().copied().collect() } else { BTreeSet::new() });
         let (names, open, strays) = (Mutex::new(names), OpenLogs::default(), Mutex::new(strays));
         let (clean, context) = (clean && !may_have_lost_writes, Arc::new(context));
-        let inner = Inner { path, clean, may_have_lost_writes, context, names, open, strays, unrecovered, _lock: lock };
+        let inner = Inner {
+            path,
+            clean,
+            may_have_lost_writes,
+            context,
+            names,
+            open,
+            strays,
+            unrecovered,
+            checkpointer: Mutex::default(),
+            _lock: lock,
+        };
         Ok(LogFolder { inner: Arc::new(inner) })
     }
 
@@ -177,6 +196,7 @@ impl LogFolder {
         let Some(open_guard) = self.inner.open.begin(id) else {
             return Err(FolderError::AlreadyOpen { path: folder.to_path_buf() });
         };
+        self.release_from_journal(id)?;
 
         let failed = |source| FolderError::Io { path: folder.to_path_buf(), source };
         if known.is_none() {
@@ -190,7 +210,7 @@ impl LogFolder {
                 other => FolderError::Damaged { path: folder.to_path_buf(), reason: other.to_string() },
             })?;
         self.inner.unrecovered.lock().remove(&id);
-        let mut log = PartitionLog::new(folder, context, config, opened);
+        let mut log = PartitionLog::new(id, folder, context, config, opened);
         // Remember the name only now. After a failed attempt the folder exists, but its name is not durable.
         log.folder_name_unsynced = known.is_none();
         self.inner.names.lock().insert(id, name);
@@ -274,6 +294,7 @@ impl LogFolder {
         if self.inner.open.contains(id) {
             return Err(FolderError::AlreadyOpen { path });
         }
+        self.release_from_journal(id)?;
         Ok(Some((name, path)))
     }
 

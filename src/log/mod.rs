@@ -3,6 +3,7 @@
 //! ```text
 //! append  append ─→ producers: a retry? a gap? ─→ roll if due ─→ segment: .log, indexes ─→ epochs ─→ view: new end
 //! flush   flusher: a queue for each disk ─→ flush: fdatasync without the log's lock ─→ checkpoint: the recovery point
+//!                                        └→ journal: small appends of all logs, with one fdatasync
 //! compact compaction: read the keys ─→ rewrite closed segments without the log's lock ─→ swap them in
 //! read    reader ─→ view: the published segments ─→ segment: offset index, walk ─→ whole batches
 //! open    folder ─→ recovery ─┬─ after a clean close ─→ checkpoint, epochs, producer_snapshot: trust the files
@@ -17,7 +18,9 @@
 //! | `partition_log` | `PartitionLog`, the owner of one log's state |
 //! | `append`, `roll` | new batches, new segments |
 //! | `flusher`, `flush`, `flush_limits`, `unsynced`, `checkpoint` | making bytes durable, and noting how far they are |
+//! | `journal/` | one sync for the small appends of many logs |
 //! | `reader`, `view`, `timestamps` | reads and searches, without the log's lock |
+//! | `recent` | the newest batches in memory, shared by their readers |
 //! | `recovery`, `close`, `close_many` | opening and closing |
 //! | `truncation`, `retention` | removing the end of a log, its start, or all of it |
 //! | `compaction/` | keeps the newest record of each key |
@@ -34,9 +37,11 @@ mod checkpoint;
 mod close;
 mod epochs;
 mod flush_limits;
+mod journal;
 mod known_damage;
 mod producer_snapshot;
 mod producers;
+mod recent;
 mod recovery;
 mod retention;
 mod roll;

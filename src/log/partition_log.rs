@@ -33,6 +33,7 @@ use std::sync::atomic::Ordering;
 /// - `segments` is never empty, its base offsets rise, and the last segment is active.
 /// - durable_end ≤ log_end.
 pub struct PartitionLog {
+    pub(super) id: TopicPartition,
     pub(super) folder: Arc<Path>,
     pub(super) context: Arc<Context>,
     pub(super) config: LogConfig,
@@ -82,6 +83,8 @@ pub(super) struct Writer {
     pub file: Option<Arc<File>>,
     /// Position in the file up to which disk blocks are reserved.
     pub reserved: u64,
+    /// Position in the file below which all bytes are durable, in the file itself or in the journal.
+    pub durable_bytes: u64,
     /// Bytes appended since the last index row.
     pub since_index: u64,
     /// When the segment got its first batch, in milliseconds by this node's clock.
@@ -128,7 +131,7 @@ pub(super) struct Opened {
 }
 
 impl PartitionLog {
-    pub(super) fn new(folder: Arc<Path>, context: Arc<Context>, config: LogConfig, opened: Opened) -> PartitionLog {
+    pub(super) fn new(id: TopicPartition, folder: Arc<Path>, context: Arc<Context>, config: LogConfig, opened: Opened) -> PartitionLog {
         let recovered_length = opened.recovered_length;
         let Opened {
             segments, log_start, log_end, epochs, producers, snapshots, checkpoint, compaction, damage, ..
@@ -144,12 +147,13 @@ impl PartitionLog {
         // The age of a segment found with batches counts from its last write: rolling it late is better than too early.
         let first_ms = segments.last().filter(|s| s.size() > 0).and_then(|s| disk::modified_ms(&s.log.path()).ok());
         PartitionLog {
-            published: Arc::new(Published::new(view, log_end)),
+            published: Arc::new(Published::new(view, log_end, context.recent.clone())),
             checkpoint: Arc::new(Checkpoint::new(folder.clone(), checkpoint)),
             gaps_end,
             compaction: Arc::new(CompactionFile::new(folder.clone(), compaction)),
             writer: Writer { reserved, first_ms, is_first_unread: active_bytes > 0, ..Writer::default() },
             bytes: segments.iter().map(|s| s.size()).sum(),
+            id,
             folder,
             context,
             config,
@@ -181,7 +185,7 @@ impl PartitionLog {
     pub fn log_end(&self) -> Offset {
         self.log_end
     }
-    /// Everything below this offset is on the disk (fdatasync).
+    /// Everything below this offset is on the disk: in the segments, or in the journal.
     pub fn durable_end(&self) -> Offset {
         self.durable_end
     }

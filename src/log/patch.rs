@@ -152,6 +152,7 @@ impl PartitionLog {
             }
             plans.push((file, wrong_epochs));
         }
+        self.context.journal.release(self.id).map_err(|error| self.offline_after(error))?;
         // Sync now: a record that is appended in this epoch must not be on the disk behind one of a later epoch.
         for (file, wrong_epochs) in plans {
             let stamped =
@@ -171,7 +172,7 @@ impl PartitionLog {
     }
 
     fn write_patch(&mut self, file: &Arc<File>, bytes: &[u8], position: u64) -> io::Result<()> {
-        let written = file.write_at(bytes, position);
+        let written = self.context.journal.release(self.id).and_then(|()| file.write_at(bytes, position));
         self.patches.made += 1;
         if !self.patches.files.iter().any(|known| Arc::ptr_eq(known, file)) {
             self.patches.files.push(file.clone());

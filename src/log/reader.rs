@@ -81,7 +81,9 @@ impl LogReader {
                 return Err(ReadError::OutOfRange { asked: from, start: view.log_start, end: log_end });
             }
             let limits = Limits { max_bytes, upper: upper.min(log_end), at_least_one };
-            Ok(Chunk { gaps_end: view.gaps_end, ..read_chunk(view, reach, from, limits)? })
+            let recent = (reach == Reach::PageCache).then(|| self.read_recent(view, from, limits)).flatten();
+            let chunk = recent.map_or_else(|| read_chunk(view, reach, from, limits), Ok)?;
+            Ok(Chunk { gaps_end: view.gaps_end, ..chunk })
         });
         match read {
             Err(ReadError::Disk(error)) if reach == Reach::PageCache && error.kind() == io::ErrorKind::WouldBlock => {
@@ -89,6 +91,15 @@ impl LogReader {
             }
             read => read,
         }
+    }
+
+    /// Reads from the newest batches in memory, if all that the limits allow are there.
+    fn read_recent(&self, view: &View, from: Offset, limits: Limits) -> Option<Chunk> {
+        let version = self.published.version_of(view.segments.last()?);
+        let bytes_max = limits.max_bytes.min(CACHED_BYTES_MAX);
+        let (bytes, end) = self.published.recent.read(version, from..limits.upper, bytes_max)?;
+        let rest = if end < limits.upper { Remaining::AboveLimit } else { Remaining::Nothing };
+        Some(Chunk { bytes, rest, ..Chunk::default() })
     }
 
     /// Returns the offset and timestamp of the first record below `upper` that is at or after `timestamp_ms`.

@@ -5,6 +5,7 @@ mod compacting;
 mod damage;
 mod gaps;
 mod inspecting;
+mod journaling;
 mod keyed_model;
 mod many_logs;
 mod model;

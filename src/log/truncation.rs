@@ -120,6 +120,7 @@ impl PartitionLog {
     /// and disk may differ.
     pub(super) fn apply_truncation(&mut self, cut: TruncationPlan) -> io::Result<()> {
         let TruncationPlan { kept, position, end, newest, producers } = cut;
+        self.context.journal.release(self.id)?;
         let active = self.segments[kept - 1].clone();
         let removed = self.segments.split_off(kept);
         // Keep the descriptor that the remaining bytes were written through: it alone is sure to be told of a failed
@@ -179,6 +180,7 @@ impl PartitionLog {
     }
 
     fn restart(&mut self, offset: Offset) -> io::Result<()> {
+        self.context.journal.release(self.id)?;
         let fresh = Segment::empty(&self.context.files, &self.folder, offset);
         let removed = std::mem::replace(&mut self.segments, vec![fresh.clone()]);
         self.bytes = 0;

@@ -2,6 +2,7 @@
 
 use super::epochs::Epochs;
 use super::error::ReadError;
+use super::recent::{RecentBatches, SegmentVersion};
 use super::segment::Segment;
 use crate::ids::Offset;
 use crate::records::batch::BatchHeader;
@@ -30,6 +31,7 @@ pub struct Published {
     view: ArcSwap<View>,
     log_end: AtomicI64,
     generation: AtomicU64,
+    pub recent: Arc<RecentBatches>,
 }
 
 impl View {
@@ -55,11 +57,12 @@ impl View {
 }
 
 impl Published {
-    pub fn new(view: View, log_end: Offset) -> Published {
+    pub fn new(view: View, log_end: Offset, recent: Arc<RecentBatches>) -> Published {
         Published {
             view: ArcSwap::from_pointee(view),
             log_end: AtomicI64::new(log_end.0),
             generation: AtomicU64::new(0),
+            recent,
         }
     }
 
@@ -79,6 +82,11 @@ impl Published {
     pub fn restart_reads(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
         fence(Ordering::SeqCst);
+    }
+
+    /// Returns the version under which the segment's newest batches are kept in memory.
+    pub fn version_of(&self, segment: &Segment) -> SegmentVersion {
+        SegmentVersion { segment: segment.id, generation: self.generation.load(Ordering::Acquire) }
     }
 
     /// Returns the segments as they are now.

@@ -3,6 +3,8 @@
 use super::open_files::OpenFiles;
 use super::remover::Remover;
 use super::shared_sync::SharedSync;
+use crate::log::journal::writer::Journal;
+use crate::log::recent::RecentBatches;
 use crate::platform::disk;
 use crate::platform::disk::free_space::FreeSpace;
 use std::io;
@@ -15,6 +17,8 @@ pub struct Context {
     pub files: Arc<OpenFiles>,
     pub remover: Remover,
     pub shared_sync: SharedSync,
+    pub recent: Arc<RecentBatches>,
+    pub journal: Arc<Journal>,
     /// Asked before a log grows, because some free space is kept for the metadata store.
     pub free_space: Arc<FreeSpace>,
     /// Set by the first disk error of any log. From then on no log of the folder takes writes (replication.md, rule
@@ -49,6 +53,10 @@ impl Context {
         let was_offline = self.offline.swap(true, Ordering::Relaxed);
         self.went_offline.notify_waiters();
         if !was_offline && let Err(error) = note_loss(&self.loss_marker) {
+        self.journal.fail();
+        if !self.offline.swap(true, Ordering::Relaxed)
+            && let Err(error) = note_loss(&self.loss_marker)
+        {
             tracing::error!(
                 path = %self.loss_marker.display(), %error,
                 "cannot make the file that tells the next start of lost writes"

@@ -8,14 +8,32 @@ use crate::log::flush::FlushTask;
 use crate::log::flusher::Flushable;
 use crate::log::flusher_set::FlusherSet;
 use crate::platform::clock;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Neither method uses `Partition::update`, because the tasks that wait for a flush are released last of all, when no
+/// How long the journal's thread waits for one partition. All logs of the disk wait with it.
+const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
+
+/// No method uses `Partition::update`, because the tasks that wait for a flush are released last of all, when no
 /// lock is held.
 impl Flushable for Partition {
+    fn begin_journaled_flush(&self) -> Option<FlushTask> {
+        let mut state = self.state.try_lock_for(LOCK_WAIT_MAX)?;
+        if state.durability != Durability::Sync || state.flushing.is_under_way() {
+            return None;
+        }
+        let task = state.log.as_mut()?.begin_journaled_flush()?;
+        // Cleared under the lock, so that every later append queues another flush.
+        self.queued_for_flush.store(false, Ordering::Release);
+        // A flush with a task releases no waiter yet.
+        drop(state.flushing.begin(true));
+        Some(task)
+    }
+
     fn begin_flush(&self) -> Option<FlushTask> {
         // Cleared first, so that an append from here on queues another flush.
         self.queued_for_flush.store(false, Ordering::Release);
@@ -69,11 +87,15 @@ impl Flushable for Partition {
 pub async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
     // Nothing is sent: the channel closes with the last of its senders.
     let (open, mut closed) = mpsc::channel::<()>(1);
-    for partition in partitions {
-        partition.state.lock().flushing.wait(open.clone());
-        if !flushers.get(partition.flusher_number.load(Ordering::Relaxed)).enqueue(partition.clone()) {
-            partition.no_flush_follows();
-        }
+let mut by_disk: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
+for partition in partitions {
+partition.state.lock().flushing.wait(open.clone());
+by_disk.entry(partition.flusher_number.load(Ordering::Relaxed)).or_default().push(partition);
+}
+for (number, partitions) in by_disk {
+if !flushers.get(number).enqueue_all(partitions.iter().map(|one| one.clone() as Arc<dyn Flushable>)) {
+partitions.iter().for_each(|partition| partition.no_flush_follows());
+}
     }
     drop(open);
     let _ = closed.recv().await;

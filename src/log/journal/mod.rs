@@ -1,0 +1,27 @@
+//! The journal of one log folder: one sync makes the small appends of many logs durable (decision 7).
+//!
+//! ```text
+//! flush       the log's newest bytes ─→ stage ─→ commit: one write and one fdatasync for all logs ─→ acknowledged
+//! checkpoint  change to the other file ─→ sync the segments ─→ the first file is free again
+//! release     sync the log's segments ─→ commit a note that voids its entries ─→ its files may be cut or replaced
+//! start       replay: write the entries into the segments ─→ sync them ─→ remove the journal
+//! ```
+//!
+//! Appends always go to the segments, and nobody but a start reads the journal. A flush for which the journal has no
+//! room syncs its segment instead.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `writer` | `Journal`: stage, commit, release, checkpoint |
+//! | `checkpointer` | the thread that makes checkpoints |
+//! | `segments` | the segments whose newest bytes only the journal has on the disk |
+//! | `replay` | the journal of an earlier run |
+//! | `file`, `entry` | the formats |
+
+mod file;
+mod segments;
+
+pub mod checkpointer;
+pub mod entry;
+pub mod replay;
+pub mod writer;

@@ -1,0 +1,82 @@
+//! The segments that have entries in the journal. They must be synced before those entries go.
+
+use super::entry::SegmentName;
+use crate::ids::{Offset, TopicPartition};
+use crate::platform::disk::{self, File};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The most segments that are synced one by one. For more of them the whole file system is synced.
+pub const SYNCED_SINGLY_MAX: usize = 128;
+
+/// Bound: about one segment for each log, because a roll releases the log's entries.
+#[derive(Default)]
+pub struct JournaledSegments {
+    segments: BTreeMap<SegmentName, JournaledSegment>,
+}
+
+#[derive(Clone)]
+pub struct JournaledSegment {
+    path: Arc<Path>,
+    /// A descriptor of the journal's own. The kernel reports a failed write-back once to each descriptor, so a sync
+    /// through the log's descriptor would hide the error from the log.
+    file: Option<Arc<File>>,
+    /// Number of the segment's newest entry.
+    last_entry: u64,
+}
+
+impl JournaledSegments {
+    pub fn note(&mut self, name: SegmentName, path: impl FnOnce() -> PathBuf, entry: u64) {
+        let may_open = self.segments.len() < SYNCED_SINGLY_MAX;
+        let segment = self.segments.entry(name).or_insert_with(|| {
+            let path = path();
+            let file = may_open.then(|| File::open(&path).ok()).flatten().map(Arc::new);
+            JournaledSegment { path: path.into(), file, last_entry: entry }
+        });
+        segment.last_entry = entry;
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty()
+    }
+
+    pub fn all(&self) -> Vec<JournaledSegment> {
+        self.segments.values().cloned().collect()
+    }
+
+    pub fn of(&self, log: TopicPartition) -> Vec<(SegmentName, JournaledSegment)> {
+        let from_log = self.segments.range(SegmentName { log, base: Offset::ZERO }..);
+        from_log.take_while(|(name, _)| name.log == log).map(|(name, segment)| (*name, segment.clone())).collect()
+    }
+
+    pub fn forget(&mut self, name: &SegmentName) {
+        self.segments.remove(name);
+    }
+
+    /// Forgets the segments that have no entry after this one.
+    pub fn forget_through(&mut self, entry: u64) {
+        self.segments.retain(|_, segment| segment.last_entry > entry);
+    }
+}
+
+impl JournaledSegment {
+    pub fn sync(&self, folder: &File) -> io::Result<()> {
+        match self.file.clone().map_or_else(|| File::open(&self.path).map(Arc::new), Ok) {
+            Ok(file) => file.sync_data(),
+            // Retention has removed the segment.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(_) => disk::sync_file_system(folder),
+        }
+    }
+}
+
+/// Syncs the segments, which lie below `folder`. For a file that nobody kept open, only the sync of the file system is
+/// sure to report a failed write-back.
+pub fn sync_all(segments: &[JournaledSegment], folder: &File) -> io::Result<()> {
+    match segments.iter().all(|segment| segment.file.is_some()) {
+        true => segments.iter().try_for_each(|segment| segment.sync(folder)),
+        false => disk::sync_file_system(folder),
+    }
+}

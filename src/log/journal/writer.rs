@@ -1,0 +1,267 @@
+//! The journal while the node runs.
+//!
+//! Two invariants make a replay right:
+//! - An entry leaves the journal only after its segment was synced.
+//! - Bytes of a segment change or go to another file only after [`Journal::release`] has voided the log's entries.
+
+use super::entry::{Entry, SegmentName};
+use super::file::{FILE_BYTES_MAX, FILE_BYTES_MIN, JournalFile, path_of};
+use super::segments::{self, JournaledSegments};
+use crate::ids::TopicPartition;
+use crate::platform::disk::free_space::FreeSpace;
+use crate::platform::disk::{self, File};
+use parking_lot::{Condvar, Mutex};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most bytes of one flush that go into the journal. Writing more of them twice costs more than a sync saves.
+pub const APPEND_BYTES_MAX: u64 = 64 << 10;
+/// The most bytes that wait for one commit.
+const STAGED_BYTES_MAX: u64 = 4 << 20;
+/// The end of a file that takes no appends. It is left for headers and releases.
+const MARGIN_BYTES: u64 = 32 << 10;
+/// A file that fills up grows to this many bytes for each segment in it. Each sync of a checkpoint is then short, and
+/// still worth its cost.
+const BYTES_PER_SEGMENT: u64 = 512 << 10;
+
+/// The locks are taken in the order of the fields. Only `staging` is never held during a sync.
+pub struct Journal {
+    /// The file for the next lap. The lock is held during a whole checkpoint.
+    spare: Mutex<Option<JournalFile>>,
+    active: Mutex<Active>,
+    staging: Mutex<Staging>,
+    checkpoint_wanted: Condvar,
+    path: PathBuf,
+    folder: File,
+    free_space: Arc<FreeSpace>,
+}
+
+#[derive(Default)]
+struct Active {
+    file: Option<JournalFile>,
+    lap: u64,
+    /// All entries up to this number are durable.
+    committed: u64,
+}
+
+#[derive(Default)]
+struct Staging {
+    /// The entries for the next commit.
+    entries: Vec<u8>,
+    /// Number of the newest entry.
+    newest: u64,
+    /// `entries` takes appends up to this size.
+    bytes_max: u64,
+    segments: JournaledSegments,
+    wants_checkpoint: bool,
+    is_stopped: bool,
+    /// After a disk error nothing is synced again (replication.md, rule 19). The files stay for the next start.
+    has_failed: bool,
+}
+
+/// An entry that is not durable yet.
+pub struct StagedEntry {
+    journal: Arc<Journal>,
+    number: u64,
+}
+
+impl StagedEntry {
+    /// Makes this entry durable, together with all others that are staged. Returns at once if it is durable already.
+    pub fn commit(&self) -> io::Result<()> {
+        self.journal.commit(self.number)
+    }
+}
+
+impl Journal {
+    /// Returns a journal without files for the folder `path`. The first checkpoint makes them.
+    pub fn new(path: &Path, free_space: Arc<FreeSpace>) -> io::Result<Arc<Journal>> {
+        Ok(Arc::new(Journal {
+            spare: Mutex::default(),
+            active: Mutex::default(),
+            staging: Mutex::default(),
+            checkpoint_wanted: Condvar::new(),
+            path: path.to_path_buf(),
+            folder: File::open_to_read(path)?,
+            free_space,
+        }))
+    }
+
+    /// Takes the bytes that a segment has at `position`. Returns `None` if the journal has no room for them. The caller
+    /// holds the log's lock, so the entries of a log are in the order of its changes.
+    pub fn stage(
+        self: &Arc<Self>,
+        segment: SegmentName,
+        path: impl FnOnce() -> PathBuf,
+        position: u64,
+        bytes: &[u8],
+    ) -> Option<StagedEntry> {
+        let mut staging = self.staging.lock();
+        if (staging.entries.len() + bytes.len()) as u64 > staging.bytes_max {
+            if staging.bytes_max == 0 {
+                self.want_checkpoint(&mut staging);
+            }
+            return None;
+        }
+        let number = staging.push(Entry::Append { segment, position, bytes });
+        staging.segments.note(segment, path, number);
+        Some(StagedEntry { journal: self.clone(), number })
+    }
+
+    fn commit(&self, number: u64) -> io::Result<()> {
+        let mut active = self.active.lock();
+        if active.committed >= number {
+            return Ok(());
+        }
+        let is_committed = self.unless_failed(|| self.commit_staged(&mut active))?;
+        drop(active);
+        if is_committed { Ok(()) } else { self.remove_files() }
+    }
+
+    /// Returns false, and leaves the entries staged, if the file has no room for them.
+    fn commit_staged(&self, active: &mut Active) -> io::Result<bool> {
+        let Some(file) = &mut active.file else { return Ok(false) };
+        let (entries, newest) = {
+            let mut staging = self.staging.lock();
+            let entries = std::mem::take(&mut staging.entries);
+            staging.fit_into(file.free_bytes().saturating_sub(entries.len() as u64));
+            (entries, staging.newest)
+        };
+        match file.commit(&entries) {
+            Err(error) if disk::is_full(&error) => {
+                self.staging.lock().entries.splice(..0, entries);
+                return Ok(false);
+            }
+            other => other?,
+        }
+        active.committed = newest;
+        if file.is_nearly_full() {
+            self.want_checkpoint(&mut self.staging.lock());
+        }
+        Ok(true)
+    }
+
+    /// Makes a log independent of the journal, durably. The log must stage nothing meanwhile.
+    pub fn release(&self, log: TopicPartition) -> io::Result<()> {
+        let segments = self.staging.lock().segments.of(log);
+        if segments.is_empty() {
+            return Ok(());
+        }
+        self.unless_failed(|| segments.iter().try_for_each(|(_, segment)| segment.sync(&self.folder)))?;
+        let number = self.staging.lock().push(Entry::Release(log));
+        self.commit(number)?;
+        let mut staging = self.staging.lock();
+        segments.iter().for_each(|(name, _)| staging.segments.forget(name));
+        Ok(())
+    }
+
+    /// Begins a new lap in the other file, and frees the present one. Commits go on meanwhile. Returns false if the
+    /// disk has no room for the journal.
+    pub fn checkpoint(&self) -> io::Result<bool> {
+        let mut spare = self.spare.lock();
+        let lap = self.active.lock().lap + 1;
+        if spare.is_none() {
+            *spare = self.unless_failed(|| self.prepare(lap, FILE_BYTES_MIN))?;
+        }
+        let Some(next) = spare.take() else { return Ok(false) };
+        let (was_full, committed, segments) = {
+            let (mut active, mut staging) = (self.active.lock(), self.staging.lock());
+            staging.fit_into(next.free_bytes());
+            staging.wants_checkpoint = false;
+            active.lap = lap;
+            let was_full = active.file.replace(next).is_some_and(|file| file.is_nearly_full());
+            (was_full, active.committed, staging.segments.all())
+        };
+        self.unless_failed(|| segments::sync_all(&segments, &self.folder))?;
+        let bytes = if was_full { segments.len() as u64 * BYTES_PER_SEGMENT } else { 0 };
+        *spare = self.unless_failed(|| self.prepare(lap + 1, bytes.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)))?;
+        self.staging.lock().segments.forget_through(committed);
+        Ok(true)
+    }
+
+    /// Empties or makes the file of `lap`. If that is not possible for now, the file is removed.
+    fn prepare(&self, lap: u64, bytes: u64) -> io::Result<Option<JournalFile>> {
+        let file = match JournalFile::begin_lap(&self.path, lap, bytes, &self.free_space) {
+            Err(error) if disk::is_transient(&error) => disk::remove_file(&path_of(&self.path, lap)).map(|()| None),
+            made => made.map(Some),
+        }?;
+        self.folder.sync_all()?;
+        Ok(file)
+    }
+
+    /// Syncs all segments and removes the journal's files, which needs no free space. Staged entries count as
+    /// committed afterwards.
+    pub fn remove_files(&self) -> io::Result<()> {
+        let (mut spare, mut active) = (self.spare.lock(), self.active.lock());
+        let (newest, segments) = {
+            let mut staging = self.staging.lock();
+            staging.fit_into(0);
+            staging.entries.clear();
+            (staging.newest, staging.segments.all())
+        };
+        *spare = None;
+        let had_files = active.file.take().is_some();
+        self.unless_failed(|| {
+            segments::sync_all(&segments, &self.folder)?;
+            if had_files {
+                // The order does not matter, because the spare file has no entries.
+                (0..2).try_for_each(|lap| disk::remove_file(&path_of(&self.path, lap)))?;
+                self.folder.sync_all()?;
+            }
+            Ok(())
+        })?;
+        active.committed = newest;
+        self.staging.lock().segments.forget_through(newest);
+        Ok(())
+    }
+
+    /// Ends all writes and syncs, because the folder had a disk error.
+    pub fn fail(&self) {
+        self.staging.lock().has_failed = true;
+    }
+
+    /// Runs `work`, whose every error is final.
+    fn unless_failed<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if self.staging.lock().has_failed {
+            return Err(io::Error::other("the journal is offline after a disk error"));
+        }
+        work().inspect_err(|_| self.fail()).map_err(io::Error::other)
+    }
+
+    fn want_checkpoint(&self, staging: &mut Staging) {
+        staging.wants_checkpoint = true;
+        self.checkpoint_wanted.notify_one();
+    }
+
+    /// Waits for `pause`, and then until the journal is nearly full or has entries after `interval`. Returns false
+    /// once checkpoints are stopped.
+    pub(super) fn wait_until_due(&self, pause: Duration, interval: Duration) -> bool {
+        let mut staging = self.staging.lock();
+        self.checkpoint_wanted.wait_while_for(&mut staging, |staging| !staging.is_stopped, pause);
+        loop {
+            let is_quiet = |staging: &mut Staging| !staging.is_stopped && !staging.wants_checkpoint;
+            self.checkpoint_wanted.wait_while_for(&mut staging, is_quiet, interval);
+            if !is_quiet(&mut staging) || !staging.segments.is_empty() {
+                return !staging.is_stopped;
+            }
+        }
+    }
+
+    pub(super) fn stop_checkpoints(&self) {
+        self.staging.lock().is_stopped = true;
+        self.checkpoint_wanted.notify_one();
+    }
+}
+
+impl Staging {
+    fn push(&mut self, entry: Entry<'_>) -> u64 {
+        entry.encode(&mut self.entries);
+        self.newest += 1;
+        self.newest
+    }
+
+    fn fit_into(&mut self, free_bytes: u64) {
+        self.bytes_max = free_bytes.saturating_sub(MARGIN_BYTES).min(STAGED_BYTES_MAX);
+    }
+}

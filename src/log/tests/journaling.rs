@@ -1,0 +1,209 @@
+//! The journal under crashes. A test plays a power cut by shortening a segment to the bytes that were synced in it.
+
+use crate::ids::*;
+use crate::log::config::LogConfig;
+use crate::log::folder::LogFolder;
+use crate::log::partition_log::PartitionLog;
+use crate::log::testing::{compact, config, flush, keyed, open, records_of};
+use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
+use crate::platform::disk::{self, File, Reach};
+use crate::records::builder::BatchBuilder;
+use std::io;
+use std::path::PathBuf;
+use tempfile::TempDir;
+
+/// A log with the value "first" in its segment, and an empty journal.
+struct Stage {
+    log: PartitionLog,
+    folder: LogFolder,
+    data: TempDir,
+    synced_bytes: u64,
+}
+
+impl Stage {
+    fn new() -> Stage {
+        let data = tempfile::tempdir().unwrap();
+        let folder = LogFolder::open(data.path(), false).unwrap();
+        let log = open(&folder, LogConfig { compact: true, ..config() });
+        let mut stage = Stage { log, folder, data, synced_bytes: 0 };
+        assert!(stage.checkpoint().unwrap());
+        stage.append("first").unwrap();
+        assert!(stage.log.begin_journaled_flush().is_none(), "the name of the segment is not durable yet");
+        flush(&mut stage.log);
+        Stage { synced_bytes: stage.log.size_bytes(), ..stage }
+    }
+
+    fn append(&mut self, value: &str) -> io::Result<()> {
+        let batch = keyed(BatchBuilder::new(), &[("key", Some(value))]);
+        self.log.append_as_leader(&batch, LeaderEpoch(0), 0).map(drop).map_err(io::Error::other)
+    }
+
+    fn journal(&mut self, value: &str) -> io::Result<()> {
+        self.append(value)?;
+        let task = self.log.begin_journaled_flush().ok_or_else(|| io::Error::other("the journal has no room"))?;
+        let result = task.sync();
+        self.log.end_flush(&task, &result);
+        result
+    }
+
+    fn checkpoint(&self) -> io::Result<bool> {
+        self.folder.context().journal.checkpoint()
+    }
+
+    /// The file of the first lap.
+    fn journal_file(&self) -> PathBuf {
+        self.folder.path().join(".journal-1")
+    }
+
+    fn damage_in_journal(&self, value: &str) {
+        let bytes = disk::read_file(&self.journal_file()).unwrap().unwrap();
+        let at = bytes.windows(value.len()).position(|found| found == value.as_bytes()).unwrap();
+        File::open(&self.journal_file()).unwrap().write_at(b"?", at as u64).unwrap();
+    }
+
+    fn cut_power(self) -> TempDir {
+        self.log.active().log.get().unwrap().set_len(self.synced_bytes).unwrap();
+        self.kill()
+    }
+
+    fn kill(self) -> TempDir {
+        self.data
+    }
+}
+
+fn values(data: &TempDir) -> Vec<String> {
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    assert!(!folder.may_have_lost_writes());
+    records_of(&open(&folder, config())).into_iter().filter_map(|(_, _, value)| value).collect()
+}
+
+#[test]
+fn a_start_restores_the_records_even_after_a_crash_at_any_step_of_the_replay() {
+    for changes in 0.. {
+        let mut stage = Stage::new();
+        stage.journal("second").unwrap();
+        stage.journal("third").unwrap();
+        assert_eq!(stage.log.durable_end(), Offset(3));
+        let data = stage.cut_power();
+        let crash = end_after(data.path(), changes);
+        let is_through = LogFolder::open(data.path(), false).is_ok();
+        drop(crash);
+        assert_eq!(values(&data), ["first", "second", "third"], "after {changes} changes");
+        if is_through {
+            break;
+        }
+    }
+}
+
+#[test]
+fn an_append_during_a_flush_goes_into_the_next_one() {
+    let mut stage = Stage::new();
+    stage.append("second").unwrap();
+    let task = stage.log.begin_journaled_flush().unwrap();
+    stage.append("third").unwrap();
+    assert_eq!(stage.log.end_flush(&task, &task.sync()), Offset(2));
+    stage.journal("fourth").unwrap();
+    assert_eq!(values(&stage.cut_power()), ["first", "second", "third", "fourth"]);
+}
+
+#[test]
+fn truncated_records_come_back_neither_from_the_journal_nor_from_memory() {
+    let mut stage = Stage::new();
+    stage.journal("diverged").unwrap();
+    stage.append("diverged, and not committed yet").unwrap();
+    let late = stage.log.begin_journaled_flush().unwrap();
+    stage.log.truncate_to(Offset(1)).unwrap();
+    stage.log.end_flush(&late, &late.sync());
+    let batch = keyed(BatchBuilder::new(), &[("key", Some("a")), ("key", Some("b"))]);
+    stage.log.append_as_leader(&batch, LeaderEpoch(1), 0).unwrap();
+    flush(&mut stage.log);
+    let read = |reach| stage.log.reader().read_within(reach, Offset(1), 1000, Offset(3), true).unwrap().bytes;
+    assert_eq!(read(Reach::PageCache), read(Reach::Disk));
+    assert_eq!(values(&stage.kill()), ["first", "a", "b"]);
+}
+
+#[test]
+fn no_entry_is_written_into_another_file_of_the_same_name() {
+    let restarted = |mut stage: Stage| {
+        stage.log.restart_at(Offset::ZERO).unwrap();
+        stage
+    };
+    let made_anew = |Stage { log, folder, data, synced_bytes }| {
+        let id = log.id;
+        drop(log);
+        folder.delete(id).unwrap();
+        Stage { log: open(&folder, config()), folder, data, synced_bytes }
+    };
+    let long = "x".repeat(500);
+    for replace in [restarted, made_anew, |stage| stage] {
+        let mut stage = Stage::new();
+        stage.journal("second").unwrap();
+        let mut stage = replace(stage);
+        stage.append(&long).unwrap();
+        if stage.log.log_end() > Offset(1) {
+            stage.log.roll().unwrap();
+        }
+        flush(&mut stage.log);
+        compact(&mut stage.log, 2_000, 10).unwrap();
+        assert_eq!(values(&stage.kill()), [long.as_str()]);
+    }
+}
+
+#[test]
+fn a_checkpoint_keeps_the_entries_of_a_segment_that_it_cannot_sync() {
+    let mut stage = Stage::new();
+    stage.journal("second").unwrap();
+    let broken = arm(stage.log.folder(), Fault::broken(Operation::Sync));
+    stage.checkpoint().unwrap_err();
+    drop(broken);
+    stage.checkpoint().expect_err("a disk error is final");
+    assert_eq!(values(&stage.cut_power()), ["first", "second"]);
+}
+
+#[test]
+fn frames_of_an_earlier_lap_are_not_replayed() {
+    let mut stage = Stage::new();
+    ["old 1", "old 2"].into_iter().for_each(|value| stage.journal(value).unwrap());
+    stage.checkpoint().unwrap();
+    stage.log.truncate_to(Offset(1)).unwrap();
+    stage.checkpoint().unwrap();
+    stage.journal("new 1").unwrap();
+    assert_eq!(values(&stage.cut_power()), ["first", "new 1"]);
+}
+
+#[test]
+fn a_torn_last_frame_is_left_out_and_damage_before_it_is_reported() {
+    let damaged = |value| {
+        let mut stage = Stage::new();
+        ["second", "third"].into_iter().for_each(|value| stage.journal(value).unwrap());
+        stage.damage_in_journal(value);
+        stage.cut_power()
+    };
+    assert_eq!(values(&damaged("third")), ["first", "second"]);
+    for value in ["second", "JRNL"] {
+        assert!(LogFolder::open(damaged(value).path(), true).unwrap().may_have_lost_writes(), "{value}");
+    }
+}
+
+#[test]
+fn a_full_journal_or_disk_leaves_the_flush_to_the_segment() {
+    let mut stage = Stage::new();
+    let taken = (0..100).take_while(|_| stage.journal(&"x".repeat(60_000)).is_ok()).count();
+    assert_eq!(taken, 16, "the first file has 1 MiB");
+    flush(&mut stage.log);
+
+    // A file system that copies on write needs free space even to overwrite.
+    let _full = arm(&stage.journal_file(), Fault::full_after(10));
+    stage.journal("last").unwrap();
+    assert!(!disk::exists(&stage.journal_file()) && !stage.folder.is_offline());
+    assert_eq!(stage.log.durable_end(), stage.log.log_end());
+}
+
+#[test]
+fn a_failed_commit_acknowledges_nothing() {
+    let mut stage = Stage::new();
+    let _broken = arm(&stage.journal_file(), Fault::broken(Operation::Sync));
+    stage.journal("second").unwrap_err();
+    assert_eq!(stage.log.durable_end(), Offset(1));
+    assert!(stage.folder.is_offline());
+}
