@@ -10,7 +10,7 @@
 //! 9 cli                      one file per noun; `serve` runs the broker, the rest are clients
 //! 8 broker                   builds every room, starts upward, stops in reverse
 //! 7 kafka  admin  cluster    Kafka clients · operators (gRPC) · other nodes (gRPC)
-//! 6 group                    consumer groups and their offsets
+//! 6 group  transaction       consumer groups and their offsets · transactions
 //! 5 replica  controller      copies of a partition · elections, voters and placement
 //! 3 metadata  log            metadata that every broker agrees on (Raft, image) · bytes on one disk
 //! 2 wire  records  config  telemetry
@@ -47,4 +47,5 @@ pub mod platform;
 pub mod records;
 pub mod replica;
 pub mod telemetry;
+pub mod transaction;
 pub mod wire;

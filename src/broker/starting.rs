@@ -28,6 +28,7 @@ use crate::metadata::quorum::{Quorum, QuorumConfig};
 use crate::metadata::raft::types::RaftNodeId;
 use crate::platform::{clock, network};
 use crate::replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
+use crate::transaction::coordinator as transactions;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -98,13 +99,20 @@ impl StartedParts {
         });
         // This cannot fail, because a node starts only once.
         let _ = local_groups.set(groups.clone());
+        let transactions = transactions::Coordinator::start(transactions::CoordinatorParts {
+            config: self.config.clone(),
+            quorum: node.quorum.clone(),
+            local_partitions: local_partitions.clone(),
+            controller: channel.clone(),
+            broker_epoch: self.epoch.subscribe(),
+        });
         let services = Arc::new(Services {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
             controller: channel,
             groups,
-            broker_epoch: self.epoch.subscribe(),
+            transactions,
             state: KafkaState::new(&self.config),
         });
         self.start_local_partitions(local_partitions.clone());

@@ -270,21 +270,19 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        doc: "No effect: Highwater has no transactions yet.",
+        doc: "No effect: a leader always verifies transactional batches, and waits for the coordinator without backoff.",
         configs: &[
             ("add.partitions.to.txn.retry.backoff.max.ms", "100", INT),
             ("add.partitions.to.txn.retry.backoff.ms", "20", INT),
-            ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "10000", INT),
-            ("transaction.max.timeout.ms", "900000", INT),
             ("transaction.partition.verification.enable", "true", BOOLEAN),
-            ("transaction.remove.expired.transaction.cleanup.interval.ms", "3600000", INT),
-            ("transaction.state.log.load.buffer.size", "5242880", INT),
-            ("transaction.state.log.min.isr", "2", INT),
-            ("transaction.state.log.num.partitions", "50", INT),
-            ("transaction.state.log.replication.factor", "3", INT),
-            ("transaction.state.log.segment.bytes", "104857600", INT),
-            ("transaction.two.phase.commit.enable", "false", BOOLEAN),
-            ("transactional.id.expiration.ms", "604800000", INT),
         ],
+    },
+    Family {
+        doc: "No effect: a transaction coordinator reads its log in pieces of 1 MiB.",
+        configs: &[("transaction.state.log.load.buffer.size", "5242880", INT)],
+    },
+    Family {
+        doc: "No effect: Highwater does not take part in external two-phase commits (KIP-939).",
+        configs: &[("transaction.two.phase.commit.enable", "false", BOOLEAN)],
     },
 ];

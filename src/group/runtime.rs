@@ -18,10 +18,10 @@ use crate::metadata::command::GroupChange;
 use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use crate::metadata::image::Image;
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
+use crate::metadata::internal_topic::TopicCreator;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -49,7 +49,7 @@ pub struct GroupRuntime {
     pub counts: GroupCounters,
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
-    pub(super) is_creating_topic: AtomicBool,
+    pub(super) topic_creator: TopicCreator,
     weak_self: Weak<GroupRuntime>,
 }
 
@@ -66,6 +66,7 @@ impl GroupRuntime {
             broker,
             settings,
             image,
+            topic_creator: TopicCreator::new(controller.clone()),
             controller,
             tokio: Handle::current(),
             partitions: RwLock::default(),
@@ -74,7 +75,6 @@ impl GroupRuntime {
             total_bytes: TotalBytes::default(),
             counts: GroupCounters::default(),
             commits,
-            is_creating_topic: AtomicBool::new(false),
             weak_self: weak_self.clone(),
         });
         let weak = Arc::downgrade(&runtime);

@@ -16,7 +16,7 @@ pub struct Services {
     pub local_partitions: LocalPartitions,
     pub controller: Arc<dyn ControllerChannel>,
     pub groups: crate::group::coordinator::Coordinator,
-    pub broker_epoch: tokio::sync::watch::Receiver<crate::ids::BrokerEpoch>,
+    pub transactions: crate::transaction::coordinator::Coordinator,
     /// State that this room keeps between requests; made by [`KafkaState::new`].
     pub state: KafkaState,
 }
@@ -31,6 +31,8 @@ pub struct RequestContext {
     /// True on the replica listener, the only one that takes follower fetches.
     pub is_replica_listener: bool,
     pub peer: SocketAddr,
+    /// A connection that was accepted later has a higher number, on any listener.
+    pub connection: u64,
     pub client_id: String,
     pub version: i16,
     /// Shared by all requests of the connection. True once a request has come that only producers send.

@@ -1,7 +1,7 @@
 //! Calls the handler that a request's header asks for, and encodes its answer as a frame.
 
 use super::context::RequestContext;
-use super::handlers::{cluster, configs, fetch, groups, produce, topics};
+use super::handlers::{cluster, configs, fetch, groups, produce, topics, transactions};
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::Reply;
 use super::versions::{self, *};
@@ -83,6 +83,12 @@ pub fn start(
         DELETE_TOPICS => later!(DeleteTopicsRequest, topics::create_delete::delete),
         DELETE_RECORDS => later!(DeleteRecordsRequest, topics::delete_records::delete),
         INIT_PRODUCER_ID => later!(InitProducerIdRequest, produce::init_producer_id::handle),
+        ADD_PARTITIONS_TO_TXN => later!(AddPartitionsToTxnRequest, transactions::add::partitions),
+        ADD_OFFSETS_TO_TXN => later!(AddOffsetsToTxnRequest, transactions::add::offsets),
+        END_TXN => {
+            let request = codec::decode_request::<EndTxnRequest>(key, version, body)?;
+            Started::Later(Box::pin(transactions::end::handle(context, header, request)))
+        }
         OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
         DESCRIBE_CONFIGS => later!(DescribeConfigsRequest, configs::describe::handle),
         ALTER_CONFIGS => later!(AlterConfigsRequest, configs::replace::handle),
@@ -109,6 +115,8 @@ pub fn start(
         UPDATE_FEATURES => later!(UpdateFeaturesRequest, cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
         UNREGISTER_BROKER => later!(UnregisterBrokerRequest, cluster::brokers::unregister),
+        DESCRIBE_TRANSACTIONS => later!(DescribeTransactionsRequest, transactions::describe::describe),
+        LIST_TRANSACTIONS => later!(ListTransactionsRequest, transactions::describe::list),
         CONSUMER_GROUP_HEARTBEAT => later!(ConsumerGroupHeartbeatRequest, groups::consumer::heartbeat),
         CONSUMER_GROUP_DESCRIBE => later!(ConsumerGroupDescribeRequest, groups::consumer::describe),
         LIST_CONFIG_RESOURCES => later!(ListConfigResourcesRequest, configs::list::handle),
@@ -162,8 +170,8 @@ mod tests {
     fn a_client_newer_than_this_node_learns_the_table_in_version_0() {
         let mut frame = ask(API_VERSIONS, 99, b"whatever").unwrap();
         assert_eq!(frame.get_i32() as usize, frame.len());
-        assert_eq!((frame.get_i32(), frame.get_i16(), frame.get_i32()), (7, 35, TABLE.len() as i32));
-        assert_eq!(frame.len(), TABLE.len() * 6, "no tagged fields, no throttle time");
+        assert_eq!((frame.get_i32(), frame.get_i16(), frame.get_i32()), (7, 35, served(false).count() as i32));
+        assert_eq!(frame.len(), served(false).count() * 6, "no tagged fields, no throttle time");
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! - `connection` begins requests in order and within bounds, and writes their answers in the same order.
 //! - `dispatch` decodes a request and calls its handler. `versions` lists the APIs and versions that are served.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
-//! - `state` keeps what outlasts a request: fetch sessions, budgets, producer ids, queues for the disk.
+//! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
 //! - `errors` translates the errors of all rooms into Kafka's codes.
 
 mod body_reader;

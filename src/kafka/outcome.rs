@@ -55,6 +55,8 @@ pub enum CloseReason {
     UnknownVersion { key: i16, version: i16 },
     #[error("a produce with acks=0 failed, and only a closed connection tells its producer: {0}")]
     Unacknowledged(String),
+    #[error("an EndTxn came after its producer had moved to a newer connection, and was ignored")]
+    LateEndTxn,
 }
 
 impl CloseReason {

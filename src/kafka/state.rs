@@ -3,11 +3,11 @@
 use super::budget::Budget;
 use super::disk_reads::DiskReads;
 use super::handlers::fetch::session_cache::SessionCache;
-use super::handlers::produce::producer_ids::ProducerIds;
 use super::handlers::produce::topic_rules::TopicRules;
 use super::log_limit::LogLimit;
 use crate::config::node::NodeConfig;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::thread;
 use tokio::sync::Semaphore;
 
@@ -28,11 +28,12 @@ pub struct KafkaState {
     pub client_sessions: Arc<SessionCache>,
     /// Followers' sessions have a cache of their own, so that clients can never evict them.
     pub replica_sessions: Arc<SessionCache>,
-    pub producer_ids: ProducerIds,
     pub topic_rules: TopicRules,
     /// One permit for each thread that may decompress producers' batches at a time.
     pub record_threads: Arc<Semaphore>,
     pub log_limit: LogLimit,
+    /// Counts the connections that were accepted.
+    pub accepted: AtomicU64,
 }
 
 impl KafkaState {
@@ -44,10 +45,10 @@ impl KafkaState {
             disk_reads: DiskReads::default(),
             client_sessions: SessionCache::of_clients(slots, CLIENT_SESSION_PARTITIONS_MAX),
             replica_sessions: SessionCache::of_replicas(REPLICA_SESSIONS_MAX, REPLICA_SESSION_PARTITIONS_MAX),
-            producer_ids: ProducerIds::default(),
             topic_rules: TopicRules::default(),
             record_threads: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, usize::from))),
             log_limit: LogLimit::default(),
+            accepted: AtomicU64::new(0),
         }
     }
 }

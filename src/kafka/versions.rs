@@ -103,6 +103,10 @@ pub const TABLE: &[Api] = &[
     client(DELETE_RECORDS, 0, 2),
     client(INIT_PRODUCER_ID, 0, 5),
     both(OFFSET_FOR_LEADER_EPOCH, 2, 4),
+    // Versions 4 and 5 are refused on the listeners for clients.
+    both(ADD_PARTITIONS_TO_TXN, 0, 5),
+    client(ADD_OFFSETS_TO_TXN, 0, 4),
+    client(END_TXN, 0, 5),
     client(DESCRIBE_CONFIGS, 1, 4),
     client(ALTER_CONFIGS, 0, 2),
     client(ALTER_REPLICA_LOG_DIRS, 1, 2),
@@ -118,6 +122,8 @@ pub const TABLE: &[Api] = &[
     client(UPDATE_FEATURES, 0, 2),
     client(DESCRIBE_CLUSTER, 0, 2),
     client(UNREGISTER_BROKER, 0, 0),
+    both(DESCRIBE_TRANSACTIONS, 0, 0),
+    both(LIST_TRANSACTIONS, 0, 2),
     client(CONSUMER_GROUP_HEARTBEAT, 0, 1),
     client(CONSUMER_GROUP_DESCRIBE, 0, 1),
     client(LIST_CONFIG_RESOURCES, 0, 1),
@@ -168,11 +174,21 @@ mod tests {
     }
 
     #[test]
-    fn the_replica_listener_serves_only_what_followers_need() {
+    fn the_replica_listener_serves_only_what_brokers_need() {
         let keys: Vec<i16> = served(true).map(|api| api.key).collect();
-        assert_eq!(keys, [FETCH, API_VERSIONS, OFFSET_FOR_LEADER_EPOCH]);
+        assert_eq!(
+            keys,
+            [
+                FETCH,
+                API_VERSIONS,
+                OFFSET_FOR_LEADER_EPOCH,
+                ADD_PARTITIONS_TO_TXN,
+                DESCRIBE_TRANSACTIONS,
+                LIST_TRANSACTIONS
+            ]
+        );
         assert!(find(PRODUCE, true).is_none());
-        assert_eq!(served(false).count(), TABLE.len());
+        assert!(find(WRITE_TXN_MARKERS, false).is_none());
     }
 
     #[test]

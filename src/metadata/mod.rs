@@ -19,6 +19,7 @@ pub mod group_partition;
 pub mod history;
 pub mod image;
 pub mod intent;
+pub mod internal_topic;
 mod publisher;
 pub mod quorum;
 pub mod raft;

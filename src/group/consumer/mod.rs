@@ -28,7 +28,7 @@ mod offset_access;
 mod ownership;
 mod rebalance;
 mod reconcile;
-mod regex;
+pub(crate) mod regex;
 pub mod requests;
 mod restore;
 mod target;

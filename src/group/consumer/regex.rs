@@ -33,6 +33,10 @@ impl Pattern {
         self.among(&image.topic_ids)
     }
 
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+
     pub fn among<'a>(&self, topics: impl IntoIterator<Item = (&'a String, &'a TopicId)>) -> BTreeSet<TopicId> {
         let matching = topics.into_iter().filter(|(name, _)| self.0.is_match(name));
         matching.map(|(_, id)| *id).collect()

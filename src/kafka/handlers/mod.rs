@@ -16,3 +16,4 @@ pub mod produce;
 #[cfg(test)]
 pub mod testing;
 pub mod topics;
+pub mod transactions;

@@ -24,6 +24,12 @@ impl Broker {
         !self.fenced && !self.shutting_down
     }
 
+    /// Returns the first two numbers of the broker's version.
+    pub fn release(&self) -> Option<(u64, u64)> {
+        let mut numbers = self.registration.version.split('.').map(|number| number.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
+    }
+
     /// Whether new replicas may be placed on the broker.
     pub fn takes_replicas(&self) -> bool {
         self.is_active() && !self.draining

@@ -46,6 +46,10 @@ impl Image {
         self.topics.get(&id)
     }
 
+    pub fn partition_by_name(&self, topic: &str, partition: i32) -> Option<&Partition> {
+        self.partition(TopicPartition::new(self.topic_by_name(topic)?.id, partition))
+    }
+
     pub fn partition(&self, id: TopicPartition) -> Option<&Partition> {
         self.topics.get(&id.topic)?.partitions.get(usize::try_from(id.partition).ok()?)
     }

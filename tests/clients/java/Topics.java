@@ -41,7 +41,7 @@ public final class Topics {
         FeatureMetadata features = admin.describeFeatures().featureMetadata().get();
         new TreeMap<>(features.finalizedFeatures())
                 .forEach((name, level) -> System.out.println("feature " + name + " " + level.maxVersionLevel()));
-        for (Map.Entry<String, Integer> wanted : Map.of("metadata.version", 30, "transaction.version", 2).entrySet()) {
+        for (Map.Entry<String, Integer> wanted : Map.of("metadata.version", 30, "transaction.version", 3).entrySet()) {
             FeatureUpdate update = new FeatureUpdate(wanted.getValue().shortValue(), FeatureUpdate.UpgradeType.UPGRADE);
             KafkaFuture<?> updated =
                     admin.updateFeatures(Map.of(wanted.getKey(), update), new UpdateFeaturesOptions()).all();

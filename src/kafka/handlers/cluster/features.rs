@@ -4,6 +4,11 @@
 //! Clients use every feature that they find here, so the table holds only features that are built. Each feature has one
 //! level, which every node of this release serves, so no level can be raised or lowered.
 
+use crate::metadata::image::Image;
+use crate::transaction::coordinator;
+
+const TRANSACTIONS: &str = "transaction.version";
+
 /// One feature, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -26,7 +31,14 @@ pub const SUPPORTED: &[Feature] = &[
     only("group.version", 1),
     // 4.3-IV0. Tools infer the broker's release from it.
     only("metadata.version", 30),
+    // KIP-890: a new epoch for each transaction, and partitions that are added by their first batch.
+    only(TRANSACTIONS, 2),
 ];
+
+/// Lists the features in force. Transactions wait until every broker knows them.
+pub fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
+    SUPPORTED.iter().filter(|feature| feature.name != TRANSACTIONS || coordinator::is_enabled(image))
+}
 
 /// The reason why a feature keeps its level. The message is for the client's user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +78,7 @@ mod tests {
             assert!(feature.min >= 1 && (feature.min..=feature.max).contains(&feature.finalized), "{feature:?}");
             assert_eq!(check(feature.name, feature.finalized), Ok(()));
         }
-        assert_eq!(check("transaction.version", 0), Ok(()), "it is off");
+        assert_eq!(check("share.version", 0), Ok(()), "it is off");
     }
 
     #[test]
@@ -75,7 +87,7 @@ mod tests {
             ("metadata.version", 29, "supports only level 30"),
             ("metadata.version", 31, "supports only level 30"),
             ("group.version", 0, "supports only level 1"),
-            ("transaction.version", 2, "no such feature"),
+            ("share.version", 1, "no such feature"),
             ("group.version", -1, "at least 0"),
         ] {
             let refused = check(name, level).unwrap_err().to_string();

@@ -60,7 +60,7 @@ mod tests {
         for version in 0..=2 {
             let done = ask(version, &[("metadata.version", 30), ("group.version", 1)]);
             assert_eq!((done.error_code, done.results.len()), (0, if version <= 1 { 2 } else { 0 }));
-            let refused = ask(version, &[("metadata.version", 30), ("transaction.version", 2)]);
+            let refused = ask(version, &[("metadata.version", 30), ("transaction.version", 1)]);
             assert_eq!((refused.error_code, refused.results.len()), (95, 0));
             assert!(refused.error_message.unwrap().contains("transaction.version"));
         }

@@ -1,14 +1,34 @@
-//! FindCoordinator: names the leader of the group's offsets partition, with its address on the listener that was
-//! asked.
+//! FindCoordinator: names the broker that coordinates a group or a transactional id, with its address on the listener
+//! that was asked.
 
 use crate::group::error::GroupError;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
+use crate::transaction::error::TransactionError;
+use crate::transaction::messages::code_of;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
 const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+
+#[derive(Debug, thiserror::Error)]
+enum FindError {
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+}
+
+impl FindError {
+    fn code(&self) -> i16 {
+        match self {
+            FindError::Group(error) => errors::group(error),
+            FindError::Transaction(error) => code_of(*error).code(),
+        }
+    }
+}
 
 /// The id and address of a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +48,12 @@ pub async fn handle(context: &RequestContext, request: FindCoordinatorRequest) -
     response(context.version, found)
 }
 
-async fn find(context: &RequestContext, key_type: i8, key: &str) -> Result<CoordinatorAddress, GroupError> {
-    if key_type != GROUP {
-        return Err(GroupError::UnsupportedCoordinator);
-    }
-    let broker = context.services.groups.locate(key).await?;
+async fn find(context: &RequestContext, key_type: i8, key: &str) -> Result<CoordinatorAddress, FindError> {
+    let broker = match key_type {
+        GROUP => context.services.groups.locate(key).await?,
+        TRANSACTION => context.services.transactions.locate(key).await?,
+        _ => return Err(GroupError::UnsupportedCoordinator.into()),
+    };
     let image = context.services.quorum.image();
     let endpoint = image
         .brokers
@@ -43,7 +64,7 @@ async fn find(context: &RequestContext, key_type: i8, key: &str) -> Result<Coord
     Ok(CoordinatorAddress { id: broker.0, host: endpoint.host.clone(), port: endpoint.port })
 }
 
-fn response(version: i16, found: Vec<(StrBytes, Result<CoordinatorAddress, GroupError>)>) -> FindCoordinatorResponse {
+fn response(version: i16, found: Vec<(StrBytes, Result<CoordinatorAddress, FindError>)>) -> FindCoordinatorResponse {
     let coordinators = found.into_iter().map(|(key, outcome)| {
         let coordinator = Coordinator::default().with_key(key);
         match outcome {
@@ -54,7 +75,7 @@ fn response(version: i16, found: Vec<(StrBytes, Result<CoordinatorAddress, Group
             Err(error) => coordinator
                 .with_node_id(BrokerId(-1))
                 .with_port(-1)
-                .with_error_code(errors::group(&error))
+                .with_error_code(error.code())
                 .with_error_message(Some(StrBytes::from_string(error.to_string()))),
         }
     });
@@ -83,7 +104,7 @@ mod tests {
             let place = CoordinatorAddress { id: 2, host: "broker-2".into(), port: 9092 };
             let good = response(version, vec![(StrBytes::from_static_str("g"), Ok(place))]);
             good.encode(&mut BytesMut::new(), version).expect("a found coordinator encodes");
-            let bad = response(version, vec![(StrBytes::from_static_str("g"), Err(GroupError::NotAvailable))]);
+            let bad = response(version, vec![(StrBytes::from_static_str("g"), Err(GroupError::NotAvailable.into()))]);
             bad.encode(&mut BytesMut::new(), version).expect("an error encodes");
             let code = if version >= 4 { bad.coordinators[0].error_code } else { bad.error_code };
             assert_eq!(code, 15);

@@ -1,39 +1,38 @@
-//! InitProducerId, for idempotent producers.
+//! InitProducerId, for idempotent and transactional producers.
 
 use crate::ids::*;
-use crate::kafka::context::{RequestContext, Services};
+use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
-use crate::metadata::intent::{Intent, IntentAnswer};
+use crate::kafka::handlers::transactions::codes;
+use crate::transaction::types::Producer;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
-use std::time::Duration;
 
-const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// From this version on, the answer may be PRODUCER_FENCED.
+const WITH_FENCED: i16 = 4;
 
 /// Answers InitProducerId. Without a transactional id a producer always gets a fresh id, even if it sends one. This
 /// broker does not know whether the id that was sent is the producer's own, and an epoch handed out twice would let two
 /// producers write as one. A producer that recovers raises its own epoch (KIP-360).
 pub async fn handle(context: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    if request.transactional_id.is_some() {
-        return refused(Code::InvalidTxnState);
+    if let Some(id) = &request.transactional_id {
+        return transactional(context, id, &request).await;
     }
-    match context.services.state.producer_ids.next(allocate(&context.services)).await {
+    match context.services.transactions.unused_producer_id().await {
         Some(id) => granted(id, ProducerEpoch(0)),
         // Producers retry after this code.
         None => refused(Code::CoordinatorLoadInProgress),
     }
 }
 
-/// Asks the controller for a block of ids. Returns its first id and its length.
-async fn allocate(services: &Services) -> Option<(ProducerId, i64)> {
-    let intent =
-        Intent::AllocateProducerIds { broker: services.config.node_id, epoch: *services.broker_epoch.borrow() };
-    match services.controller.submit(intent, ALLOCATION_TIMEOUT).await {
-        Ok(IntentAnswer::ProducerIds { first, count }) => return Some((first, count)),
-        Ok(answer) => tracing::error!(?answer, "the controller gave a wrong kind of answer to AllocateProducerIds"),
-        Err(error) => tracing::debug!(%error,
-            "cannot get producer ids from the controller; the producer will retry"),
+async fn transactional(context: &RequestContext, id: &str, request: &InitProducerIdRequest) -> InitProducerIdResponse {
+    let caller = Some(Producer::new(request.producer_id.0, request.producer_epoch)).filter(|it| *it != Producer::NONE);
+    if caller.is_some_and(|caller| caller.id.0 < 0 || caller.epoch.0 < 0) {
+        return refused(Code::InvalidRequest);
     }
-    None
+    match context.services.transactions.init(id, caller, request.transaction_timeout_ms).await {
+        Ok(producer) => granted(producer.id, producer.epoch),
+        Err(error) => refused(codes::for_coordinator(error, context.version >= WITH_FENCED)),
+    }
 }
 
 fn granted(id: ProducerId, epoch: ProducerEpoch) -> InitProducerIdResponse {

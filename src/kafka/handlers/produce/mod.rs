@@ -10,7 +10,6 @@ pub mod append;
 pub mod init_producer_id;
 pub mod legacy;
 pub mod pace;
-pub mod producer_ids;
 pub mod progress;
 pub mod records;
 pub mod topic_rules;

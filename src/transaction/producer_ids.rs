@@ -1,14 +1,53 @@
 //! The producer ids that this broker may hand out. They come in blocks from the controller, so that most producers cost
 //! no Raft entry.
 
-use crate::ids::ProducerId;
+use crate::ids::{BrokerEpoch, BrokerId, ProducerId};
+use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
 use parking_lot::Mutex;
 use std::future::Future;
 use std::ops::Range;
-use tokio::sync::Semaphore;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+
+const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct ProducerIdSource {
+    ids: ProducerIds,
+    broker: BrokerId,
+    broker_epoch: watch::Receiver<BrokerEpoch>,
+    controller: Arc<dyn ControllerChannel>,
+}
+
+impl ProducerIdSource {
+    pub fn new(
+        broker: BrokerId,
+        broker_epoch: watch::Receiver<BrokerEpoch>,
+        controller: Arc<dyn ControllerChannel>,
+    ) -> Self {
+        Self { ids: ProducerIds::default(), broker, broker_epoch, controller }
+    }
+
+    pub async fn next(&self) -> Option<ProducerId> {
+        self.ids.next(self.allocate()).await
+    }
+
+    /// Asks the controller for a block of ids. Returns its first id and its length.
+    async fn allocate(&self) -> Option<(ProducerId, i64)> {
+        let intent = Intent::AllocateProducerIds { broker: self.broker, epoch: *self.broker_epoch.borrow() };
+        match self.controller.submit(intent, ALLOCATION_TIMEOUT).await {
+            Ok(IntentAnswer::ProducerIds { first, count }) => return Some((first, count)),
+            Ok(answer) => tracing::error!(?answer, "the controller gave a wrong kind of answer to AllocateProducerIds"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot get producer ids from the controller; the producer will retry")
+            }
+        }
+        None
+    }
+}
 
 /// Invariants: an id leaves `block` once; a block is replaced only when it is empty.
-pub struct ProducerIds {
+struct ProducerIds {
     block: Mutex<Range<i64>>,
     /// Allows one allocation at a time. Other requests wait for its block.
     allocating: Semaphore,
@@ -23,7 +62,7 @@ impl Default for ProducerIds {
 impl ProducerIds {
     /// Returns the next id. If none is left, `allocation` is awaited; it returns the first id of a new block and the
     /// block's length, or `None` if it fails.
-    pub async fn next(&self, allocation: impl Future<Output = Option<(ProducerId, i64)>>) -> Option<ProducerId> {
+    async fn next(&self, allocation: impl Future<Output = Option<(ProducerId, i64)>>) -> Option<ProducerId> {
         if let Some(id) = self.take() {
             return Some(id);
         }

@@ -1,0 +1,49 @@
+//! Translates the coordinator's errors into the codes that a client understands in its version of a request.
+
+use crate::kafka::errors::Code;
+use crate::transaction::error::TransactionError;
+use crate::transaction::messages::code_of;
+
+/// Returns the code for one of the coordinator's own APIs. Their old versions lack PRODUCER_FENCED (KIP-588).
+pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
+    match error {
+        TransactionError::Fenced if !knows_fenced => Code::InvalidProducerEpoch,
+        _ => Code::try_from_code(code_of(error).code()).unwrap_or(Code::UnknownServerError),
+    }
+}
+
+/// Returns the code for a batch that was not verified.
+#[allow(dead_code)]
+pub fn for_produce(error: &TransactionError, version: i16) -> Code {
+    match error {
+        // Every producer retries after this code. Many take a coordinator's codes as fatal here.
+        _ if error.is_temporary() => Code::NotEnoughReplicas,
+        TransactionError::NotInTransaction if version < 11 => Code::InvalidTxnState,
+        _ => for_coordinator(*error, false),
+    }
+}
+
+/// Returns the code for a TxnOffsetCommit that was not verified.
+#[allow(dead_code)]
+pub fn for_offset_commit(error: &TransactionError, version: i16) -> Code {
+    match error {
+        // The client retries without looking for its group's coordinator again.
+        _ if error.is_temporary() => Code::CoordinatorLoadInProgress,
+        TransactionError::NotInTransaction if version < 4 => Code::InvalidTxnState,
+        _ => for_coordinator(*error, false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use TransactionError::*;
+
+    #[test]
+    fn old_clients_get_only_codes_that_they_know() {
+        assert_eq!([false, true].map(|is_new| for_coordinator(Fenced, is_new).code()), [47, 90]);
+        assert_eq!([10, 11].map(|version| for_produce(&NotInTransaction, version).code()), [48, 120]);
+        assert_eq!([3, 4].map(|version| for_offset_commit(&NotInTransaction, version).code()), [48, 120]);
+        assert_eq!([Fenced, Concurrent, NotCoordinator].map(|error| for_produce(&error, 12).code()), [47, 19, 19]);
+    }
+}

@@ -1,0 +1,130 @@
+//! Creates the compacted topic of a coordinator when it is first needed.
+
+use super::command::MetadataError;
+use super::image::Image;
+use super::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// How long one attempt to create the topic may take.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct InternalTopic {
+    pub name: &'static str,
+    pub partitions: i32,
+    /// A cluster with fewer brokers gets one replica on each.
+    pub replication_factor: i16,
+    pub configs: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone)]
+pub struct TopicCreator {
+    controller: Arc<dyn ControllerChannel>,
+    turn: Arc<Semaphore>,
+}
+
+impl TopicCreator {
+    pub fn new(controller: Arc<dyn ControllerChannel>) -> TopicCreator {
+        TopicCreator { controller, turn: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// Creates the topic. One caller waits for it. The others return at once, and their clients ask again.
+    pub async fn create(&self, topic: &InternalTopic, image: &Image) {
+        let name = topic.name;
+        let Some(topic) = topic_to_create(image, topic) else { return };
+        let Ok(turn) = self.turn.clone().try_acquire_owned() else { return };
+        let controller = self.controller.clone();
+        let creation = tokio::spawn(async move {
+            let intent = Intent::CreateTopics { topics: vec![topic], validate_only: false };
+            match controller.submit(intent, CREATE_TIMEOUT).await.map(refusal) {
+                Ok(None | Some(IntentError::Metadata(MetadataError::TopicExists(_)))) => {}
+                Ok(Some(error)) => tracing::error!(%error, "the controller refused to create {name}"),
+                Err(error) => tracing::warn!(%error, "cannot create {name}; the next request tries again"),
+            }
+            drop(turn);
+        });
+        let _finished = creation.await;
+    }
+}
+
+/// Returns the topic to create; `None` while too few brokers are alive to hold all replicas at once. Fenced brokers
+/// count for the replication factor, so that a cluster that is starting does not create the topic with fewer replicas.
+fn topic_to_create(image: &Image, topic: &InternalTopic) -> Option<TopicIntent> {
+    let registered = image.brokers.values().filter(|broker| !broker.draining).count();
+    let registered = i16::try_from(registered).unwrap_or(i16::MAX);
+    let active = image.brokers.values().filter(|broker| broker.takes_replicas()).count();
+    let replication_factor = registered.min(topic.replication_factor);
+    if replication_factor == 0 || active < usize::from(replication_factor.unsigned_abs()) {
+        return None;
+    }
+    let configs = [("cleanup.policy", "compact".to_string()), ("compression.type", "producer".to_string())];
+    Some(TopicIntent {
+        name: topic.name.to_string(),
+        partitions: topic.partitions,
+        replication_factor,
+        assignments: None,
+        configs: configs
+            .into_iter()
+            .chain(topic.configs.clone())
+            .map(|(name, value)| (name.to_string(), value))
+            .collect(),
+    })
+}
+
+/// Returns the reason if the controller refused.
+fn refusal(answer: IntentAnswer) -> Option<IntentError> {
+    match answer {
+        IntentAnswer::Done | IntentAnswer::ProducerIds { .. } | IntentAnswer::Quorum(_) | IntentAnswer::Voters(_) => {
+            None
+        }
+        IntentAnswer::Topics(results) => results.into_iter().find_map(Result::err),
+        IntentAnswer::Isr(results) => results.into_iter().find_map(Result::err),
+        IntentAnswer::Results(results) => results.into_iter().find_map(Result::err),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::*;
+    use crate::metadata::command::{BrokerRegistration, Endpoint};
+    use crate::metadata::image::brokers::Broker;
+
+    fn image(fenced: &[bool]) -> Image {
+        let endpoint = Endpoint { listener: String::new(), host: "h".into(), port: 1 };
+        let mut image = Image::default();
+        for (id, fenced) in (1..).map(BrokerId).zip(fenced) {
+            let registration = BrokerRegistration {
+                broker: id,
+                directory: DirectoryId::default(),
+                incarnation: IncarnationId::default(),
+                boot_id: String::new(),
+                clean_stop: true,
+                data_lost: false,
+                kafka_endpoints: Vec::new(),
+                replica_endpoint: endpoint.clone(),
+                cluster_endpoint: endpoint.clone(),
+                admin_endpoint: endpoint.clone(),
+                rack: None,
+                version: String::new(),
+            };
+            let broker =
+                Broker { registration, epoch: BrokerEpoch(1), fenced: *fenced, shutting_down: false, draining: false };
+            image.brokers.insert(id, broker);
+        }
+        image
+    }
+
+    #[test]
+    fn the_topic_is_created_once_enough_brokers_are_alive() {
+        let wanted = InternalTopic { name: "t", partitions: 50, replication_factor: 3, configs: Vec::new() };
+        let factor = |fenced: &[bool]| topic_to_create(&image(fenced), &wanted).map(|topic| topic.replication_factor);
+        assert_eq!(factor(&[]), None);
+        assert_eq!(factor(&[false]), Some(1));
+        assert_eq!(factor(&[false, true]), None);
+        assert_eq!(factor(&[false, false, true]), None);
+        assert_eq!(factor(&[false, false, false]), Some(3));
+        assert_eq!(factor(&[false, false, false, true]), Some(3));
+    }
+}

@@ -1,0 +1,214 @@
+//! The entry point for requests about transactions. It checks them, and finds the state partition of their id.
+
+use super::batcher::Batcher;
+use super::error::TransactionError;
+use super::leadership::{LedPartitions, SharedParts};
+use super::markers::MarkerSender;
+use super::messages::result_of;
+use super::peers::Peers;
+use super::producer_ids::ProducerIdSource;
+use super::settings::{
+    BATCHED_COMPLETION_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT, retry_pause,
+};
+use super::state_partition::StatePartition;
+use super::types::{ConnectionNumber, End, PartitionName, Producer, Verification};
+use crate::config::node::NodeConfig;
+use crate::ids::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
+use crate::metadata::group_partition::{TRANSACTIONS_TOPIC, partition_for};
+use crate::metadata::image::Image;
+use crate::metadata::intent::ControllerChannel;
+use crate::metadata::internal_topic::TopicCreator;
+use crate::metadata::quorum::Quorum;
+use crate::replica::local_partitions::LocalPartitions;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The first release whose brokers write markers and hide open transactions.
+const KNOWS_TRANSACTIONS: (u64, u64) = (0, 2);
+
+/// One result for each partition of a request, in the same order.
+pub type PartitionResults = Vec<Result<(), TransactionError>>;
+
+/// Whether transactions are served. Fenced brokers count too, because they may come back and lead.
+pub fn is_enabled(image: &Image) -> bool {
+    image.brokers.values().all(|broker| broker.release() >= Some(KNOWS_TRANSACTIONS))
+}
+
+/// The other parts of the broker that the coordinator needs.
+pub struct CoordinatorParts {
+    pub config: Arc<NodeConfig>,
+    pub quorum: Quorum,
+    pub local_partitions: LocalPartitions,
+    pub controller: Arc<dyn ControllerChannel>,
+    pub broker_epoch: watch::Receiver<BrokerEpoch>,
+}
+
+/// The transaction coordinator of this broker; cheap to clone. `overview.rs` adds the methods that describe.
+#[derive(Clone)]
+pub struct Coordinator {
+    pub(super) broker: BrokerId,
+    pub(super) shared: Arc<SharedParts>,
+    pub(super) led: Arc<LedPartitions>,
+    peers: Arc<Peers>,
+    verifications: Arc<Batcher<Verification>>,
+    topic_creator: TopicCreator,
+}
+
+impl Coordinator {
+    /// Starts the coordinator on the current Tokio runtime. Call it before `LocalPartitions::run`, so that no
+    /// leadership is missed.
+    pub fn start(parts: CoordinatorParts) -> Coordinator {
+        let (broker, quorum) = (parts.config.node_id, parts.quorum.clone());
+        let peers = Arc::new(Peers::new(move || quorum.image()));
+        let shared = Arc::new(SharedParts {
+            settings: Settings::of(&parts.config.kafka),
+            quorum: parts.quorum,
+            producer_ids: ProducerIdSource::new(broker, parts.broker_epoch, parts.controller.clone()),
+            markers: MarkerSender::new(peers.clone()),
+            totals: Default::default(),
+        });
+        let led = Arc::new(LedPartitions::new(shared.clone()));
+        parts.local_partitions.add_listener(led.clone());
+        let verifications = Arc::new(Batcher::new(peers.clone()));
+        Coordinator { broker, shared, led, peers, verifications, topic_creator: TopicCreator::new(parts.controller) }
+    }
+
+    pub fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    /// Returns a producer id that was never handed out; `None` while the controller gives none.
+    pub async fn unused_producer_id(&self) -> Option<ProducerId> {
+        self.shared.producer_ids.next().await
+    }
+
+    /// Returns the broker that coordinates a transactional id. Creates the state topic if it does not exist.
+    pub async fn locate(&self, id: &str) -> Result<BrokerId, TransactionError> {
+        let image = self.peers.image();
+        if image.topic_by_name(TRANSACTIONS_TOPIC).is_none() {
+            if !is_enabled(&image) {
+                return Err(TransactionError::OldBrokers);
+            }
+            self.topic_creator.create(&self.shared.settings.topic, &image).await;
+        }
+        self.coordinator_of(id)
+    }
+
+    /// Gives the id to a producer in a new epoch, and first aborts its open transaction.
+    pub async fn init(
+        &self,
+        id: &str,
+        caller: Option<Producer>,
+        timeout_ms: i32,
+    ) -> Result<Producer, TransactionError> {
+        if !(1..=self.shared.settings.timeout_ms_max).contains(&i64::from(timeout_ms)) {
+            return Err(TransactionError::InvalidTimeout);
+        }
+        let image = self.peers.image();
+        if !is_enabled(&image) {
+            return Err(TransactionError::OldBrokers);
+        }
+        self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await
+    }
+
+    /// Adds partitions at the request of the producer itself.
+    pub async fn add(&self, request: &Verification, connection: ConnectionNumber) -> PartitionResults {
+        self.answer(request, connection, COMPLETION_WAIT).await
+    }
+
+    /// Commits or aborts. Resolves once the decision is committed; the markers follow.
+    pub async fn end(&self, id: &str, end: End) -> Result<Producer, TransactionError> {
+        self.state_of(id, &self.peers.image())?.end(id, end, COMPLETION_WAIT).await
+    }
+
+    /// Asks the id's coordinator, on any broker, whether the producer may write to these partitions. It tries for some
+    /// seconds while the previous transaction completes or the coordinator moves, so that clients need not back off.
+    pub async fn verify(&self, request: Verification) -> PartitionResults {
+        let mut results = all_failed(&request, TransactionError::NotAvailable);
+        let attempts = async {
+            for attempt in 0.. {
+                results = self.verify_once(&request, attempt > 0).await;
+                match results.iter().find_map(|result| result.err().filter(|error| error.is_temporary())) {
+                    None => break,
+                    // The coordinator has waited already.
+                    Some(TransactionError::Concurrent) => {}
+                    Some(_) => tokio::time::sleep(retry_pause(attempt)).await,
+                }
+            }
+        };
+        let _in_time = tokio::time::timeout(VERIFICATION_WAIT, attempts).await;
+        results
+    }
+
+    /// Answers the verification that another broker has sent.
+    pub async fn answer_leader(&self, request: &Verification) -> PartitionResults {
+        self.answer(request, 0, BATCHED_COMPLETION_WAIT).await
+    }
+
+    async fn verify_once(&self, request: &Verification, is_retry: bool) -> PartitionResults {
+        match self.coordinator_of(&request.transactional_id) {
+            Err(error) => all_failed(request, error),
+            Ok(broker) if broker == self.broker => self.answer(request, 0, COMPLETION_WAIT).await,
+            Ok(broker) => match self.verifications.ask(broker, is_retry, request.clone()).await {
+                Some(codes) if codes.len() == request.partitions.len() => codes.into_iter().map(result_of).collect(),
+                _ => all_failed(request, TransactionError::NotAvailable),
+            },
+        }
+    }
+
+    async fn answer(&self, request: &Verification, connection: ConnectionNumber, wait: Duration) -> PartitionResults {
+        let Verification { transactional_id: id, producer, partitions, adds } = request;
+        // One image shows both this leadership and the partitions. So a later coordinator that does not find one of
+        // them knows that it was deleted.
+        let image = self.peers.image();
+        let state = match self.state_of(id, &image) {
+            Ok(state) => state,
+            Err(error) => return all_failed(request, error),
+        };
+        if !adds {
+            return state.verify(id, *producer, partitions).await;
+        }
+        let exists = |name: &PartitionName| {
+            *name.topic != *TRANSACTIONS_TOPIC && image.partition_by_name(&name.topic, name.partition).is_some()
+        };
+        if !partitions.iter().all(exists) {
+            let reason =
+                |name| if exists(name) { TransactionError::NotAttempted } else { TransactionError::UnknownPartition };
+            return partitions.iter().map(reason).map(Err).collect();
+        }
+        vec![state.add(id, *producer, partitions, connection, wait).await; partitions.len()]
+    }
+
+    pub(super) fn coordinator_of(&self, id: &str) -> Result<BrokerId, TransactionError> {
+        let image = self.peers.image();
+        let partition = image.partition(partition_of(id, &image)?);
+        partition.and_then(|partition| partition.leader).ok_or(TransactionError::NotAvailable)
+    }
+
+    pub(super) fn state_of(&self, id: &str, image: &Image) -> Result<Arc<StatePartition>, TransactionError> {
+        self.state_partition(partition_of(id, image)?, image)
+    }
+
+    pub(super) fn state_partition(
+        &self,
+        id: TopicPartition,
+        image: &Image,
+    ) -> Result<Arc<StatePartition>, TransactionError> {
+        let partition = image.partition(id).filter(|partition| partition.leader == Some(self.broker));
+        let epoch = partition.ok_or(TransactionError::NotCoordinator)?.leader_epoch;
+        self.led.get(id, epoch).ok_or(TransactionError::Loading)
+    }
+}
+
+fn partition_of(id: &str, image: &Image) -> Result<TopicPartition, TransactionError> {
+    if !(1..=ID_BYTES_MAX).contains(&id.len()) {
+        return Err(TransactionError::InvalidId);
+    }
+    let topic = image.topic_by_name(TRANSACTIONS_TOPIC).ok_or(TransactionError::NotAvailable)?;
+    Ok(TopicPartition::new(topic.id, partition_for(id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))))
+}
+
+fn all_failed(request: &Verification, error: TransactionError) -> PartitionResults {
+    vec![Err(error); request.partitions.len()]
+}

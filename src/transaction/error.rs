@@ -1,0 +1,48 @@
+//! The reasons why a request about a transaction fails.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TransactionError {
+    #[error("another broker coordinates this transactional id; look for its coordinator again")]
+    NotCoordinator,
+    #[error("the transaction coordinator is still loading; try again")]
+    Loading,
+    #[error("the transaction coordinator is not available; try again, and check the replicas of __transaction_state")]
+    NotAvailable,
+    #[error("transactions need release 0.2 on every broker; upgrade the others, or remove those that are gone")]
+    OldBrokers,
+    #[error("the producer's previous transaction is still completing; try again")]
+    Concurrent,
+    #[error("a newer producer has this transactional id, or the transaction timed out")]
+    Fenced,
+    #[error("the producer id does not belong to this transactional id, which may have expired; start a new producer")]
+    UnknownProducer,
+    #[error("the transaction is not open, or has ended the other way")]
+    InvalidState,
+    #[error("the partition is not part of an open transaction of this producer")]
+    NotInTransaction,
+    #[error("the request to end the transaction came on a connection that its producer has replaced")]
+    OldConnection,
+    #[error("transaction.timeout.ms must be positive, and at most the broker's transaction.max.timeout.ms")]
+    InvalidTimeout,
+    #[error("a transactional id must have 1 to 32767 bytes")]
+    InvalidId,
+    #[error("the transaction coordinator knows no such topic or partition")]
+    UnknownPartition,
+    #[error("the partition was not added, because another one of the request is unknown")]
+    NotAttempted,
+    #[error("the transaction has too many partitions, or its coordinator has too many transactional ids")]
+    TooLarge,
+    #[error("there is no such transactional id")]
+    NotFound,
+}
+
+impl TransactionError {
+    /// Whether the same request may succeed in a moment.
+    pub fn is_temporary(self) -> bool {
+        use TransactionError::*;
+        matches!(
+            self,
+            NotCoordinator | Loading | NotAvailable | OldBrokers | Concurrent | UnknownPartition | NotAttempted
+        )
+    }
+}

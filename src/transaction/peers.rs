@@ -1,0 +1,117 @@
+//! Sends requests to the replica ports of brokers, in a version that the broker has said it serves.
+
+use super::settings::CALL_TIMEOUT;
+use crate::ids::{BrokerEpoch, BrokerId};
+use crate::metadata::image::Image;
+use crate::platform::address::host_and_port;
+use crate::wire::client::{ClientError, Connection};
+use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::protocol::Request;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CLIENT_ID: &str = "highwater-transactions";
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most idle connections that are kept for one broker.
+const IDLE_MAX: usize = 16;
+/// How often a waiting call checks whether its broker was fenced.
+const FENCE_CHECK: Duration = Duration::from_millis(100);
+
+#[derive(Debug, thiserror::Error)]
+pub enum PeerError {
+    #[error("broker {0} is fenced or unknown")]
+    Gone(BrokerId),
+    #[error("broker {broker} serves no known version of API {key}; upgrade it")]
+    Unsupported { broker: BrokerId, key: i16 },
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+/// A broker serves one request of a connection at a time, so each call has a connection to itself.
+pub struct Peers {
+    image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
+    idle: Mutex<BTreeMap<BrokerId, Vec<PeerConnection>>>,
+}
+
+struct PeerConnection {
+    connection: Connection,
+    /// Asked for each connection, because a broker may come back as another release (KAFKA-20322).
+    versions: Vec<ApiVersion>,
+}
+
+impl Peers {
+    pub fn new(image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Peers {
+        Peers { image: Box::new(image), idle: Mutex::default() }
+    }
+
+    pub fn image(&self) -> Arc<Image> {
+        (self.image)()
+    }
+
+    /// Sends `request` in the highest of `versions` that the broker serves. The broker may get it twice.
+    pub async fn call<T: Request>(
+        &self,
+        broker: BrokerId,
+        versions: RangeInclusive<i16>,
+        request: &T,
+    ) -> Result<T::Response, PeerError> {
+        let (epoch, address) = self.registration(broker).ok_or(PeerError::Gone(broker))?;
+        let call = async {
+            let idle = self.idle.lock().get_mut(&broker).and_then(Vec::pop);
+            if let Some(peer) = idle.filter(|peer| peer.connection.address() == address) {
+                match self.call_on(broker, peer, &versions, request).await {
+                    outcome @ (Ok(_) | Err(PeerError::Client(ClientError::Timeout { .. }))) => return outcome,
+                    // The broker has restarted, or has closed its idle connections.
+                    Err(_) => drop(self.idle.lock().remove(&broker)),
+                }
+            }
+            let mut connection = Connection::open(&address, CLIENT_ID, DIAL_TIMEOUT).await?;
+            let served = connection.call(0, &ApiVersionsRequest::default(), DIAL_TIMEOUT).await?.api_keys;
+            self.call_on(broker, PeerConnection { connection, versions: served }, &versions, request).await
+        };
+        // A paused broker breaks no connection, but its partitions soon have other leaders.
+        let fenced = async {
+            while self.registration(broker).is_some_and(|(now, _)| now == epoch) {
+                tokio::time::sleep(FENCE_CHECK).await;
+            }
+        };
+        tokio::select! {
+            outcome = call => outcome,
+            () = fenced => {
+                self.idle.lock().remove(&broker);
+                Err(PeerError::Gone(broker))
+            }
+        }
+    }
+
+    async fn call_on<T: Request>(
+        &self,
+        broker: BrokerId,
+        mut peer: PeerConnection,
+        versions: &RangeInclusive<i16>,
+        request: &T,
+    ) -> Result<T::Response, PeerError> {
+        let served = peer.versions.iter().find(|api| api.api_key == T::KEY);
+        let version = served
+            .and_then(|api| versions.clone().rfind(|version| (api.min_version..=api.max_version).contains(version)));
+        let version = version.ok_or(PeerError::Unsupported { broker, key: T::KEY })?;
+        let response = peer.connection.call(version, request, CALL_TIMEOUT).await?;
+        let mut idle = self.idle.lock();
+        let idle = idle.entry(broker).or_default();
+        if idle.len() < IDLE_MAX {
+            idle.push(peer);
+        }
+        Ok(response)
+    }
+
+    fn registration(&self, broker: BrokerId) -> Option<(BrokerEpoch, String)> {
+        let image = self.image();
+        let broker = image.brokers.get(&broker).filter(|broker| !broker.fenced)?;
+        let endpoint = &broker.registration.replica_endpoint;
+        Some((broker.epoch, host_and_port(&endpoint.host, endpoint.port)))
+    }
+}

@@ -1,0 +1,67 @@
+//! The coordinator's configs, limits and waits.
+
+use crate::config::broker::BrokerConfigs;
+use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
+use crate::metadata::internal_topic::InternalTopic;
+use std::time::Duration;
+
+/// The key of a state record has a 2-byte length.
+pub const ID_BYTES_MAX: usize = i16::MAX as usize;
+/// Bytes that the partitions of one transaction may take in its record: 4 each, and the names of their topics.
+pub const PARTITIONS_BYTES_MAX: usize = 256 << 10;
+/// The most ids that expire in one batch. Even with the longest ids it stays below a megabyte.
+pub const EXPIRED_AT_ONCE: usize = 25;
+
+/// How long a request waits for its state record to be committed.
+pub const COMMIT_WAIT: Duration = Duration::from_secs(5);
+/// How long a client's request waits for the previous transaction to complete.
+pub const COMPLETION_WAIT: Duration = Duration::from_secs(2);
+/// The same for another broker's request. It is short, because the other transactions of that request wait too.
+pub const BATCHED_COMPLETION_WAIT: Duration = Duration::from_millis(100);
+/// How long a leader tries to get a verification.
+pub const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
+/// How long another broker may take to answer.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the pause after a failed attempt; the first attempt is number 0.
+pub fn retry_pause(attempt: u32) -> Duration {
+    Duration::from_millis(4 << attempt.min(6))
+}
+
+pub struct Settings {
+    pub timeout_ms_max: i64,
+    pub timeout_interval: Duration,
+    pub expiration_ms: i64,
+    pub expiration_interval: Duration,
+    /// Memory for all transactional ids of the cluster. Each state partition gets an equal share.
+    pub state_bytes_max: usize,
+    pub topic: InternalTopic,
+}
+
+impl Settings {
+    pub fn of(configs: &BrokerConfigs) -> Settings {
+        let interval = |name| Duration::from_millis(configs.int(name).unsigned_abs());
+        Settings {
+            timeout_ms_max: configs.int("transaction.max.timeout.ms"),
+            timeout_interval: interval("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+            expiration_ms: configs.int("transactional.id.expiration.ms"),
+            expiration_interval: interval("transaction.remove.expired.transaction.cleanup.interval.ms"),
+            state_bytes_max: usize::try_from(configs.int("highwater.transaction.state.max.bytes"))
+                .unwrap_or(usize::MAX),
+            topic: InternalTopic {
+                name: TRANSACTIONS_TOPIC,
+                partitions: i32::try_from(configs.int("transaction.state.log.num.partitions")).unwrap_or(i32::MAX),
+                replication_factor: i16::try_from(configs.int("transaction.state.log.replication.factor"))
+                    .unwrap_or(i16::MAX),
+                // A lost decision tears a transaction, so the cluster's defaults must not weaken this topic.
+                configs: vec![
+                    ("highwater.durability", "sync".to_string()),
+                    ("max.message.bytes", "1048588".to_string()),
+                    ("min.insync.replicas", configs.int("transaction.state.log.min.isr").to_string()),
+                    ("segment.bytes", configs.int("transaction.state.log.segment.bytes").to_string()),
+                    ("unclean.leader.election.enable", "false".to_string()),
+                ],
+            },
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! One loaded partition of `__transaction_state`, in one leader epoch. It performs the steps that `machine` decides.
+//!
+//! A decision builds on the newest appended record, even if that is not committed yet. So several records of one
+//! transaction can share a flush. This is safe, because a log loses records only from its end, and no answer or marker
+//! leaves before the record that it rests on is committed.
+
+use super::error::TransactionError;
+use super::machine::{self, Decision, Given, Step, Transaction};
+use super::records;
+use super::settings::{COMMIT_WAIT, EXPIRED_AT_ONCE, retry_pause};
+use super::table::{Entry, Table};
+use super::types::{ConnectionNumber, End, PartitionName, Producer};
+use crate::ids::{Offset, ProducerId};
+use crate::records::validate::ValidBatches;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The clock, the log and the network. Golden scripts have their own.
+pub trait Environment: Send + Sync + 'static {
+    fn now_ms(&self) -> i64;
+    /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
+    fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
+    fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
+    /// Resolves once every partition has its marker. `decision` is the offset of the transaction's record.
+    fn write_markers(&self, transaction: Transaction, decision: Offset) -> BoxFuture<'_, ()>;
+}
+
+pub struct StatePartition {
+    environment: Arc<dyn Environment>,
+    table: Mutex<Table>,
+    /// New ids are refused above this size of the table. Known ids may add partitions up to twice the size.
+    bytes_max: usize,
+    high_watermark: watch::Sender<Offset>,
+    /// True once this broker no longer leads in this epoch.
+    is_retired: watch::Sender<bool>,
+    /// Notified whenever a transaction completes.
+    completions: Notify,
+}
+
+impl StatePartition {
+    /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
+    pub fn start(environment: Arc<dyn Environment>, table: Table, bytes_max: usize) -> Arc<StatePartition> {
+        let partition = Arc::new(StatePartition {
+            environment,
+            high_watermark: watch::Sender::new(table.end),
+            table: Mutex::new(table),
+            bytes_max,
+            is_retired: watch::Sender::new(false),
+            completions: Notify::new(),
+        });
+        for (id, entry) in partition.table.lock().unfinished() {
+            partition.complete_if_decided(id, &entry.transaction, entry.offset);
+        }
+        partition
+    }
+
+    pub fn set_high_watermark(&self, offset: Offset) {
+        self.high_watermark.send_replace(offset);
+    }
+
+    /// Fails all waiting requests, and stops sending markers.
+    pub fn retire(&self) {
+        self.is_retired.send_replace(true);
+    }
+
+    pub async fn init(
+        self: &Arc<Self>,
+        id: &str,
+        caller: Option<Producer>,
+        timeout_ms: i32,
+        wait: Duration,
+    ) -> Result<Producer, TransactionError> {
+        let decide = |table: &mut Table, given| match table.get(id) {
+            None if table.bytes >= self.bytes_max => Err(TransactionError::TooLarge),
+            entry => machine::init(entry.map(|entry| &entry.transaction), caller, timeout_ms, given),
+        };
+        self.perform(id, wait, decide).await
+    }
+
+    /// Adds partitions. `connection` is 0 if a leader asks for the producer.
+    pub async fn add(
+        self: &Arc<Self>,
+        id: &str,
+        producer: Producer,
+        partitions: &[PartitionName],
+        connection: ConnectionNumber,
+        wait: Duration,
+    ) -> Result<(), TransactionError> {
+        let decide = |table: &mut Table, given: Given| {
+            let step = known(table, id)?.transaction.add(producer, partitions, given.now_ms)?;
+            if matches!(step, Step::Write(_)) && table.bytes / 2 >= self.bytes_max {
+                return Err(TransactionError::TooLarge);
+            }
+            table.note_connection(id, connection);
+            Ok(step)
+        };
+        self.perform(id, wait, decide).await.map(drop)
+    }
+
+    pub async fn end(self: &Arc<Self>, id: &str, end: End, wait: Duration) -> Result<Producer, TransactionError> {
+        let decide = |table: &mut Table, given| {
+            let entry = known(table, id)?;
+            match entry.transaction.end(end, given)? {
+                // An older client has one epoch for many transactions. Only the connection shows that its request
+                // was meant for an earlier one (KAFKA-17754).
+                Step::Write(_) if !end.raises_epoch && end.connection < entry.connection => {
+                    Err(TransactionError::OldConnection)
+                }
+                step => Ok(step),
+            }
+        };
+        self.perform(id, wait, decide).await
+    }
+
+    /// Tells for each partition whether it is part of the producer's open transaction.
+    pub async fn verify(
+        &self,
+        id: &str,
+        producer: Producer,
+        partitions: &[PartitionName],
+    ) -> Vec<Result<(), TransactionError>> {
+        let (results, end) = self.inspect(|table| {
+            let results = partitions.iter().map(|name| known(table, id)?.transaction.verify(producer, name));
+            (results.collect(), table.end_of(id))
+        });
+        self.committed(end).await.map_or_else(|error| vec![Err(error); partitions.len()], |()| results)
+    }
+
+    /// Reads the table, with records that may not be committed yet.
+    pub fn inspect<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
+        read(&self.table.lock())
+    }
+
+    /// Waits until the records below `end` are committed.
+    pub async fn committed(&self, end: Offset) -> Result<(), TransactionError> {
+        self.while_leading(timeout(COMMIT_WAIT, self.reached(end))).await?.map_err(|_| TransactionError::NotAvailable)
+    }
+
+    /// Aborts the transactions that have been open for too long, and counts them. After a failed write, the next call
+    /// tries again.
+    pub fn abort_timed_out(self: &Arc<Self>) -> u64 {
+        let (mut table, now_ms) = (self.table.lock(), self.environment.now_ms());
+        let due = table.unfinished().filter_map(|(id, entry)| Some((id.clone(), entry.transaction.timed_out(now_ms)?)));
+        let due: Vec<_> = due.collect();
+        let mut count = 0;
+        for (id, aborted) in due {
+            let timeout_ms = aborted.timeout_ms;
+            if self.write(&mut table, &id, aborted).is_err() {
+                break;
+            }
+            tracing::info!(transactional_id = &*id, timeout_ms, "aborting a transaction that timed out");
+            count += 1;
+        }
+        count
+    }
+
+    /// Forgets the ids that have been idle for `expiration_ms`.
+    pub async fn expire(&self, expiration_ms: i64) -> Result<(), TransactionError> {
+        let now_ms = self.environment.now_ms();
+        let is_expired = |entry: &Entry| entry.transaction.is_expired(now_ms, expiration_ms);
+        let ids: Vec<Arc<str>> = self
+            .inspect(|table| table.all().filter(|(_, entry)| is_expired(entry)).map(|(id, _)| id.clone()).collect());
+        for ids in ids.chunks(EXPIRED_AT_ONCE) {
+            let end = {
+                let mut table = self.table.lock();
+                // A producer may have come back since the search.
+                let idle = ids.iter().filter(|id| table.get(id).is_some_and(is_expired));
+                let tombstones: Vec<_> = idle.map(|id| (&**id, None)).collect();
+                if tombstones.is_empty() {
+                    continue;
+                }
+                let first = self.append(&tombstones)?;
+                (0..).zip(tombstones).for_each(|(place, (id, _))| table.apply(first + place, id, None));
+                table.end
+            };
+            self.committed(end).await?;
+        }
+        Ok(())
+    }
+
+    /// Decides and performs steps until the request has its answer. It waits at most `wait` for a transaction to
+    /// complete. The future may be dropped at any point.
+    async fn perform(
+        self: &Arc<Self>,
+        id: &str,
+        wait: Duration,
+        decide: impl Fn(&mut Table, Given) -> Decision,
+    ) -> Result<Producer, TransactionError> {
+        let deadline = Instant::now() + wait;
+        let mut unused_id = None;
+        let (answer, end) = loop {
+            let completion = self.completions.notified();
+            let needs_id = {
+                let mut table = self.table.lock();
+                match decide(&mut table, Given { now_ms: self.environment.now_ms(), unused_id }) {
+                    Err(error) => break (Err(error), table.end_of(id)),
+                    Ok(Step::Answer(producer)) => break (Ok(producer), table.end_of(id)),
+                    Ok(Step::Write(next)) => {
+                        let owner = next.owner();
+                        self.write(&mut table, id, next)?;
+                        break (Ok(owner), table.end);
+                    }
+                    Ok(Step::WriteFirst(next)) => {
+                        self.write(&mut table, id, next)?;
+                        continue;
+                    }
+                    Ok(Step::AwaitCompletion) => false,
+                    Ok(Step::NeedProducerId) => true,
+                }
+            };
+            if needs_id {
+                unused_id = Some(self.environment.unused_producer_id().await.ok_or(TransactionError::Loading)?);
+            } else {
+                self.while_leading(timeout_at(deadline, completion))
+                    .await?
+                    .map_err(|_| TransactionError::Concurrent)?;
+            }
+        };
+        self.committed(end).await?;
+        answer
+    }
+
+    fn write(self: &Arc<Self>, table: &mut Table, id: &str, next: Transaction) -> Result<(), TransactionError> {
+        let offset = self.append(&[(id, Some(&next))])?;
+        self.complete_if_decided(id, &next, offset);
+        table.apply(offset, id, Some(next));
+        Ok(())
+    }
+
+    fn append(&self, records: &[(&str, Option<&Transaction>)]) -> Result<Offset, TransactionError> {
+        let batch = records::encode(records, self.environment.now_ms()).map_err(|error| {
+            tracing::error!(%error, "cannot encode the state of a transaction");
+            TransactionError::NotAvailable
+        })?;
+        self.environment.append(&batch)
+    }
+
+    /// Starts the one task that completes a decided transaction. Nothing else writes for this id until that is done.
+    fn complete_if_decided(self: &Arc<Self>, id: &str, transaction: &Transaction, decision: Offset) {
+        if transaction.state.is_completing() {
+            let (partition, id, transaction) = (self.clone(), id.to_string(), transaction.clone());
+            tokio::spawn(async move { partition.while_leading(partition.complete(&id, transaction, decision)).await });
+        }
+    }
+
+    async fn complete(self: &Arc<Self>, id: &str, transaction: Transaction, decision: Offset) {
+        self.reached(decision + 1).await;
+        self.environment.write_markers(transaction.clone(), decision).await;
+        for attempt in 0.. {
+            let completed = transaction.completed(self.environment.now_ms());
+            if self.write(&mut self.table.lock(), id, completed).is_ok() {
+                break;
+            }
+            tokio::time::sleep(retry_pause(attempt)).await;
+        }
+        self.completions.notify_waiters();
+    }
+
+    async fn reached(&self, end: Offset) {
+        // This cannot fail, because `self` holds the sender.
+        let _ = self.high_watermark.subscribe().wait_for(|offset| *offset >= end).await;
+    }
+
+    async fn while_leading<T>(&self, work: impl Future<Output = T>) -> Result<T, TransactionError> {
+        let mut is_retired = self.is_retired.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_retired.wait_for(|is_retired| *is_retired) => Err(TransactionError::NotCoordinator),
+            outcome = work => Ok(outcome),
+        }
+    }
+}
+
+fn known<'a>(table: &'a Table, id: &str) -> Result<&'a Entry, TransactionError> {
+    table.get(id).ok_or(TransactionError::UnknownProducer)
+}

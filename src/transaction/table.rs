@@ -1,0 +1,111 @@
+//! The newest record of each transactional id in one partition of `__transaction_state`.
+
+use super::machine::Transaction;
+use super::records;
+use super::types::ConnectionNumber;
+use crate::ids::Offset;
+use crate::records::batch::batches;
+use crate::records::record::Records;
+use crate::replica::replay::Replayed;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A coordinator writes no batch near this size.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+pub struct Entry {
+    pub transaction: Transaction,
+    /// The offset of the record. It may not be committed yet.
+    pub offset: Offset,
+    /// The newest connection on which the producer itself added partitions; 0 if none is known.
+    pub connection: ConnectionNumber,
+}
+
+#[derive(Default)]
+pub struct Table {
+    entries: BTreeMap<Arc<str>, Entry>,
+    /// The ids that are open or completing. Most ids are idle, and the search for timeouts skips them.
+    unfinished: BTreeSet<Arc<str>>,
+    /// An estimate of the memory in use.
+    pub bytes: usize,
+    /// The offset after the newest record.
+    pub end: Offset,
+}
+
+impl Table {
+    /// Applies the record at `offset`. `None` is a tombstone.
+    pub fn apply(&mut self, offset: Offset, id: &str, transaction: Option<Transaction>) {
+        self.end = offset + 1;
+        self.unfinished.remove(id);
+        let old = self.entries.remove_entry(id);
+        self.bytes -= old.as_ref().map_or(0, |(_, entry)| bytes_of(id, &entry.transaction));
+        let Some(transaction) = transaction else { return };
+        self.bytes += bytes_of(id, &transaction);
+        let (id, connection) = match old {
+            Some((id, entry)) if entry.transaction.producer == transaction.producer => (id, entry.connection),
+            Some((id, _)) => (id, 0),
+            None => (id.into(), 0),
+        };
+        if transaction.state.is_unfinished() {
+            self.unfinished.insert(id.clone());
+        }
+        self.entries.insert(id, Entry { transaction, offset, connection });
+    }
+
+    pub fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.connection = entry.connection.max(connection);
+        }
+    }
+
+    pub fn get(&self, id: &str) -> Option<&Entry> {
+        self.entries.get(id)
+    }
+
+    /// Returns the offset that the high watermark must reach before a client may learn anything about `id`.
+    pub fn end_of(&self, id: &str) -> Offset {
+        self.get(id).map_or(self.end, |entry| entry.offset + 1)
+    }
+
+    pub fn all(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Entry)> {
+        self.entries.iter()
+    }
+
+    pub fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+        self.unfinished.iter().filter_map(|id| self.entries.get_key_value(id))
+    }
+
+    /// Applies a batch. Returns `None` at the first record that cannot be read.
+    fn apply_batch(&mut self, from: Offset, batch: &[u8]) -> Option<()> {
+        for record in Records::open(batch, DECOMPRESSED_BYTES_MAX).ok()?.iter() {
+            let record = record.ok()?;
+            let transaction = match record.value {
+                Some(value) => Some(records::decode_value(value)?),
+                None => None,
+            };
+            if record.offset >= from {
+                self.apply(record.offset, records::decode_key(record.key?)?, transaction);
+            }
+        }
+        Some(())
+    }
+}
+
+impl Replayed for Table {
+    fn take(&mut self, from: Offset, chunk: &[u8]) -> Option<Offset> {
+        let mut next = None;
+        for batch in batches(chunk) {
+            let batch = batch.ok()?;
+            next = Some(batch.header.end_offset());
+            // Do not fail here: the same error would end every attempt to load the partition, on every node.
+            if !batch.header.is_control() && self.apply_batch(from, batch.of(chunk)).is_none() {
+                tracing::error!(offset = %batch.header.base_offset, "skipping an unreadable batch of __transaction_state");
+            }
+        }
+        next
+    }
+}
+
+fn bytes_of(id: &str, transaction: &Transaction) -> usize {
+    256 + id.len() + transaction.partitions.iter().map(|name| 32 + name.topic.len()).sum::<usize>()
+}
