@@ -117,7 +117,7 @@ pub(super) fn image(leader: i32, isr: &[i32], epoch: i32, version: i32, unclean:
 }
 
 /// Like [`image`], with all replica endpoints at this port.
-pub(super) fn image_at(port: u16, leader: i32, isr: &[i32], epoch: i32, version: i32, unclean: Option<i32>) -> Image {
+pub(crate) fn image_at(port: u16, leader: i32, isr: &[i32], epoch: i32, version: i32, unclean: Option<i32>) -> Image {
     let mut image = Image::default();
     for n in 1..=3 {
         let endpoint = Endpoint { listener: "x".into(), host: "127.0.0.1".into(), port };

@@ -128,3 +128,6 @@ impl Question for Marker {
         Ok(answers.collect())
     }
 }
+
+#[cfg(test)]
+mod tests;
