@@ -52,11 +52,8 @@ impl Context {
     pub fn go_offline(&self) {
         let was_offline = self.offline.swap(true, Ordering::Relaxed);
         self.went_offline.notify_waiters();
-        if !was_offline && let Err(error) = note_loss(&self.loss_marker) {
         self.journal.fail();
-        if !self.offline.swap(true, Ordering::Relaxed)
-            && let Err(error) = note_loss(&self.loss_marker)
-        {
+        if !was_offline && let Err(error) = note_loss(&self.loss_marker) {
             tracing::error!(
                 path = %self.loss_marker.display(), %error,
                 "cannot make the file that tells the next start of lost writes"
