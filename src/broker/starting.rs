@@ -213,7 +213,7 @@ impl StartedParts {
             Ok(opened.map_err(|e| BrokerError::Runtime(io::Error::other(e)))??)
         };
         let folders = folder::retry_while_full(&self.health, opened).await?;
-folders.online().try_for_each(|folder| folder.start_journal())?;
+        folders.online().try_for_each(|folder| folder.start_journal())?;
         let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
         let flusher = FlusherSet::start(&folders, threads);
         self.flusher = Some(flusher.clone());

@@ -45,11 +45,11 @@ impl StartedParts {
             let flusher = self.flusher;
             let closing = tokio::task::spawn_blocking(move || {
                 let closed = local_partitions.close();
-flusher.inspect(FlusherSet::stop);
-for error in local_partitions.folders().online().filter_map(|folder| folder.stop_journal().err()) {
-tracing::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
-}
-closed
+                flusher.inspect(FlusherSet::stop);
+                for error in local_partitions.folders().online().filter_map(|folder| folder.stop_journal().err()) {
+                    tracing::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
+                }
+                closed
             });
             closed = closing.await.unwrap_or(false);
         }

@@ -131,7 +131,13 @@ pub(super) struct Opened {
 }
 
 impl PartitionLog {
-    pub(super) fn new(id: TopicPartition, folder: Arc<Path>, context: Arc<Context>, config: LogConfig, opened: Opened) -> PartitionLog {
+    pub(super) fn new(
+        id: TopicPartition,
+        folder: Arc<Path>,
+        context: Arc<Context>,
+        config: LogConfig,
+        opened: Opened,
+    ) -> PartitionLog {
         let recovered_length = opened.recovered_length;
         let Opened {
             segments, log_start, log_end, epochs, producers, snapshots, checkpoint, compaction, damage, ..

@@ -87,15 +87,15 @@ impl Flushable for Partition {
 pub async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
     // Nothing is sent: the channel closes with the last of its senders.
     let (open, mut closed) = mpsc::channel::<()>(1);
-let mut by_disk: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
-for partition in partitions {
-partition.state.lock().flushing.wait(open.clone());
-by_disk.entry(partition.flusher_number.load(Ordering::Relaxed)).or_default().push(partition);
-}
-for (number, partitions) in by_disk {
-if !flushers.get(number).enqueue_all(partitions.iter().map(|one| one.clone() as Arc<dyn Flushable>)) {
-partitions.iter().for_each(|partition| partition.no_flush_follows());
-}
+    let mut by_disk: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
+    for partition in partitions {
+        partition.state.lock().flushing.wait(open.clone());
+        by_disk.entry(partition.flusher_number.load(Ordering::Relaxed)).or_default().push(partition);
+    }
+    for (number, partitions) in by_disk {
+        if !flushers.get(number).enqueue_all(partitions.iter().map(|one| one.clone() as Arc<dyn Flushable>)) {
+            partitions.iter().for_each(|partition| partition.no_flush_follows());
+        }
     }
     drop(open);
     let _ = closed.recv().await;

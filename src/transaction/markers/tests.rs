@@ -41,10 +41,16 @@ async fn serve(stream: TcpStream, leader: Arc<Mutex<Leader>>) {
             let partition = WritableTxnMarkerPartitionResult::default().with_error_code(code);
             let topic = WritableTxnMarkerTopicResult::default().with_partitions(vec![partition]);
             let markers = vec![WritableTxnMarkerResult::default().with_topics(vec![topic]); count];
-            codec::encode_response(correlation_id, api_key, version, &WriteTxnMarkersResponse::default().with_markers(markers))
+            codec::encode_response(
+                correlation_id,
+                api_key,
+                version,
+                &WriteTxnMarkersResponse::default().with_markers(markers),
+            )
         } else {
             let versions = leader.lock().versions.pop_front().unwrap_or(Some((1, 2)));
-            let api = |(min, max)| ApiVersion::default().with_api_key(MARKERS).with_min_version(min).with_max_version(max);
+            let api =
+                |(min, max)| ApiVersion::default().with_api_key(MARKERS).with_min_version(min).with_max_version(max);
             let response = ApiVersionsResponse::default().with_api_keys(versions.into_iter().map(api).collect());
             codec::encode_response(correlation_id, api_key, version, &response)
         };
@@ -65,7 +71,8 @@ async fn complete(leader: Leader, topic: &str, count: usize) -> Leader {
     });
     let empty = machine::init(None, None, 1, Given { now_ms: 0, unused_id: Some(ProducerId(1)) });
     let Ok(Step::Write(empty)) = empty else { panic!("a new id is written") };
-    let decided = Transaction { state: State::PrepareCommit, partitions: PartitionName::all(topic, &[0]).collect(), ..empty };
+    let decided =
+        Transaction { state: State::PrepareCommit, partitions: PartitionName::all(topic, &[0]).collect(), ..empty };
     let sender = MarkerSender::new(Arc::new(Peers::new(move || image.clone())));
     let writes = join_all((0..count).map(|_| sender.write(&decided, Offset(0), Term::default())));
     tokio::time::timeout(DEADLINE, writes).await.expect("the transactions complete");
