@@ -1,10 +1,12 @@
 //! Runs Kafka Connect in distributed mode. It copies the lines of a file into a topic, and from there into another
-//! file.
+//! file. A restarted worker finds its configs and offsets in topics that were compacted.
 
-use super::process::Process;
-use super::programs;
-use super::scenario::{coordinator, wait_in_sync};
+use super::support::leaders::{coordinator, transaction_coordinator, wait_in_sync};
+use super::support::load::read_all;
+use super::support::process::Process;
+use super::support::programs;
 use super::support::{Cluster, wait_for};
+use super::topics::{EAGER_COMPACTION, wait_compacted, wait_in_transaction};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -18,6 +20,7 @@ const GROUP: &str = "connect-workers";
 struct Worker<'a> {
     cluster: &'a Cluster,
     port: u16,
+    is_exactly_once: bool,
 }
 
 impl Worker<'_> {
@@ -50,6 +53,9 @@ impl Worker<'_> {
         ] {
             text.push_str(line);
             text.push('\n');
+        }
+        if self.is_exactly_once {
+            text.push_str("exactly.once.source.support=enabled\n");
         }
         std::fs::write(&settings, text).expect("written");
         let mut command =
@@ -103,6 +109,21 @@ impl Worker<'_> {
         });
         eprintln!("connect: {name} runs");
     }
+
+    /// Waits until the worker's answer for `path` contains a text. Returns the answer.
+    fn wait_shown(&self, path: &str, text: &str) -> String {
+        wait_for(&format!("{path} shows {text}"), DEADLINE, || {
+            self.ask("GET", path, "")
+                .filter(|(status, body)| *status == 200 && body.contains(text))
+                .map(|(_, body)| body)
+        })
+    }
+
+    /// Waits until the source has stored the end of its file as its offset.
+    fn wait_offset_stored(&self, files: &Files) {
+        let bytes = std::fs::metadata(&files.from).expect("the file exists").len();
+        self.wait_shown("/connectors/source/offsets", &format!("\"position\":{bytes}}}"));
+    }
 }
 
 struct Files {
@@ -112,6 +133,20 @@ struct Files {
 }
 
 impl Files {
+    fn new(cluster: &Cluster) -> Files {
+        Files { from: cluster.dir.join("from.txt"), to: cluster.dir.join("to.txt"), written: BTreeSet::new() }
+    }
+
+    /// Checks that the topic has each line once.
+    fn assert_carried_once(&self, cluster: &Cluster) {
+        let records = wait_for("the topic has all lines", DEADLINE, || {
+            Some(read_all(&cluster.bootstrap(), "carried", 3)).filter(|records| records.len() >= self.written.len())
+        });
+        assert_eq!(records.len(), self.written.len(), "the source wrote lines twice");
+        let lines = records.into_iter().map(|(.., line)| String::from_utf8(line).expect("utf-8"));
+        assert_eq!(lines.collect::<BTreeSet<_>>(), self.written);
+    }
+
     fn write(&mut self, count: usize) {
         let mut file = File::options().create(true).append(true).open(&self.from).expect("a file");
         for _ in 0..count {
@@ -137,27 +172,43 @@ fn kafka_connect_copies_every_line_while_its_worker_and_its_coordinator_are_kill
     if programs::java("GroupMember").is_none() {
         return;
     }
-    let cluster = Cluster::start("connect", 3, &["group.initial.rebalance.delay.ms=500"]);
+    let cluster = Cluster::start("connect", 3, EAGER_COMPACTION);
     cluster.create_topic("carried", 3, 3, &[]);
-    let worker = Worker { cluster: &cluster, port: cluster.spare_port() };
-    let mut files =
-        Files { from: cluster.dir.join("from.txt"), to: cluster.dir.join("to.txt"), written: BTreeSet::new() };
+    let worker = Worker { cluster: &cluster, port: cluster.spare_port(), is_exactly_once: false };
+    let mut files = Files::new(&cluster);
     files.write(300);
     let mut process = worker.start();
     let source = serde_json::json!({
         "connector.class": "FileStreamSource", "tasks.max": "1", "file": files.from, "topic": "carried"
     });
-    let sink = serde_json::json!({
+    let mut sink = serde_json::json!({
         "connector.class": "FileStreamSink", "tasks.max": "1", "file": files.to, "topics": "carried"
     });
+    // A deleted connector, a changed connector and a second offset leave obsolete records in all three topics.
+    worker.create(&mut process, "deleted", &sink);
+    wait_for("the connector is deleted", DEADLINE, || {
+        matches!(worker.ask("DELETE", "/connectors/deleted", "")?, (204 | 404, _)).then_some(())
+    });
+    worker.create(&mut process, "sink", &sink);
     worker.create(&mut process, "source", &source);
+    sink["errors.log.enable"] = "true".into();
     worker.create(&mut process, "sink", &sink);
     files.wait_arrived(&mut process, "the first lines arrived");
+    worker.wait_offset_stored(&files);
+    files.write(100);
+    worker.wait_offset_stored(&files);
 
     process.kill();
+    for (topic, partitions) in [("connect-config", 1), ("connect-offset", 3), ("connect-status", 3)] {
+        wait_compacted(&cluster, topic, partitions);
+    }
     files.write(300);
     let mut process = worker.start();
     files.wait_arrived(&mut process, "the worker was killed and restarted, and all lines arrived");
+    files.assert_carried_once(&cluster);
+    worker.wait_shown("/connectors/sink/config", "errors.log.enable");
+    let connectors = worker.wait_shown("/connectors", "source");
+    assert!(!connectors.contains("deleted"), "a deleted connector came back: {connectors}");
 
     let victim = coordinator(&cluster, GROUP);
     cluster.kill(victim);
@@ -168,4 +219,36 @@ fn kafka_connect_copies_every_line_while_its_worker_and_its_coordinator_are_kill
     files.write(100);
     files.wait_arrived(&mut process, "the coordinator was restarted, and all lines arrived");
     process.complaints().iter().for_each(|line| eprintln!("connect says: {line}"));
+}
+
+#[test]
+fn a_source_of_kafka_connect_writes_each_line_exactly_once() {
+    if programs::java("GroupMember").is_none() {
+        return;
+    }
+    let cluster = Cluster::start("connect-once", 3, EAGER_COMPACTION);
+    cluster.create_topic("carried", 3, 3, &[]);
+    let worker = Worker { cluster: &cluster, port: cluster.spare_port(), is_exactly_once: true };
+    let mut files = Files::new(&cluster);
+    files.write(300);
+    let mut process = worker.start();
+    let source = serde_json::json!({
+        "connector.class": "FileStreamSource", "tasks.max": "1", "file": files.from, "topic": "carried",
+        "exactly.once.support": "required", "transaction.boundary": "interval",
+        "transaction.boundary.interval.ms": "2000"
+    });
+    worker.create(&mut process, "source", &source);
+    files.assert_carried_once(&cluster);
+
+    wait_in_transaction(&cluster, "carried", 3, || files.write(5));
+    cluster.kill(transaction_coordinator(&cluster, &format!("{GROUP}-source-0")));
+    files.write(300);
+    files.assert_carried_once(&cluster);
+
+    wait_in_transaction(&cluster, "carried", 3, || files.write(5));
+    process.kill();
+    files.write(300);
+    let _process = worker.start();
+    worker.wait_offset_stored(&files);
+    files.assert_carried_once(&cluster);
 }

@@ -1,6 +1,6 @@
 //! Kafka's own DumpLogSegments reads the files of our logs, and `highwater log dump` prints the same about them.
 
-use super::programs;
+use super::support::programs;
 use super::support::{Finished, HIGHWATER, run};
 use highwater::config::broker::BrokerConfigs;
 use highwater::ids::*;

@@ -11,18 +11,20 @@ mod checker;
 mod checker_tests;
 mod connect;
 mod dump;
+mod faust;
 mod history;
 mod member;
 mod mirror;
-mod process;
-mod programs;
+mod registry;
 mod scenario;
 mod streams;
 #[path = "../support/mod.rs"]
 mod support;
 mod tools;
+mod topics;
 
 use std::process::Command;
+use support::programs;
 
 type Scenario = fn(&str, scenario::Start<'_>, &str);
 
@@ -45,6 +47,10 @@ fn kafka_python() -> Option<Command> {
 
 fn librdkafka() -> Option<Command> {
     programs::python("member_librdkafka.py", "confluent_kafka")
+}
+
+fn franz_go() -> Option<Command> {
+    programs::go("member")
 }
 
 fn java() -> Option<Command> {
@@ -83,12 +89,12 @@ fn java_by_the_consumer_protocol() {
 
 #[test]
 fn franz_go_cooperative() {
-    play(scenario::play, "go-cooperative", programs::go_member, "cooperative");
+    play(scenario::play, "go-cooperative", franz_go, "cooperative");
 }
 
 #[test]
 fn franz_go_by_the_consumer_protocol() {
-    play(scenario::play, "go-consumer", programs::go_member, "consumer");
+    play(scenario::play, "go-consumer", franz_go, "consumer");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Runs MirrorMaker 2 between Apache Kafka and Highwater. It copies records and configs, and follows later config
 //! changes.
 
-use super::process::Process;
-use super::programs;
 use super::support::load::read_all;
+use super::support::process::Process;
+use super::support::programs;
 use super::support::{Cluster, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;

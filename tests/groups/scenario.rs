@@ -4,10 +4,9 @@
 use super::checker::{self, End, Report};
 use super::history::{History, Line};
 use super::member::Member;
+use super::support::leaders::{coordinator, partition_for_key, wait_in_sync};
 use super::support::load::Load;
 use super::support::{Cluster, wait_for};
-use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -24,41 +23,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Returns the command that starts a member. Arguments: bootstrap servers, topic, group, protocol.
 pub type Start<'a> = &'a dyn Fn(&str, &str, &str, &str) -> Command;
-
-/// Returns the partition of `__consumer_offsets` that a group belongs to. Like Kafka, it takes the absolute value of
-/// the Java hash of the group's name, modulo the number of partitions.
-fn offsets_partition(group: &str, partitions: usize) -> usize {
-    let hash = group.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    usize::try_from(hash.checked_abs().unwrap_or(0)).expect("not negative") % partitions
-}
-
-/// Returns (leader, number of in-sync replicas) for each partition, as a client sees them.
-fn partitions(cluster: &Cluster, topic: &str) -> Option<Vec<(i32, usize)>> {
-    let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", cluster.bootstrap())
-        .set("reconnect.backoff.ms", "20")
-        .set("log_level", "0")
-        .create()
-        .expect("a client");
-    let metadata = consumer.fetch_metadata(Some(topic), Duration::from_secs(5)).ok()?;
-    let topic = metadata.topics().first()?;
-    Some(topic.partitions().iter().map(|p| (p.leader(), p.isr().len())).collect())
-}
-
-pub fn wait_in_sync(cluster: &Cluster, topic: &str) {
-    wait_for(&format!("every partition of {topic} has a leader and three replicas in sync"), DEADLINE, || {
-        let found = partitions(cluster, topic)?;
-        (!found.is_empty() && found.iter().all(|(leader, isr)| *leader > 0 && *isr == 3)).then_some(())
-    });
-}
-
-pub fn coordinator(cluster: &Cluster, group: &str) -> u16 {
-    wait_for("the group's coordinator", DEADLINE, || {
-        let found = partitions(cluster, "__consumer_offsets")?;
-        let (leader, _) = *found.get(offsets_partition(group, found.len().max(1)))?;
-        u16::try_from(leader).ok().filter(|id| *id > 0)
-    })
-}
 
 /// The members of the group, and the records that they have processed.
 struct Team<'a> {
@@ -316,7 +280,7 @@ fn check_history(name: &str, team: &Team<'_>, load: &Load) -> Report {
 fn a_group_belongs_to_the_same_partition_as_in_kafka() {
     // Java's hashCode() gives 96354 for "abc", -2002123290 for "go-cooperative", and i32::MIN for "polygenelubricants".
     // Kafka counts the last one as 0.
-    assert_eq!(offsets_partition("abc", 50), 96_354 % 50);
-    assert_eq!(offsets_partition("go-cooperative", 50), 2_002_123_290 % 50);
-    assert_eq!(offsets_partition("polygenelubricants", 50), 0);
+    assert_eq!(partition_for_key("abc", 50), 96_354 % 50);
+    assert_eq!(partition_for_key("go-cooperative", 50), 2_002_123_290 % 50);
+    assert_eq!(partition_for_key("polygenelubricants", 50), 0);
 }

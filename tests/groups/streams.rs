@@ -1,10 +1,11 @@
-//! Runs a Kafka Streams application that counts words at least once. Its state is kept only in the changelog topic.
+//! Runs a Kafka Streams application that counts words. Its state is kept only in the changelog topic.
 
-use super::process::Process;
-use super::programs;
-use super::scenario::{coordinator, wait_in_sync};
+use super::support::leaders::{coordinator, wait_in_sync};
 use super::support::load::read_all;
+use super::support::process::Process;
+use super::support::programs;
 use super::support::{Cluster, wait_for};
+use super::topics::{EAGER_COMPACTION, wait_compacted, wait_in_transaction};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
@@ -16,6 +17,9 @@ use std::time::Duration;
 const PARTITIONS: i32 = 4;
 const DEADLINE: Duration = Duration::from_secs(120);
 const APPLICATION: &str = "word-count";
+const CHANGELOG: &str = "word-count-counts-changelog";
+const AT_LEAST_ONCE: &str = "at_least_once";
+const EXACTLY_ONCE: &str = "exactly_once_v2";
 
 /// Writes lines to the input topic, and counts their words for comparison.
 struct Lines {
@@ -105,10 +109,18 @@ fn wait_purged(consumer: &BaseConsumer, app: &mut Process) {
     });
 }
 
-fn start(cluster: &Cluster) -> Process {
+fn start_cluster(name: &str) -> Cluster {
+    let cluster = Cluster::start(name, 3, EAGER_COMPACTION);
+    cluster.create_topic("lines", PARTITIONS, 3, &[]);
+    cluster.create_topic("counts", PARTITIONS, 3, &[]);
+    wait_in_sync(&cluster, "counts");
+    cluster
+}
+
+fn start(cluster: &Cluster, guarantee: &str) -> Process {
     let mut command = programs::java("WordCount").expect("the Java programs are built");
     let state = cluster.dir.join("streams-state");
-    command.args([&cluster.bootstrap(), "lines", "counts"]).arg(state);
+    command.args([&cluster.bootstrap(), "lines", "counts"]).arg(state).arg(guarantee);
     Process::start("word-count", command, cluster.dir.join("word-count.log"))
 }
 
@@ -120,22 +132,19 @@ fn wait_running(app: &mut Process, times: usize) {
 }
 
 #[test]
-fn kafka_streams_counts_words_at_least_once_and_restores_its_state_from_the_changelog() {
+fn kafka_streams_counts_words_at_least_once_and_restores_its_state_from_a_compacted_changelog() {
     if programs::java("WordCount").is_none() {
         return;
     }
-    let cluster = Cluster::start("streams", 3, &["group.initial.rebalance.delay.ms=500"]);
-    cluster.create_topic("lines", PARTITIONS, 3, &[]);
-    cluster.create_topic("counts", PARTITIONS, 3, &[]);
-    wait_in_sync(&cluster, "counts");
+    let cluster = start_cluster("streams");
     let (mut lines, mut counts) = (Lines::new(&cluster), Counts::new(&cluster));
-    let mut app = start(&cluster);
+    let mut app = start(&cluster, AT_LEAST_ONCE);
     lines.write(500, "first");
     counts.wait_at_least(&lines.words, &mut app, "the first lines are counted");
 
     app.kill();
     lines.write(500, "first");
-    let mut app = start(&cluster);
+    let mut app = start(&cluster, AT_LEAST_ONCE);
     lines.write(500, "second");
     counts.wait_at_least(&lines.words, &mut app, "the application was killed and restarted, and all words are counted");
 
@@ -146,12 +155,14 @@ fn kafka_streams_counts_words_at_least_once_and_restores_its_state_from_the_chan
     cluster.start_node(victim);
     wait_in_sync(&cluster, "counts");
     app.close();
+    assert_eq!(wait_compacted(&cluster, CHANGELOG, PARTITIONS).len(), lines.words.len());
 
     // Nothing is killed from here on, so these words must be counted exactly once. The other counts come from the
     // changelog.
     let before = counts.latest.clone();
-    let mut app = start(&cluster);
+    let mut app = start(&cluster, AT_LEAST_ONCE);
     wait_running(&mut app, 1);
+    lines.write(300, "first");
     lines.write(300, "second");
     lines.write(300, "quiet");
     counts.wait_at_least(&lines.words, &mut app, "without a fault, all words are counted");
@@ -172,4 +183,46 @@ fn kafka_streams_counts_words_at_least_once_and_restores_its_state_from_the_chan
     }
     let repeated: u64 = lines.words.iter().map(|(word, count)| counts[word] - count).sum();
     eprintln!("word-count: {} lines, {repeated} words counted twice", lines.written);
+}
+
+#[test]
+fn kafka_streams_counts_words_exactly_once_while_brokers_and_the_application_are_killed() {
+    if programs::java("WordCount").is_none() {
+        return;
+    }
+    let cluster = start_cluster("streams-once");
+    let (mut lines, mut counts) = (Lines::new(&cluster), Counts::new(&cluster));
+    let mut app = start(&cluster, EXACTLY_ONCE);
+    lines.write(200, "word");
+    counts.wait_at_least(&lines.words, &mut app, "the first lines are counted");
+
+    // Each broker dies once, so the coordinators of the group and of the transactions die too.
+    for node in 1..=3 {
+        wait_in_transaction(&cluster, CHANGELOG, PARTITIONS, || lines.write(20, "word"));
+        cluster.kill(node);
+        lines.write(200, "word");
+        counts.wait_at_least(&lines.words, &mut app, "a broker was killed, and all words are counted");
+        cluster.start_node(node);
+        for topic in [CHANGELOG, "__consumer_offsets", "__transaction_state"] {
+            wait_in_sync(&cluster, topic);
+        }
+    }
+
+    wait_in_transaction(&cluster, CHANGELOG, PARTITIONS, || lines.write(20, "word"));
+    app.kill();
+    cluster.kill_and_start_all();
+    assert_eq!(wait_compacted(&cluster, CHANGELOG, PARTITIONS).len(), lines.words.len());
+    let mut app = start(&cluster, EXACTLY_ONCE);
+    lines.write(200, "word");
+    counts.wait_at_least(&lines.words, &mut app, "everything was killed and restarted, and all words are counted");
+    app.close();
+
+    // The application has no cache, so it writes each count of a word: 1, 2, 3 …
+    let mut latest = BTreeMap::new();
+    for (partition, offset, word, count) in read_all(&cluster.bootstrap(), "counts", PARTITIONS) {
+        let (word, count): (_, u64) = (text(word.as_deref()), text(Some(&count)).parse().expect("a count"));
+        let before = latest.insert(word.clone(), count).unwrap_or(0);
+        assert_eq!(count, before + 1, "the count of {word} at offset {offset} of counts-{partition}");
+    }
+    assert_eq!(latest, lines.words);
 }

@@ -1,7 +1,7 @@
 //! Runs commands and the admin client from Kafka's own jars against Highwater: for groups, moves, topics and the
 //! quorum.
 
-use super::programs;
+use super::support::programs;
 use super::support::{Cluster, Finished, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};

@@ -1,10 +1,13 @@
 //! Starts a real cluster for a test with `highwater dev`, and runs commands against it as a user would.
 #![allow(dead_code, reason = "each test binary uses its own part of this")]
 
+pub mod leaders;
 pub mod load;
 pub mod metrics;
 pub mod ports;
 pub mod powered;
+pub mod process;
+pub mod programs;
 
 use ports::Ports;
 use std::path::{Path, PathBuf};
@@ -100,6 +103,11 @@ impl Cluster {
 
     pub fn start_node(&self, node: u16) {
         self.dev(&["start", &node.to_string()]).assert_ok("dev start");
+    }
+
+    pub fn kill_and_start_all(&self) {
+        (1..=self.nodes).for_each(|node| self.kill(node));
+        (1..=self.nodes).for_each(|node| self.start_node(node));
     }
 
     pub fn node_dir(&self, node: u16) -> PathBuf {

@@ -11,11 +11,10 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.Stores;
 
 /**
-  * Counts words with Kafka Streams, at least once. Uses a repartition topic, and a state store with a changelog topic.
+ * Counts words with Kafka Streams. Uses a repartition topic, and a state store with a changelog topic.
  *
-  * <p>WordCount BOOTSTRAP LINES COUNTS STATE-FOLDER. Stops cleanly when its standard input ends. The store is in
-  * memory, so
-  * that a restart can restore it only from the changelog.
+ * <p>WordCount BOOTSTRAP LINES COUNTS STATE-FOLDER at_least_once|exactly_once_v2. Stops cleanly when its standard input
+ * ends. The store is in memory, so that a restart can restore it only from the changelog.
  */
 public final class WordCount {
     public static void main(String[] arguments) throws Exception {
@@ -23,12 +22,12 @@ public final class WordCount {
         config.put("application.id", "word-count");
         config.put("bootstrap.servers", arguments[0]);
         config.put("state.dir", arguments[3]);
-        config.put("processing.guarantee", "at_least_once");
+        config.put("processing.guarantee", arguments[4]);
         config.put("replication.factor", "3");
         config.put("num.stream.threads", "1");
         config.put("commit.interval.ms", "500");
         config.put("repartition.purge.interval.ms", "500");
-        config.put("statestore.cache.max.bytes", "65536");
+        config.put("statestore.cache.max.bytes", "0");
         config.put("consumer.auto.offset.reset", "earliest");
         config.put("consumer.session.timeout.ms", "6000");
         config.put("consumer.heartbeat.interval.ms", "500");

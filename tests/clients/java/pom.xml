@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka's jars for tests/groups: client, Streams, Connect, tools and broker. Maven only fetches them. -->
+<!-- Kafka's jars for the tests: client, Streams, Connect, tools and broker. Maven only fetches them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>highwater.test</groupId>

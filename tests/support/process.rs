@@ -1,13 +1,14 @@
 //! A child process whose output goes to a file. The end of the file is printed when a test fails.
 
-use super::support::wait_for;
+use super::wait_for;
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 const SHOWN_LINES: usize = 40;
 const SHOWN_CHARS: usize = 240;
 
@@ -37,6 +38,26 @@ impl Process {
         let plain = |line: &str| line.chars().filter(|c| !c.is_ascii_digit()).take(SHOWN_CHARS).collect::<String>();
         let kinds: BTreeMap<String, &str> = log.lines().filter(complains).map(|line| (plain(line), line)).collect();
         kinds.into_values().map(|line| line.chars().take(SHOWN_CHARS).collect()).collect()
+    }
+
+    /// Writes a line to the process's standard input. Returns the rest of its next line that begins with "answer".
+    pub fn ask(&mut self, command: &str) -> String {
+        let known_bytes = self.log().len();
+        writeln!(self.child.stdin.as_mut().expect("the input is open"), "{command}").expect("the process reads");
+        wait_for(&format!("{} answers to {command:?}", self.name), DEADLINE, || {
+            self.assert_runs();
+            let log = self.log();
+            let mut lines = log[known_bytes..].split_inclusive('\n');
+            lines.find_map(|line| Some(line.strip_prefix("answer ")?.strip_suffix('\n')?.to_string()))
+        })
+    }
+
+    /// Gives the process these commands. It must answer "ok" to each.
+    #[track_caller]
+    pub fn perform(&mut self, commands: &[&str]) {
+        for command in commands {
+            assert_eq!(self.ask(command), "ok", "{}: {command}", self.name);
+        }
     }
 
     pub fn assert_runs(&mut self) {

@@ -1,6 +1,6 @@
 //! Builds and starts the programs in `tests/clients`.
 
-use super::support::{have, run};
+use super::{have, run};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
@@ -29,8 +29,18 @@ pub fn python(script: &str, module: &str) -> Option<Command> {
     Some(command)
 }
 
-/// Returns the command for the Go member, if Go is installed.
-pub fn go_member() -> Option<Command> {
+/// Returns the command for the Faust application, if pip is installed.
+pub fn faust() -> Option<Command> {
+    have("python3", &["-m", "pip", "--version"]).then(|| {
+        build("faust");
+        let mut command = Command::new(built().join("faust/bin/python"));
+        command.arg(clients().join("faust/tally.py"));
+        command
+    })
+}
+
+/// Returns the command for a Go program, if Go is installed.
+pub fn go(program: &str) -> Option<Command> {
     static BUILT: OnceLock<bool> = OnceLock::new();
     let is_built = *BUILT.get_or_init(|| {
         let have_go = have("go", &["version"]);
@@ -39,7 +49,7 @@ pub fn go_member() -> Option<Command> {
         }
         have_go
     });
-    is_built.then(|| Command::new(built().join("go-member")))
+    is_built.then(|| Command::new(built().join("go").join(program)))
 }
 
 /// Returns the command for a Java class from `tests/clients` or Kafka's jars, if a JDK and Maven are installed.

@@ -1,0 +1,19 @@
+//! Runs transactions on real nodes. Kafka Streams and Connect have their exactly-once tests in `tests/groups`.
+//!
+//! ```text
+//! story      the same steps for each client library, through the programs in tests/clients
+//! readers    followers and timeouts, with librdkafka
+//! tools      Kafka's admin client and its transactions command
+//! bad_input  requests that no correct client sends, written with raw_producer and wire
+//! ```
+#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
+
+mod bad_input;
+mod librdkafka;
+mod raw_producer;
+mod readers;
+mod story;
+#[path = "../support/mod.rs"]
+mod support;
+mod tools;
+mod wire;

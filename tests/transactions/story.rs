@@ -1,0 +1,113 @@
+//! Leads each client library through commits, aborts, a dead coordinator, fencing and consume-transform-produce.
+//!
+//! A program's arguments are the bootstrap servers, a name for its transactional id and its group, and the group
+//! protocol. It reads one command a line, and prints `answer ok`, `answer fenced` or `answer` with an error.
+//!
+//! | command | the program |
+//! |---|---|
+//! | `init`, `begin`, `commit`, `abort` | makes this call of the producer |
+//! | `send VALUE` | writes the value to each partition of `out`, and waits for the acks |
+//! | `copy COUNT` | reads records of `in` in its group, sends them in capitals, and adds their offsets |
+//! | `read LAST` | answers the committed values of out-0, up to this one |
+
+use super::librdkafka::{COMMITTED, UNCOMMITTED, assert_reads, plain_producer, send, stable_offset};
+use super::support::leaders::{coordinator, transaction_coordinator, wait_in_sync};
+use super::support::process::Process;
+use super::support::{Cluster, programs};
+use rdkafka::topic_partition_list::Offset;
+use std::process::Command;
+
+const PARTITIONS: i32 = 3;
+const CONFIGS: &[&str] =
+    &["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"];
+
+fn play(name: &str, protocol: &str, program: impl Fn() -> Option<Command>) {
+    if program().is_none() {
+        return;
+    }
+    let cluster = Cluster::start(&format!("transactions-{name}"), 3, CONFIGS);
+    let bootstrap = cluster.bootstrap();
+    cluster.create_topic("in", 1, 3, &[]);
+    cluster.create_topic("out", PARTITIONS, 3, &[]);
+    send(&plain_producer(&bootstrap), "in", "a b c d e f");
+    let start = |instance: &str| {
+        let mut command = program().expect("the program was available a moment ago");
+        command.args([&bootstrap, name, protocol]);
+        let mut process = Process::start(instance, command, cluster.dir.join(format!("{instance}.log")));
+        process.perform(&["init"]);
+        process
+    };
+    let assert_output = |isolation, expected| {
+        (0..PARTITIONS).for_each(|partition| assert_reads(&bootstrap, ("out", partition), isolation, expected));
+    };
+
+    let mut first = start("first");
+    first.perform(&["begin", "send kept", "commit", "begin", "send aborted", "abort", "begin", "send open"]);
+    assert_output(COMMITTED, "kept");
+
+    // An open transaction outlives its coordinator.
+    let victim = transaction_coordinator(&cluster, name);
+    cluster.kill(victim);
+    first.perform(&["commit"]);
+    assert_output(COMMITTED, "kept open");
+    cluster.start_node(victim);
+    wait_in_sync(&cluster, "out");
+
+    // A second producer with the same id aborts the transaction of the first.
+    first.perform(&["begin", "send zombie"]);
+    let mut second = start("second");
+    assert_eq!(first.ask("commit"), "fenced");
+    first.kill();
+
+    // Offsets count only with their transaction: neither after an abort, nor after the program's death.
+    second.perform(&["begin", "copy 2", "commit", "begin", "copy 1", "abort", "begin", "copy 2"]);
+    second.kill();
+    let mut third = start("third");
+    assert_eq!(stable_offset(&bootstrap, name, "in"), Offset::Offset(2));
+
+    // The offsets of an open transaction outlive the group's coordinator.
+    third.perform(&["begin", "copy 3"]);
+    ["__consumer_offsets", "__transaction_state"].iter().for_each(|topic| wait_in_sync(&cluster, topic));
+    cluster.kill(coordinator(&cluster, name));
+    third.perform(&["commit"]);
+    assert_eq!(stable_offset(&bootstrap, name, "in"), Offset::Offset(5));
+
+    assert_eq!(third.ask("read E"), "kept open A B C D E");
+    assert_output(COMMITTED, "kept open A B C D E");
+    assert_output(UNCOMMITTED, "kept aborted open zombie A B C C D C D E");
+}
+
+#[test]
+fn java_with_the_classic_protocol() {
+    play("java-classic", "classic", || programs::java("Transactor"));
+}
+
+#[test]
+fn java_with_the_consumer_protocol() {
+    play("java-consumer", "consumer", || programs::java("Transactor"));
+}
+
+#[test]
+fn librdkafka_with_the_classic_protocol() {
+    play("rd-classic", "classic", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
+}
+
+#[test]
+fn librdkafka_with_the_consumer_protocol() {
+    play("rd-consumer", "consumer", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
+}
+
+#[test]
+fn kafka_python() {
+    play("python", "classic", || programs::python("transactor_kafka_python.py", "kafka"));
+}
+
+#[test]
+fn franz_go() {
+    play("franz", "classic", || programs::go("franz"));
+}
+
+#[test]
+fn sarama() {
+    play("sarama", "classic", || programs::go("sarama"));
+}
