@@ -1,6 +1,8 @@
 //! The command line.
 
+use crate::faults::aim;
 use crate::faults::kind::Kind;
+use crate::workload::topics::Workload;
 use clap::Parser;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,13 +32,17 @@ pub struct Args {
     /// Faults to make, for example kill,pause,partition [default: all that are possible here]
     #[arg(long, value_delimiter = ',', value_parser = kinds)]
     pub faults: Vec<Kinds>,
+    /// Clients to run; plain is always among them [default: all that the binary can serve]
+    #[arg(long, value_delimiter = ',')]
+    pub workloads: Vec<Workload>,
     /// Make every fault once, in a fixed order; takes about three minutes
     #[arg(long, conflicts_with = "time")]
     pub short: bool,
-    /// Records a second of all producers together
+    /// Records a second of the plain producers together
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(4..=100_000))]
     pub rate: u32,
-    /// Turn on this bug of a binary with the feature chaos-bugs, and expect that the checker catches it
+    /// Turn on this bug of a binary with the feature chaos-bugs, and expect that the checker catches it; the run
+    /// ends as soon as it has
     #[arg(long, value_name = "NAME")]
     pub bug: Option<String>,
     /// Folder for logs and history, which is kept; the default folder is kept only after a failure [default:
@@ -62,7 +68,7 @@ impl Args {
     pub fn kinds(&self) -> Vec<Kind> {
         let mut kinds: Vec<Kind> = match (self.faults.is_empty(), &self.bug) {
             (false, _) => self.faults.iter().flat_map(|kinds| kinds.0.clone()).collect(),
-            (true, Some(bug)) => bring_out(bug).to_vec(),
+            (true, Some(bug)) => aim::kinds(bug).to_vec(),
             (true, None) => Kind::ALL.to_vec(),
         };
         kinds.sort_unstable();
@@ -84,6 +90,10 @@ impl Args {
             let names: Vec<&str> = self.kinds().iter().map(|kind| kind.name()).collect();
             command += &format!(" --faults {}", names.join(","));
         }
+        if !self.workloads.is_empty() {
+            let names: Vec<&str> = self.workloads.iter().map(|workload| workload.name()).collect();
+            command += &format!(" --workloads {}", names.join(","));
+        }
         if self.rate != 300 {
             command += &format!(" --rate {}", self.rate);
         }
@@ -91,17 +101,6 @@ impl Args {
             command += &format!(" --bug {bug}");
         }
         command
-    }
-}
-
-/// Returns the faults that bring a bug out. A bug shows when a leader that is cut off goes on, when a leader is
-/// killed, when the power goes, or when an expelled member of a group wakes.
-fn bring_out(bug: &str) -> &'static [Kind] {
-    match bug {
-        "no-fsync" => &[Kind::PowerCutAll, Kind::PowerCut],
-        "forget-producer-state" => &[Kind::Kill, Kind::Pause],
-        "zombie-commits" => &[Kind::HangMember],
-        _ => &[Kind::Isolate, Kind::Kill],
     }
 }
 

@@ -7,6 +7,10 @@
 use crate::chance::mix;
 use std::collections::BTreeMap;
 
+pub mod table;
+mod text;
+pub mod transactions;
+
 /// Index into [`History::places`]: one partition of one topic.
 pub type Place = u16;
 
@@ -189,6 +193,8 @@ pub struct History {
     pub last: Reader,
     /// The high watermarks at the end, as told by the leaders.
     pub high_watermarks: BTreeMap<Place, i64>,
+    pub table: table::TableHistory,
+    pub transactions: transactions::TransactionHistory,
 }
 
 impl History {
@@ -214,51 +220,6 @@ impl History {
         commits.retain(|commit| kept(commit.place));
         ownerships.retain(|ownership| kept(ownership.place));
         self.committed.retain(|place, _| kept(*place));
-    }
-
-    /// Writes one line for each operation. The lines of a client are in the order in which its operations began.
-    pub fn write(&self, out: &mut impl std::io::Write) -> std::io::Result<()> {
-        writeln!(out, "# send: sent_ms done_ms value place outcome")?;
-        for send in &self.sends {
-            let outcome = match send.outcome {
-                Outcome::Unknown => "unknown".to_string(),
-                Outcome::Failed => "failed".to_string(),
-                Outcome::Acked(offset) => format!("acked {offset}"),
-            };
-            let (place, value) = (self.place(send.place), send.value);
-            writeln!(out, "send {} {} {value} {place} {outcome}", send.sent_ms, send.done_ms)?;
-        }
-        writeln!(out, "# read: reader at_ms place offset value")?;
-        for reader in self.readers.iter().chain(&self.members).chain([&self.last]) {
-            for read in &reader.reads {
-                let value = read.value.map_or_else(|| "corrupt".to_string(), |value| value.to_string());
-                let place = self.place(read.place);
-                writeln!(out, "read {} {} {place} {} {value}", reader.name, read.at_ms, read.offset)?;
-            }
-            for (at, what) in &reader.resets {
-                writeln!(out, "reset {} {at} {what}", reader.name)?;
-            }
-        }
-        for commit in &self.commits {
-            let done = commit.done_ms.map_or_else(|| "refused".to_string(), |ms| ms.to_string());
-            let (member, place) = (&self.members[commit.member].name, self.place(commit.place));
-            writeln!(out, "commit {member} {} {done} {place} {}", commit.asked_ms, commit.offset)?;
-        }
-        for Ownership { member, place, from_ms, until_ms, end, began } in &self.ownerships {
-            let (member, place) = (&self.members[*member].name, self.place(*place));
-            writeln!(out, "owned {member} {from_ms} {until_ms} {place} {end:?} {began:?}")?;
-        }
-        for Hang { member, is_meant, from_ms, until_ms } in &self.hangs {
-            let why = if *is_meant { "told" } else { "held up" };
-            writeln!(out, "hung {} {from_ms} {until_ms} {why}", self.members[*member].name)?;
-        }
-        for (place, offset) in &self.committed {
-            writeln!(out, "committed {} {offset}", self.place(*place))?;
-        }
-        for (place, offset) in &self.high_watermarks {
-            writeln!(out, "high-watermark {} {offset}", self.place(*place))?;
-        }
-        out.flush()
     }
 }
 

@@ -4,6 +4,8 @@ use anyhow::Context;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+pub mod rows;
+
 /// Bytes of the base offset and of the length field, which the length does not count.
 const OVERHEAD: usize = 12;
 const HEADER: usize = 61;
@@ -122,7 +124,7 @@ pub fn broken_sequences(partition: &Path) -> anyhow::Result<Vec<String>> {
     let mut found = Vec::new();
     for (batch, bytes) in replica(partition)? {
         let (producer, epoch, sequence) = producer_of(&bytes);
-        if producer < 0 {
+        if producer < 0 || rows::is_marker(&bytes) {
             continue;
         }
         let next = sequence.wrapping_add(i32::try_from(batch.end - batch.base)?);

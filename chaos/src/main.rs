@@ -14,6 +14,7 @@ mod chance;
 mod checker;
 mod clock;
 mod cluster;
+mod early;
 mod faults;
 mod history;
 mod hub;

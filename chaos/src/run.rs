@@ -14,13 +14,14 @@ use crate::faults::driver::Driver;
 use crate::faults::inject::TestedCluster;
 use crate::faults::kind::Kind;
 use crate::faults::plan::{self, FaultOptions};
-use crate::faults::power;
+use crate::faults::{aim, power};
 use crate::history::History;
 use crate::status::{self, Status};
-use crate::verify;
 use crate::workload::client_log::ClientLogs;
 use crate::workload::load::{self, Load};
-use crate::workload::topics::{TOPICS, places};
+use crate::workload::setup::Setup;
+use crate::workload::topics::{Places, Workload};
+use crate::{early, verify};
 use anyhow::{Context, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -61,6 +62,29 @@ fn possible_kinds(
     (possible, left_out)
 }
 
+/// Returns the workloads of this run, in order. Those that the binary cannot serve are named in `left_out`.
+fn workloads(args: &Args, abilities: Abilities, left_out: &mut Vec<String>) -> Vec<Workload> {
+    let mut workloads = vec![Workload::Plain];
+    match args.bug.as_deref() {
+        _ if !args.workloads.is_empty() => workloads.extend(&args.workloads),
+        Some("unstable-reads" | "aborted-offsets") => workloads.push(Workload::Transactions),
+        Some(_) => {}
+        None => {
+            for (workload, is_able) in
+                [(Workload::Table, abilities.compaction), (Workload::Transactions, abilities.transactions)]
+            {
+                match is_able {
+                    true => workloads.push(workload),
+                    false => left_out.push(format!("the workload {}: the binary is too old", workload.name())),
+                }
+            }
+        }
+    }
+    workloads.sort_unstable();
+    workloads.dedup();
+    workloads
+}
+
 pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>) -> anyhow::Result<Verdict> {
     let clock = Clock::start();
     std::fs::create_dir_all(&layout.keep)?;
@@ -75,7 +99,8 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
         binary.display()
     );
     let library = power::library(args.powercut.as_ref())?;
-    let (kinds, left_out) = possible_kinds(&args.kinds(), abilities, layout.network_of.is_some(), library.is_some());
+    let (kinds, mut left_out) =
+        possible_kinds(&args.kinds(), abilities, layout.network_of.is_some(), library.is_some());
     ensure!(!kinds.is_empty(), "none of the wanted faults is possible here: {}", left_out.join("; "));
     status.print(&format!("seed {seed}; again: {}", args.repeat(seed)));
     if layout.network_of.is_none() {
@@ -84,6 +109,8 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
     if abilities.bugs && args.bug.is_none() {
         status.print("the binary has deliberate bugs, but none is turned on");
     }
+    let workloads = workloads(args, abilities, &mut left_out);
+    let places = Places::of(&workloads);
     if !left_out.is_empty() {
         status.print(&format!("left out: {}", left_out.join("; ")));
     }
@@ -94,17 +121,19 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
         false => Vec::new(),
     };
     let (nodes, voters) = (layout.nodes, layout.voters());
-    let options = FaultOptions { kinds, nodes, voters, places: places().len(), small_disks };
+    let options = FaultOptions { kinds, nodes, voters, places: places.names.len(), small_disks };
     // The library slows the nodes a little, so it is loaded only where a fault needs it.
     let cuts_power = options.kinds.iter().any(|kind| kind.needs_power_layer());
     let preload = library.filter(|_| cuts_power);
     let power = preload.is_some().then(|| Box::new(power::Journals) as Box<dyn power::PowerCut>);
-    let launch = Launch { binary: binary.clone(), has_bugs: abilities.bugs, bug: args.bug.clone(), preload };
+    let configs = workloads.iter().flat_map(|workload| workload.broker_configs()).copied().collect();
+    let launch = Launch { binary: binary.clone(), has_bugs: abilities.bugs, bug: args.bug.clone(), preload, configs };
     let nodes = Nodes::start(layout.clone(), launch, &options.small_disks, disk::small_bytes(args.time, args.rate))?;
     let admin = Admin::new(layout)?;
     let cli = Cli { binary, layout: layout.clone() };
-    let progress = Arc::new(load::progress());
-    let mut cluster = TestedCluster::new(nodes, admin, cli, power, Random::new(chance.next()), progress.clone());
+    let progress = Arc::new(load::progress(&workloads));
+    let mut cluster =
+        TestedCluster::new(nodes, admin, cli, places.clone(), power, Random::new(chance.next()), progress.clone());
     form_cluster(&mut cluster)?;
     if cuts_power {
         power::ensure_recording(layout)?;
@@ -112,20 +141,25 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
     status.say("the cluster is formed, and its topics are in sync");
 
     let logs = ClientLogs::below(args.client_logs.then_some(&*layout.keep));
-    let load = Load::start(&layout.bootstrap(), args.rate, progress, clock, &logs)?;
-    let watching = status::watch(&status, &load.progress, layout)?;
-    let mut driver =
-        Driver::new(cluster, status.clone(), load.progress.clone(), clock, interrupted, args.bug.is_some());
+    let setup =
+        Setup { bootstrap: layout.bootstrap(), places: Arc::new(places), progress: progress.clone(), clock, logs };
+    let load = Load::start(setup, args.rate, &workloads)?;
+    let watching = status::watch(&status, &progress, layout)?;
+    let mut driver = Driver::new(cluster, status.clone(), progress, clock, interrupted.clone(), args.bug.is_some());
     let mut history = History::default();
-    let finished = make_faults(&mut driver, args, &options, &mut chance).and_then(|()| {
-        if driver.is_interrupted() {
-            bail!("interrupted")
+    let mut faults = || make_faults(&mut driver, args, &options, &mut chance);
+    let caught = if args.bug.is_some() { early::watch(&load, &interrupted, faults) } else { faults().map(|()| None) };
+    let finished = caught.and_then(|caught| match caught {
+        Some((so_far, verdict)) => {
+            history = so_far;
+            Ok(verdict)
         }
-        verify::finish(&mut driver, load, &mut history)
+        None if driver.is_interrupted() => bail!("interrupted"),
+        None => verify::finish(&mut driver, load, &mut history).map(|()| checker::check(&history)),
     });
     watching.stop();
     let mut verdict = match finished {
-        Ok(()) => checker::check(&history),
+        Ok(verdict) => verdict,
         // A run that could not be judged proves nothing about a deliberate bug.
         Err(error) if !driver.anomalies.is_empty() && args.bug.is_none() => {
             status.print(&format!("the run could not be completed: {error:#}"));
@@ -159,7 +193,7 @@ fn binary(args: &Args) -> anyhow::Result<PathBuf> {
 
 fn form_cluster(cluster: &mut TestedCluster) -> anyhow::Result<()> {
     let until = Instant::now() + FORMED_WITHIN;
-    let mut missing: Vec<_> = TOPICS.iter().collect();
+    let mut missing = cluster.places.topics.clone();
     let mut why = String::new();
     while Instant::now() < until {
         if let Some((node, log_end)) = cluster.nodes.ended().pop() {
@@ -194,7 +228,8 @@ fn make_faults(driver: &mut Driver, args: &Args, options: &FaultOptions, chance:
     }
     let until = Instant::now() + args.time;
     while Instant::now() < until && !driver.is_interrupted() {
-        driver.round(&plan::round(chance, options))?;
+        let aimed = if args.bug.is_some() && args.faults.is_empty() { aim::round(chance, options) } else { None };
+        driver.round(&aimed.unwrap_or_else(|| plan::round(chance, options)))?;
     }
     Ok(())
 }
@@ -227,6 +262,13 @@ fn print_verdict(status: &Status, verdict: &Verdict, writable_ms: &[u32], args: 
         counts.retried_twice,
         counts.acks_one_lost
     ));
+    if counts.key_writes > 0 {
+        status.print(&format!("compacted topics: {} writes, {} records left", counts.key_writes, counts.rows_left));
+    }
+    if counts.transactions != [0; 3] {
+        let [committed, aborted, unknown] = counts.transactions;
+        status.print(&format!("transactions: {committed} committed, {aborted} aborted, {unknown} unknown"));
+    }
     if let Some(worst) = writable_ms.iter().max() {
         let mut sorted = writable_ms.to_vec();
         sorted.sort_unstable();

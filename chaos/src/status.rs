@@ -79,7 +79,7 @@ pub fn watch(status: &Arc<Status>, progress: &Arc<Progress>, layout: &Layout) ->
     let thread = std::thread::Builder::new().name("status".to_string()).spawn(move || {
         let count = || {
             let get = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-            [get(&progress.acked), get(&progress.unknown), get(&progress.read)]
+            [get(&progress.acked), get(&progress.unknown), get(&progress.read), get(&progress.commits)]
         };
         let (mut before, mut at) = (count(), Instant::now());
         while !of_thread.stop.load(Ordering::Relaxed) {
@@ -92,10 +92,11 @@ pub fn watch(status: &Arc<Status>, progress: &Arc<Progress>, layout: &Layout) ->
             let rate = |i: usize| (now[i] - before[i]) as f64 / took;
             let faults = of_thread.faults();
             of_thread.say(&format!(
-                "{:>5.0} acked/s {:>5} unknown {:>5.0} read/s  {leaders}{}{faults}",
+                "{:>5.0} acked/s {:>5} unknown {:>5.0} read/s {:>3.0} commits/s  {leaders}{}{faults}",
                 rate(0),
                 now[1],
                 rate(2),
+                rate(3),
                 if faults.is_empty() { "" } else { "  | " }
             ));
             before = now;

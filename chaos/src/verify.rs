@@ -9,12 +9,15 @@ use crate::faults::inject::TestedCluster;
 use crate::history::{History, Place};
 use crate::logs;
 use crate::workload::load::Load;
-use crate::workload::topics::TOPICS;
+use crate::workload::topics::is_compacted;
 use crate::workload::{group, reader};
 use anyhow::Context;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
+
+mod tables;
+mod transactions;
 
 const ASK: Duration = Duration::from_secs(3);
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(60);
@@ -49,11 +52,17 @@ pub fn finish(driver: &mut Driver, mut load: Load, history: &mut History) -> any
         ));
     }
     say(driver, "all replicas are in sync; waiting for the producers' last results");
+    if let Some(running) = &load.transactions {
+        transactions::wait_for_commits(driver, running)?;
+    }
     load.stop_sending(history);
+    if let Some(running) = &load.transactions {
+        history.transactions = transactions::finish(driver, running, &load.setup)?;
+    }
 
     let mut ends = None;
     driver.wait(SETTLED_WITHIN, |cluster| {
-        ends = ask_ends(cluster, &load).or(ends.take());
+        ends = ask_ends(cluster).or(ends.take());
         ends.as_ref().is_some_and(|ends| ends.unsettled.is_empty())
     })?;
     let ends = ends.context("the leaders did not report the ends of their logs, so the history cannot be checked")?;
@@ -62,10 +71,11 @@ pub fn finish(driver: &mut Driver, mut load: Load, history: &mut History) -> any
         driver.anomalies.push(Anomaly::new(Kind::TooSlow, evidence));
     }
     history.high_watermarks.clone_from(&ends.high_watermarks);
+    history.high_watermarks.retain(|place, _| *place < load.places.count());
     say(driver, "reading everything back");
     let bootstrap = driver.cluster.nodes.layout.bootstrap();
-    history.last = reader::read_all(&bootstrap, &load.places, &ends.high_watermarks, driver.clock)?;
-    let (progress, high_watermarks) = (load.progress.clone(), ends.high_watermarks.clone());
+    history.last = reader::read_all(&bootstrap, &load.places, &history.high_watermarks, driver.clock)?;
+    let (progress, high_watermarks) = (load.setup.progress.clone(), history.high_watermarks.clone());
     if !driver.wait(READ_WITHIN, |_| progress.behind(&high_watermarks).is_empty())? {
         for (reader, place, at) in progress.behind(&high_watermarks) {
             let evidence = format!(
@@ -77,9 +87,12 @@ pub fn finish(driver: &mut Driver, mut load: Load, history: &mut History) -> any
             driver.anomalies.push(Anomaly::new(Kind::TooSlow, evidence));
         }
     }
-    let places = load.places.clone();
-    load.stop_reading(history)?;
-    history.committed = group::committed(&bootstrap, &places)?;
+    load.stop_reading(history);
+    history.committed = group::committed(&bootstrap, group::GROUP, &load.places)?;
+    tables::wait_for_compaction(driver, history, &ends.in_sync)?;
+    for topic in load.setup.places.topics.iter().filter(|topic| is_compacted(topic.name)) {
+        history.table.copies.extend(tables::restore(&load.setup, topic)?);
+    }
     if driver.cluster.page_cache_lost {
         history.forget_page_cache();
     }
@@ -91,30 +104,32 @@ pub fn finish(driver: &mut Driver, mut load: Load, history: &mut History) -> any
         let evidence = format!("these nodes did not stop cleanly when all were stopped together: {unclean:?}");
         driver.anomalies.push(Anomaly::new(Kind::TooSlow, evidence));
     }
+    let on_disk = tables::on_disk(&driver.cluster.nodes.layout, history, &ends.in_sync)?;
+    history.table.copies.extend(on_disk);
     compare_replicas(driver, history, &ends)
 }
 
 /// Returns `None` until every leader has told its offsets.
-fn ask_ends(cluster: &TestedCluster, load: &Load) -> Option<Ends> {
+fn ask_ends(cluster: &TestedCluster) -> Option<Ends> {
     let mut ends = Ends { high_watermarks: BTreeMap::new(), in_sync: BTreeMap::new(), unsettled: Vec::new() };
-    for topic in &TOPICS {
-        let first = load.places.number(topic.name, 0)?;
+    for topic in &cluster.places.topics {
+        let first = cluster.places.number(topic.name, 0)?;
         if !cluster.is_used(first) {
             continue;
         }
         for partition in cluster.admin.topic(1, topic.name, ASK)?.partitions {
-            let place = load.places.number(topic.name, partition.partition)?;
+            let place = cluster.places.number(topic.name, partition.partition)?;
             let offsets: proto::PartitionOffsets = partition.offsets?;
             if !offsets.told_by_leader {
                 return None;
             }
             if offsets.high_watermark != offsets.log_end {
-                let (end, name) = (offsets.log_end, &load.places.names[usize::from(place)]);
+                let (end, name) = (offsets.log_end, &cluster.places.names[usize::from(place)]);
                 ends.unsettled
                     .push(format!("{name}'s high watermark is {}, its log ends at {end}", offsets.high_watermark));
             }
             if !partition.adding.is_empty() || !partition.removing.is_empty() {
-                ends.unsettled.push(format!("{} is still being moved", load.places.names[usize::from(place)]));
+                ends.unsettled.push(format!("{} is still being moved", cluster.places.names[usize::from(place)]));
             }
             ends.high_watermarks.insert(place, offsets.high_watermark);
             let in_sync = partition.isr.iter().filter_map(|node| NodeId::try_from(*node).ok()).collect();
@@ -181,6 +196,11 @@ fn compare_replicas(driver: &mut Driver, history: &History, ends: &Ends) -> anyh
                 )),
             }
         }
+        compared += replicas.len();
+        // Compacted replicas may differ in old records. The checker compares them key by key.
+        if is_compacted(&history.place(*place).topic) {
+            continue;
+        }
         if let Some((node, path)) = replicas.first() {
             for broken in logs::broken_sequences(path)? {
                 let evidence = format!("{name} on node {node}: {broken}");
@@ -190,7 +210,6 @@ fn compare_replicas(driver: &mut Driver, history: &History, ends: &Ends) -> anyh
         for difference in logs::differences(&replicas, *high_watermark)? {
             driver.anomalies.push(Anomaly::new(Kind::ReplicasDiffer, format!("{name}: {difference}")));
         }
-        compared += replicas.len();
     }
     driver.status.say(&format!("{compared} replicas compared"));
     Ok(())

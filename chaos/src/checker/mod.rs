@@ -5,16 +5,21 @@
 //! sends + reads + the log found at the end ─→ values (lost, duplicate, order) ─┐
 //! polls of each reader ─→ polls (gaps, going back)                            ├─→ anomalies, each with its evidence
 //! commits, members' reads ─→ group (at least once)                            ─┤
+//! writes of keys, copies of compacted logs ─→ table (the latest value)        ─┤
+//! transactions and their readers ─→ transactions (all or nothing, once)       ─┤
 //! ownership over time ─→ owners (one at a time, never back)                   ─┘
 //! ```
 
 mod group;
 mod owners;
 mod polls;
+mod table;
+mod transactions;
 mod values;
 mod verdict;
 
 #[cfg(test)]
 mod tests;
 
-pub use verdict::{Anomaly, Kind, Verdict, check};
+pub use table::are_compacted;
+pub use verdict::{Anomaly, Kind, Verdict, check, check_so_far};

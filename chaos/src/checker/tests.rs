@@ -53,6 +53,7 @@ fn clean() -> History {
         committed: [(0, 5)].into(),
         last: reader("last"),
         high_watermarks: [(0, 5)].into(),
+        ..History::default()
     }
 }
 
@@ -372,4 +373,13 @@ fn a_bug_counts_as_caught_only_if_the_data_shows_it() {
     assert!(!slow.is_as_expected(false) && !slow.is_as_expected(true), "a busy machine can cause these, too");
     let lost = of(&[Kind::LostWrite, Kind::TooSlow]);
     assert!(!lost.is_as_expected(false) && lost.is_as_expected(true));
+}
+
+#[test]
+fn a_reader_that_is_behind_does_not_end_a_run_early_but_a_replaced_record_does() {
+    let mut history = History { last: Reader::default(), committed: [].into(), high_watermarks: [].into(), ..clean() };
+    history.readers[0].reads.truncate(2);
+    assert_eq!(super::check_so_far(history.clone()).anomalies, []);
+    history.sends.push(send(v(RETRYING, 1), Outcome::Acked(1)));
+    assert_eq!(super::check_so_far(history).anomalies[0].kind, Kind::LostWrite);
 }

@@ -1,6 +1,6 @@
 //! The kinds of anomalies, and the whole judgement.
 
-use super::{group, owners, polls, values};
+use super::{group, owners, polls, table, transactions, values};
 use crate::history::History;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +37,27 @@ pub enum Kind {
     TwoOwners,
     /// A member began below an offset that had been committed before it was given the partition.
     WentBack,
-    /// A commit was accepted from a member after the group had given the partition to another.
+    /// A commit was accepted from a member after the group had given the partition to another, or from a fenced
+    /// producer.
     ZombieCommit,
     /// A member did not poll for long, and the group did not go on without it.
     HungOwner,
+    /// A copy of a compacted log lacks the latest value of a key.
+    LatestValueLost,
+    /// A copy of a compacted log has a value for a key that was deleted.
+    KeyCameBack,
+    /// A copy of a compacted log still has most old records, or all tombstones.
+    NotCompacted,
+    /// A `read_committed` reader got a record of a transaction that was not committed.
+    AbortedRead,
+    /// A `read_committed` reader got a record before its producer asked for the commit.
+    UncommittedRead,
+    /// A `read_committed` reader got only a part of the committed records.
+    TornRead,
+    /// The group's offset is not the one that the last committed transaction sent.
+    OffsetsMismatch,
+    /// A transaction stayed open long after its timeout.
+    HangingTransaction,
     /// A part of the log below the high watermark could not be read at the end.
     Unreadable,
     /// The batches of an idempotent producer in a log do not follow one another.
@@ -76,6 +93,14 @@ impl Kind {
             Kind::WentBack => "position went back",
             Kind::ZombieCommit => "zombie commit",
             Kind::HungOwner => "hung owner",
+            Kind::LatestValueLost => "latest value lost",
+            Kind::KeyCameBack => "deleted key came back",
+            Kind::NotCompacted => "not compacted",
+            Kind::AbortedRead => "aborted read",
+            Kind::UncommittedRead => "uncommitted read",
+            Kind::TornRead => "torn read",
+            Kind::OffsetsMismatch => "offsets do not match",
+            Kind::HangingTransaction => "hanging transaction",
             Kind::Unreadable => "unreadable",
             Kind::BrokenSequence => "broken sequence",
             Kind::ReplicasDiffer => "replicas differ",
@@ -88,7 +113,16 @@ impl Kind {
     /// Whether records, commits or metadata show the anomaly. A busy machine can cause the others, so they prove no
     /// deliberate bug.
     pub fn is_in_the_data(self) -> bool {
-        !matches!(self, Kind::TooSlow | Kind::NodeEnded | Kind::Unreadable | Kind::HungOwner | Kind::ProducerFailed)
+        !matches!(
+            self,
+            Kind::TooSlow
+                | Kind::NodeEnded
+                | Kind::Unreadable
+                | Kind::HungOwner
+                | Kind::ProducerFailed
+                | Kind::NotCompacted
+                | Kind::HangingTransaction
+        )
     }
 }
 
@@ -118,6 +152,11 @@ pub struct Counts {
     pub retried_twice: usize,
     /// Values that were acked with acks=1 and are gone, which is allowed.
     pub acks_one_lost: usize,
+    /// Writes to compacted topics, and the records that their fullest copies have at the end.
+    pub key_writes: usize,
+    pub rows_left: usize,
+    /// Transactions that were committed, aborted, and of unknown fate, as their producers saw it.
+    pub transactions: [usize; 3],
 }
 
 #[derive(Clone, Debug, Default)]
@@ -144,6 +183,28 @@ pub fn check(history: &History) -> Verdict {
     polls::check(history, &mut verdict);
     group::check(history, &mut verdict);
     owners::check(history, &mut verdict);
+    table::check(history, &mut verdict);
+    transactions::check(history, &mut verdict);
     verdict.anomalies.sort_by_key(|anomaly| anomaly.kind);
+    verdict
+}
+
+/// Judges a run that still goes on. The first reader's records stand in for the log at the end, and only those
+/// anomalies count that no later operation can explain.
+pub fn check_so_far(mut history: History) -> Verdict {
+    use Kind::*;
+    history.last = history.readers.first().cloned().unwrap_or_default();
+    let mut verdict = check(&history);
+    let certain = [
+        LostWrite,
+        Duplicate,
+        InconsistentOffset,
+        PositionLost,
+        ZombieCommit,
+        AbortedRead,
+        UncommittedRead,
+        OffsetsMismatch,
+    ];
+    verdict.anomalies.retain(|anomaly| certain.contains(&anomaly.kind));
     verdict
 }

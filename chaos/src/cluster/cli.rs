@@ -10,6 +10,9 @@ pub struct Abilities {
     pub drain: bool,
     pub reassign: bool,
     pub quorum: bool,
+    /// The command `log` came with compaction, and `txn` with transactions.
+    pub compaction: bool,
+    pub transactions: bool,
     /// Built with the feature `chaos-bugs`.
     pub bugs: bool,
 }
@@ -29,6 +32,8 @@ impl Abilities {
             drain: known("broker", &["drain", "undrain"]),
             reassign: known("topic", &["reassign"]),
             quorum: known("quorum", &["add", "remove"]),
+            compaction: lists(&all, "log"),
+            transactions: lists(&all, "txn"),
             bugs: help(&["--version"])?.contains("chaos-bugs"),
         })
     }

@@ -9,13 +9,15 @@ use anyhow::Context;
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Size of a small disk without the run's data. It holds the node's own files, and segments that are allocated ahead.
 const SMALL_DISK_BYTES: u64 = 256 << 20;
 /// The most bytes that a record takes: its payload, the header and batch around it, and its rows in the indexes.
 const RECORD_BYTES: u64 = 600;
+/// Records a second that transactions and compacted topics add at most.
+const OTHER_RATE: u64 = 150;
 /// Added to the time of the run, because faults outlast it a little, and then everything is healed.
 const AFTER: Duration = Duration::from_secs(300);
 /// The ballast file grows in steps, which shrink down to this size.
@@ -24,6 +26,8 @@ const BALLAST_STEP_MAX: u64 = 64 * 1024 * 1024;
 /// Damage falls within this many bytes of a log's end, in this many partitions.
 const TAIL_BYTES: u64 = 4 * 1024;
 const DAMAGED_PARTITIONS: usize = 4;
+/// The broker's own journal, which is not that of the power-cut layer.
+const WRITE_AHEAD_FILES: [&str; 2] = [".journal-0", ".journal-1"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
@@ -43,7 +47,7 @@ pub fn make_small(layout: &Layout, node: NodeId, bytes: u64) -> anyhow::Result<(
 /// Returns the size of a small disk. It can be filled at once, yet it holds all that the run sends, even if the node
 /// has a replica of everything: the data itself must not fill the disk. Memory backs it only as far as it is used.
 pub fn small_bytes(time: Duration, rate: u32) -> u64 {
-    SMALL_DISK_BYTES + (time + AFTER).as_secs() * u64::from(rate) * RECORD_BYTES
+    SMALL_DISK_BYTES + (time + AFTER).as_secs() * (u64::from(rate) + OTHER_RATE) * RECORD_BYTES
 }
 
 fn ballast(layout: &Layout, node: NodeId) -> PathBuf {
@@ -117,20 +121,31 @@ pub fn damage(layout: &Layout, node: NodeId, how: Damage, chance: &mut Random) -
         if end == 0 {
             continue;
         }
-        let file = File::options().read(true).write(true).open(&segment)?;
         let at = chance.between(end.saturating_sub(TAIL_BYTES), end);
-        match how {
-            Damage::Truncate => file.set_len(at)?,
-            Damage::Flip => {
-                let index = usize::try_from(at)?;
-                file.write_all_at(&[bytes[index] ^ (1 << chance.between(0, 8))], at)?;
-            }
-        }
-        file.sync_all()?;
+        damage_file(&segment, &bytes, at, how, chance)?;
         done.push(format!("{name} at byte {at} of {end}"));
+    }
+    // A start copies the newest records from the write-ahead journal into the segments, which would undo most damage.
+    let spares_write_ahead = chance.one_in(3);
+    for name in WRITE_AHEAD_FILES.iter().filter(|_| !spares_write_ahead) {
+        let path = layout.data(node).join("partitions").join(name);
+        let bytes = std::fs::read(&path).unwrap_or_default();
+        let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { continue };
+        let at = chance.between(0, last as u64 + 1);
+        damage_file(&path, &bytes, at, how, chance)?;
+        done.push(format!("{name} at byte {at} of {}", last + 1));
     }
     forget_journal(layout, node)?;
     Ok(done)
+}
+
+fn damage_file(path: &Path, bytes: &[u8], at: u64, how: Damage, chance: &mut Random) -> anyhow::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    match how {
+        Damage::Truncate => file.set_len(at)?,
+        Damage::Flip => file.write_all_at(&[bytes[usize::try_from(at)?] ^ (1 << chance.between(0, 8))], at)?,
+    }
+    Ok(file.sync_all()?)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Addresses, folders and configurations of the nodes.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
@@ -81,12 +82,12 @@ impl Layout {
         self.keep.join(format!("node-{node}.log"))
     }
 
-    pub fn write_config(&self, node: NodeId) -> std::io::Result<()> {
+    pub fn write_config(&self, node: NodeId, configs: &BTreeMap<&str, &str>) -> std::io::Result<()> {
         std::fs::create_dir_all(self.data(node))?;
-        std::fs::write(self.config(node), self.config_text(node, &self.data(node)))
+        std::fs::write(self.config(node), self.config_text(node, &self.data(node), configs))
     }
 
-    fn config_text(&self, node: NodeId, data: &Path) -> String {
+    fn config_text(&self, node: NodeId, data: &Path, configs: &BTreeMap<&str, &str>) -> String {
         let voters = self.voters();
         let roles = if node <= voters { r#"["broker", "controller"]"# } else { r#"["broker"]"# };
         let controllers: Vec<String> =
@@ -104,11 +105,12 @@ impl Layout {
             let _ = writeln!(text, "\n[{name}]\nbind = \"{address}\"\nadvertised = \"{address}\"");
         }
         let _ = writeln!(text, "\n[kafka]");
-        for (name, value) in [
+        let always = [
             ("auto.create.topics.enable", "false"),
             ("group.initial.rebalance.delay.ms", "0"),
             ("offsets.topic.num.partitions", "4"),
-        ] {
+        ];
+        for (name, value) in always.into_iter().chain(configs.clone()) {
             let _ = writeln!(text, "\"{name}\" = \"{value}\"");
         }
         text
@@ -124,7 +126,7 @@ mod tests {
         let layout =
             Layout { nodes: 4, network_of: Some(7), loopback_port: 20_000, folder: "/f".into(), keep: "/k".into() };
         assert_eq!([1, 2, 3, 4, 5].map(|nodes| Layout { nodes, ..layout.clone() }.voters()), [1, 1, 3, 3, 5]);
-        let text = layout.config_text(4, Path::new("/d"));
+        let text = layout.config_text(4, Path::new("/d"), &BTreeMap::new());
         assert!(text.contains("roles = [\"broker\"]\n") && text.contains("\"3@10.77.0.3:9093\"]"), "{text}");
         let loopback = Layout { network_of: None, ..layout };
         assert_eq!(loopback.address(1, Port::Admin), "127.0.0.1:20002");

@@ -4,6 +4,7 @@ use super::layout::{Layout, NodeId};
 use super::namespaces;
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -20,6 +21,8 @@ pub struct Launch {
     pub bug: Option<String>,
     /// The library to preload.
     pub preload: Option<PathBuf>,
+    /// Kafka-named configs that the workloads need.
+    pub configs: BTreeMap<&'static str, &'static str>,
 }
 
 #[derive(Debug)]

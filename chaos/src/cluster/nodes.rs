@@ -30,7 +30,7 @@ impl Nodes {
             if small_disks.contains(&id) {
                 disk::make_small(&layout, id, small_disk_bytes)?;
             }
-            layout.write_config(id)?;
+            layout.write_config(id, &launch.configs)?;
         }
         let mut nodes = Nodes { nodes: layout.ids().map(Node::new).collect(), layout, launch };
         for id in nodes.layout.ids() {

@@ -4,6 +4,7 @@
 //! seed ─→ plan (pure): rounds of one to three faults ─→ driver: begin, hold, heal ─→ every place must take writes again
 //! ```
 
+pub mod aim;
 pub mod driver;
 pub mod inject;
 pub mod kind;

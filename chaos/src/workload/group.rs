@@ -29,7 +29,7 @@ const ASK_TIMES: u32 = 6;
 const SILENT_MS: u32 = 5_000;
 
 pub struct Running {
-    ended: Receiver<()>,
+    ended: Mutex<Receiver<()>>,
     recorder: Arc<MemberRecorder>,
 }
 
@@ -37,11 +37,14 @@ impl Running {
     /// Waits for the member's end after `stop_reading` was set, but not for ever, because its client may hang. A client
     /// that once got metadata without any broker forgets all brokers, and then neither a commit nor its closing comes
     /// to an end. Everything that the member has noted until then counts.
-    pub fn finish(self) -> MemberHistory {
-        if self.ended.recv_timeout(FINISHED_WITHIN).is_err() {
+    pub fn wait_for_end(&self) {
+        if self.ended.lock().expect("only one thread waits").recv_timeout(FINISHED_WITHIN).is_err() {
             eprintln!("a member of the group did not end, because its client hangs");
         }
-        let mut seen = std::mem::take(&mut *self.recorder.seen());
+    }
+
+    pub fn so_far(&self) -> MemberHistory {
+        let mut seen = self.recorder.seen().clone();
         let last_poll_ms = seen.last_poll_ms;
         let still = std::mem::take(&mut seen.owned).into_values();
         seen.ownerships.extend(still.map(|ownership| Ownership { until_ms: last_poll_ms, ..ownership }));
@@ -50,7 +53,7 @@ impl Running {
 }
 
 /// Everything that a member has read, owned and committed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct MemberHistory {
     pub reader: Reader,
     pub commits: Vec<Commit>,
@@ -193,7 +196,7 @@ pub fn start(
     consumer.subscribe(&TOPICS.map(|topic| topic.name))?;
     let (tell, ended) = mpsc::channel();
     let (progress, as_reader, may_hang) = (progress.clone(), setup.as_reader, setup.may_hang);
-    let running = Running { ended, recorder: recorder.clone() };
+    let running = Running { ended: Mutex::new(ended), recorder: recorder.clone() };
     std::thread::Builder::new().name(name).spawn(move || {
         let mut committed = Instant::now();
         recorder.seen().last_poll_ms = clock.ms();
@@ -241,8 +244,8 @@ fn hang(progress: &Progress) {
 }
 
 /// Returns the offsets that the group has committed, as a new member would be told.
-pub fn committed(bootstrap: &str, places: &Places) -> anyhow::Result<BTreeMap<Place, i64>> {
-    let consumer: BaseConsumer = client::consumer(bootstrap, "committed").set("group.id", GROUP).create()?;
+pub fn committed(bootstrap: &str, group: &str, places: &Places) -> anyhow::Result<BTreeMap<Place, i64>> {
+    let consumer: BaseConsumer = client::consumer(bootstrap, "committed").set("group.id", group).create()?;
     let mut asked = 0;
     let committed_offsets = loop {
         asked += 1;

@@ -4,6 +4,8 @@
 //! producers ─ each with its promise ─→ partitions of all topics ─→ readers, by assignment, from the beginning
 //!                                                                └→ members of a group, committing
 //! ```
+//!
+//! That is the plain workload. `table` and `transactions` run beside it, on topics of their own.
 
 pub mod client;
 pub mod client_log;
@@ -12,4 +14,7 @@ pub mod load;
 pub mod producer;
 pub mod progress;
 pub mod reader;
+pub mod setup;
+pub mod table;
 pub mod topics;
+pub mod transactions;

@@ -109,6 +109,10 @@ pub struct Running {
 }
 
 impl Running {
+    pub fn so_far(&self) -> Vec<Send> {
+        self.shared.sends().clone()
+    }
+
     /// Waits for the end, after `stop_sending` was set.
     pub fn finish(self) -> Vec<Send> {
         self.thread.join().expect("a producer's thread does not panic");

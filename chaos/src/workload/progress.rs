@@ -10,6 +10,8 @@ pub struct Progress {
     pub unknown: AtomicU64,
     pub failed: AtomicU64,
     pub read: AtomicU64,
+    /// Committed transactions.
+    pub commits: AtomicU64,
     /// Whether the page-cache topics are given up.
     pub no_page_cache: AtomicBool,
     /// Whether one member of the group is to stop polling.

@@ -1,24 +1,21 @@
 //! A reader that assigns all places to itself. It reads everything from the beginning, and never skips a record.
 
 use super::client;
-use super::client_log::{ClientLog, ClientLogs};
-use super::progress::Progress;
+use super::client_log::ClientLog;
+use super::setup::{Recorded, Setup};
 use super::topics::Places;
 use crate::clock::Clock;
 use crate::history::{Place, Read, Reader, Value};
-use anyhow::{Context, bail};
-use rdkafka::ClientContext;
+use anyhow::{bail, ensure};
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Message};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use rdkafka::{ClientContext, TopicPartitionList};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-const FINISHED_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
 /// Time for reading everything back at the end.
 const LAST_READ: Duration = Duration::from_secs(60);
@@ -36,15 +33,18 @@ impl ClientContext for Logged {
 
 impl ConsumerContext for Logged {}
 
-pub struct Running {
-    finished: Receiver<Reader>,
+#[derive(Clone, Copy, Debug)]
+pub enum Isolation {
+    Committed,
+    Uncommitted,
 }
 
-impl Running {
-    /// Waits for the end after `stop_reading` was set. It does not wait for the client itself, whose closing may take
-    /// for ever.
-    pub fn finish(self) -> anyhow::Result<Reader> {
-        self.finished.recv_timeout(FINISHED_WITHIN).context("a reader did not end, because its client hangs")
+impl Isolation {
+    pub fn name(self) -> &'static str {
+        match self {
+            Isolation::Committed => "read_committed",
+            Isolation::Uncommitted => "read_uncommitted",
+        }
     }
 }
 
@@ -61,39 +61,61 @@ pub fn is_reset(error: &KafkaError) -> bool {
     matches!(code, Some(Code::OffsetOutOfRange | Code::AutoOffsetReset | Code::LogTruncation))
 }
 
+/// Starts a reader of these partitions. One with a `number` reports its progress.
 pub fn start(
-    number: usize,
-    bootstrap: &str,
-    places: &Arc<Places>,
-    progress: &Arc<Progress>,
-    clock: Clock,
-    logs: &ClientLogs,
-) -> anyhow::Result<Running> {
-    let name = format!("reader-{number}");
-    let mut config = client::consumer(bootstrap, &name);
-    let log = logs.of(&name, false, &mut config)?;
+    name: &str,
+    isolation: Isolation,
+    partitions: &TopicPartitionList,
+    number: Option<usize>,
+    setup: &Setup,
+) -> anyhow::Result<Recorded<Reader>> {
+    let Setup { bootstrap, places, progress, clock, logs } = setup.clone();
+    let mut config = client::consumer(&bootstrap, name);
+    let log = logs.of(name, false, config.set("isolation.level", isolation.name()))?;
     let consumer: BaseConsumer<Logged> = config.create_with_context(Logged(log, clock))?;
-    consumer.assign(&places.at_beginning())?;
-    let (places, progress) = (places.clone(), progress.clone());
-    let mut reader = Reader { name: name.clone(), ..Reader::default() };
-    let (tell, finished) = mpsc::channel();
-    std::thread::Builder::new().name(name).spawn(move || {
+    consumer.assign(partitions)?;
+    let recorded = Recorded::<Reader>::default();
+    recorded.lock().name = name.to_string();
+    let reader = recorded.clone();
+    std::thread::Builder::new().name(name.to_string()).spawn(move || {
         while !progress.stop_reading.load(Ordering::Relaxed) {
             match consumer.poll(POLL) {
                 Some(Ok(message)) => {
-                    if let Some(read) = note(&message, &places, clock) {
+                    let Some(read) = note(&message, &places, clock) else { continue };
+                    reader.lock().reads.push(read);
+                    if let Some(number) = number {
                         progress.read(number, read.place, read.offset);
-                        reader.reads.push(read);
                     }
                 }
-                Some(Err(error)) if is_reset(&error) => reader.resets.push((clock.ms(), error.to_string())),
+                Some(Err(error)) if is_reset(&error) => reader.lock().resets.push((clock.ms(), error.to_string())),
                 Some(Err(_)) | None => {}
             }
         }
-        // The receiver may have given up waiting.
-        let _ = tell.send(reader);
     })?;
-    Ok(Running { finished })
+    Ok(recorded)
+}
+
+/// Reads a topic whose offsets have gaps, until the client reports the end of each partition.
+pub fn read_topic(
+    setup: &Setup,
+    topic: &str,
+    isolation: Isolation,
+    mut take: impl FnMut(&BorrowedMessage<'_>),
+) -> anyhow::Result<()> {
+    let mut config = client::consumer(&setup.bootstrap, "last");
+    config.set("isolation.level", isolation.name()).set("enable.partition.eof", "true").set("fetch.wait.max.ms", "10");
+    let (consumer, partitions) = (config.create::<BaseConsumer>()?, setup.places.topic_at_beginning(topic));
+    consumer.assign(&partitions)?;
+    let (mut ended, until) = (BTreeSet::new(), Instant::now() + LAST_READ);
+    while ended.len() < partitions.count() {
+        ensure!(Instant::now() < until, "{topic} could not be read to its end, except for the partitions {ended:?}");
+        match consumer.poll(POLL) {
+            Some(Ok(message)) => take(&message),
+            Some(Err(KafkaError::PartitionEOF(partition))) => drop(ended.insert(partition)),
+            Some(Err(_)) | None => {}
+        }
+    }
+    Ok(())
 }
 
 /// Reads each place from its beginning up to its high watermark. Records that do not come before the deadline are
