@@ -29,6 +29,7 @@ use crate::metadata::raft::types::RaftNodeId;
 use crate::platform::{clock, network};
 use crate::replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
 use crate::transaction::coordinator as transactions;
+use crate::transaction::hanging::Hanging;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -106,6 +107,7 @@ impl StartedParts {
             controller: channel.clone(),
             broker_epoch: self.epoch.subscribe(),
         });
+        Hanging::start(&self.config.kafka, transactions.clone(), local_partitions.clone(), self.ports_stop.subscribe());
         let services = Arc::new(Services {
             config: self.config.clone(),
             quorum: node.quorum.clone(),

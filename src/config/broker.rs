@@ -195,6 +195,20 @@ const WORKING: &[Definition] = &[
         "How long a node keeps folders of partitions that turned out to be unknown when it came back; -1 means for ever.",
     ),
     int(
+        "highwater.transaction.hanging.abort.after.ms",
+        "900000",
+        -1,
+        i64::MAX,
+        "How long a transaction may hang before the partition's leader aborts it; -1 leaves that to operators.",
+    ),
+    int(
+        "highwater.transaction.hanging.check.interval.ms",
+        "60000",
+        100,
+        86_400_000,
+        "How often a leader looks for hanging transactions: open ones that no coordinator will end.",
+    ),
+    int(
         "highwater.transaction.state.max.bytes",
         "1073741824",
         1_048_576,

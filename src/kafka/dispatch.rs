@@ -19,7 +19,9 @@ pub fn start(
     progress: &mut produce::progress::Progress,
 ) -> Result<Started, CloseReason> {
     let (key, version) = (header.api_key, header.version);
-    let api = versions::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
+    // Markers are not offered to clients. One that sends them all the same gets Kafka's refusal from the handler.
+    let api = versions::find(key, context.is_replica_listener || key == WRITE_TXN_MARKERS)
+        .ok_or(CloseReason::UnknownApi(key))?;
     if !api.serves(version) {
         return unserved_version(context.is_replica_listener, header, &body);
     }
@@ -114,6 +116,8 @@ pub fn start(
         DESCRIBE_QUORUM => later!(DescribeQuorumRequest, cluster::quorum::describe),
         UPDATE_FEATURES => later!(UpdateFeaturesRequest, cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
+        WRITE_TXN_MARKERS => later!(WriteTxnMarkersRequest, transactions::markers::write),
+        DESCRIBE_PRODUCERS => later!(DescribeProducersRequest, transactions::producers::describe),
         UNREGISTER_BROKER => later!(UnregisterBrokerRequest, cluster::brokers::unregister),
         DESCRIBE_TRANSACTIONS => later!(DescribeTransactionsRequest, transactions::describe::describe),
         LIST_TRANSACTIONS => later!(ListTransactionsRequest, transactions::describe::list),

@@ -77,7 +77,7 @@ const fn both(key: i16, min: i16, max: i16) -> Api {
     Api { key, advertised_min: min, min, max, for_clients: true, for_replicas: true }
 }
 
-pub const fn replicas(key: i16, min: i16, max: i16) -> Api {
+const fn replicas(key: i16, min: i16, max: i16) -> Api {
     Api { key, advertised_min: min, min, max, for_clients: false, for_replicas: true }
 }
 
@@ -107,6 +107,7 @@ pub const TABLE: &[Api] = &[
     both(ADD_PARTITIONS_TO_TXN, 0, 5),
     client(ADD_OFFSETS_TO_TXN, 0, 4),
     client(END_TXN, 0, 5),
+    replicas(WRITE_TXN_MARKERS, 1, 1),
     client(DESCRIBE_CONFIGS, 1, 4),
     client(ALTER_CONFIGS, 0, 2),
     client(ALTER_REPLICA_LOG_DIRS, 1, 2),
@@ -121,6 +122,7 @@ pub const TABLE: &[Api] = &[
     client(DESCRIBE_QUORUM, 0, 2),
     client(UPDATE_FEATURES, 0, 2),
     client(DESCRIBE_CLUSTER, 0, 2),
+    client(DESCRIBE_PRODUCERS, 0, 0),
     client(UNREGISTER_BROKER, 0, 0),
     both(DESCRIBE_TRANSACTIONS, 0, 0),
     both(LIST_TRANSACTIONS, 0, 2),
@@ -183,6 +185,7 @@ mod tests {
                 API_VERSIONS,
                 OFFSET_FOR_LEADER_EPOCH,
                 ADD_PARTITIONS_TO_TXN,
+                WRITE_TXN_MARKERS,
                 DESCRIBE_TRANSACTIONS,
                 LIST_TRANSACTIONS
             ]

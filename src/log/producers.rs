@@ -45,6 +45,8 @@ pub(super) struct Producer {
     pub coordinator_epoch: i32,
     /// One past the newest decision of that coordinator whose marker this node appended as leader. Not in snapshots.
     pub decisions_end: Offset,
+    /// One past the marker of that decision. Not in snapshots.
+    pub decided_end: Offset,
     /// One past the last marker without a new epoch that this node appended as leader. Not in snapshots.
     markers_end: Offset,
 }
@@ -59,6 +61,7 @@ impl Producer {
             open_transaction: None,
             coordinator_epoch: -1,
             decisions_end: Offset::ZERO,
+            decided_end: Offset::ZERO,
             markers_end: Offset::ZERO,
         }
     }
@@ -274,6 +277,7 @@ impl Producers {
         let Some(producer) = self.producers.get_mut(&marker.producer) else { return };
         if let Some(decision) = marker.decision {
             producer.decisions_end = producer.decisions_end.max(Offset(decision.0.saturating_add(1)));
+            producer.decided_end = end;
         }
         if !marker.has_new_epoch {
             producer.markers_end = end;

@@ -28,6 +28,8 @@ pub struct HighWatermarkWait(pub oneshot::Receiver<Result<(), PartitionError>>);
 pub struct TransactionGuard {
     /// The transaction is open in this partition already, so its coordinator need not be asked.
     pub is_open: bool,
+    /// Set by the caller if each transaction of the producer has its own epoch, and so begins with sequence 0.
+    pub begins_at_zero: bool,
     pub(super) producer: (ProducerId, ProducerEpoch),
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) log_end: Offset,

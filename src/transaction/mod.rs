@@ -15,6 +15,7 @@
 //! | `leadership` | loads and unloads state partitions, and gives them the real log and network |
 //! | `coordinator`, `overview` | the methods that handlers call |
 //! | `markers`, `verification`, `batcher`, `peers`, `messages` | requests to other brokers |
+//! | `hanging` | finds and aborts open transactions that no coordinator knows |
 //! | `producer_ids` | blocks of ids from the controller, for idempotent producers too |
 
 mod batcher;
@@ -22,6 +23,7 @@ pub mod coordinator;
 pub mod error;
 #[cfg(test)]
 mod golden;
+pub mod hanging;
 mod leadership;
 mod machine;
 mod markers;

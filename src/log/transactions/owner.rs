@@ -42,15 +42,13 @@ impl PartitionLog {
         self.producers.unstable.open.iter().filter_map(|(_, id)| self.producer_state(*id))
     }
 
-    /// Whether `marker` is a late copy of one that was written before the producer's open transaction began. It must
-    /// not end that transaction (KIP-1228).
-    pub fn is_late_copy(&self, marker: &TransactionMarker) -> bool {
-        let Some(producer) = self.producers.find(marker.producer) else { return false };
+    /// Returns an offset below which the log holds an earlier copy of `marker`, if it knows of one. A late copy must not
+    /// end the producer's next transaction (KIP-1228).
+    pub fn end_of_earlier_copy(&self, marker: &TransactionMarker) -> Option<Offset> {
+        let producer = self.producers.find(marker.producer).filter(|known| known.epoch == marker.producer_epoch)?;
         let is_known = marker.coordinator_epoch == producer.coordinator_epoch
             && marker.decision.is_some_and(|decision| decision < producer.decisions_end);
-        producer.open_transaction.is_some()
-            && marker.producer_epoch == producer.epoch
-            && (marker.has_new_epoch || is_known)
+        if is_known { Some(producer.decided_end) } else { producer.open_transaction.filter(|_| marker.has_new_epoch) }
     }
 
     /// Remembers the facts that the batch of a marker lacks. The leader calls this right after it has appended one.

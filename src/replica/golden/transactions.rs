@@ -54,7 +54,7 @@ impl World {
             other => panic!("transaction {other:?}?"),
         };
         let at = outcome.appended.base_offset;
-        self.waiting.extend(outcome.wait.map(|wait| (broker, format!("the marker at {at}"), wait)));
+        self.waiting.extend(outcome.wait.map(|wait| (broker, format!("the marker of {producer}"), wait)));
         Ok(if outcome.appended.duplicate { "a duplicate".into() } else { format!("appended at {at}") })
     }
 }

@@ -7,6 +7,7 @@ use super::Partition;
 use super::state::{PartitionState, PendingActions, Role, ends_of};
 use crate::config::topic::Durability;
 use crate::ids::*;
+use crate::log::error::AppendError;
 use crate::log::partition_log::PartitionLog;
 use crate::platform::bugs::{self, Bug};
 use crate::platform::clock;
@@ -44,6 +45,16 @@ pub(super) enum Origin {
 }
 
 impl Origin {
+    /// Finds a gap at the start of a transaction. The log lets a producer that it does not know begin anywhere.
+    fn check_first_sequence(self, records: &ValidBatches, log: &PartitionLog) -> Result<(), AppendError> {
+        let (Origin::Transaction(guard), Some(first)) = (self, records.headers().next()) else { return Ok(()) };
+        let (producer, given) = (first.producer_id, first.base_sequence);
+        if guard.begins_at_zero && given > 0 && !log.knows_producer(producer) {
+            return Err(AppendError::OutOfOrderSequence { producer, given, expected: 0 });
+        }
+        Ok(())
+    }
+
     /// Whether all records of a transaction among `records` have a verification that still holds.
     fn is_verified(self, records: &ValidBatches, log: &PartitionLog, epoch: LeaderEpoch) -> bool {
         records.headers().filter(|header| header.is_transactional() && !header.is_control()).all(|header| {
@@ -85,7 +96,8 @@ impl PartitionState {
             actions.flush = self.durability == Durability::Sync && log.durable_end() < log.log_end();
             Err(PartitionError::ReplicasBehind)
         } else {
-            log.append_as_leader(records, leader.epoch(), now_ms).map_err(PartitionError::from)
+            let checked = origin.check_first_sequence(records, log);
+            checked.and_then(|()| log.append_as_leader(records, leader.epoch(), now_ms)).map_err(PartitionError::from)
         };
         let appended = self.refusals.judge(records, outcome, hint, now)?;
         let log_start = log.log_start();

@@ -8,6 +8,7 @@
 use super::Partition;
 use super::append::Origin;
 use super::state::{PartitionState, PendingActions};
+use crate::config::topic::Durability;
 use crate::ids::*;
 use crate::log::append::Appended;
 use crate::log::error::AppendError;
@@ -16,7 +17,7 @@ use crate::platform::clock;
 use crate::records::control::{Marker, Outcome, marker_batch};
 use crate::records::validate::ValidBatches;
 use crate::replica::error::PartitionError;
-use crate::replica::request::{AppendOutcome, TransactionGuard};
+use crate::replica::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
 
 impl Partition {
     /// Begins a transactional append. The guard must be taken before the coordinator is asked.
@@ -34,6 +35,7 @@ impl Partition {
         }
         Ok(TransactionGuard {
             is_open: known.is_some_and(|known| known.epoch == epoch && known.transaction_start.is_some()),
+            begins_at_zero: false,
             producer: (producer, epoch),
             leader_epoch: leader.epoch(),
             log_end: log.log_end(),
@@ -121,12 +123,20 @@ fn append_marker(
     epoch: LeaderEpoch,
     actions: &mut PendingActions,
 ) -> Result<AppendOutcome, PartitionError> {
-    let (log, _) = state.leading(epoch)?;
-    if log.is_late_copy(marker) {
-        // The coordinator let the next transaction begin, so the first copy is below the high watermark.
-        let end = state.high_watermark;
+    let (log, leader) = state.leading(epoch)?;
+    if let Some(end) = log.end_of_earlier_copy(marker) {
+        let (log_start, waits) = (log.log_start(), end > state.high_watermark);
+        if waits && !leader.has_min_isr() {
+            return Err(PartitionError::NotEnoughReplicas);
+        }
+        // An earlier flush may have failed temporarily, and nothing else would queue another.
+        actions.flush = state.durability == Durability::Sync && log.durable_end() < end;
         let appended = Appended { base_offset: end, end_offset: end, log_append_time_ms: -1, duplicate: true };
-        return Ok(AppendOutcome { appended, log_start: log.log_start(), wait: None });
+        return Ok(AppendOutcome {
+            appended,
+            log_start,
+            wait: waits.then(|| HighWatermarkWait(state.parked.park(end))),
+        });
     }
     let content = Marker { outcome: marker.outcome, coordinator_epoch: marker.coordinator_epoch };
     let batch = marker_batch(marker.producer, marker.producer_epoch, content, clock::wall_ms());

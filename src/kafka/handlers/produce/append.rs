@@ -2,6 +2,7 @@
 //! for the high watermark is a future.
 
 use super::records::{Prepared, Refusal, UncheckedRecords};
+use super::verification::{Denial, Unverified, Verifications};
 use crate::group::topic::is_internal;
 use crate::ids::*;
 use crate::kafka::context::RequestContext;
@@ -13,6 +14,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::topics::Topic;
 use crate::platform::clock;
 use crate::records::inspect::Rejected;
+use crate::records::validate::ValidBatches;
 use crate::replica::error::{LeaderHint, PartitionError};
 use crate::replica::partition::Partition;
 use crate::replica::request::{AppendOutcome, HighWatermarkWait};
@@ -43,8 +45,8 @@ const OPENING_CHECK_EVERY: Duration = Duration::from_millis(5);
 enum Failure {
     #[error("acks must be 0, 1 or -1")]
     Acks,
-    #[error("transactions are not served")]
-    Transactional,
+    #[error(transparent)]
+    Unverified(Unverified),
     #[error("no topic has this name")]
     UnknownTopic,
     #[error("no topic has this id")]
@@ -61,11 +63,20 @@ enum Failure {
     TimedOut,
 }
 
+impl From<Denial> for Failure {
+    fn from(denial: Denial) -> Failure {
+        match denial {
+            Denial::Unverified(reason) => Failure::Unverified(reason),
+            Denial::Partition(error) => Failure::Partition(error),
+        }
+    }
+}
+
 impl Failure {
     fn code(&self) -> Code {
         match self {
             Failure::Acks => Code::InvalidRequiredAcks,
-            Failure::Transactional => Code::InvalidTxnState,
+            Failure::Unverified(reason) => reason.code(),
             Failure::UnknownTopic | Failure::NoSuchPartition => Code::UnknownTopicOrPartition,
             Failure::UnknownTopicId => Code::UnknownTopicId,
             Failure::InternalTopic => Code::InvalidTopicException,
@@ -139,13 +150,14 @@ pub fn start(
     header: &Header,
     request: ProduceRequest,
     prepared: Vec<Option<Prepared>>,
+    mut verifications: Verifications,
 ) -> Started {
     let mut prepared = prepared.into_iter();
+    let mut places = 0..;
     let image = context.services.quorum.image();
     let acks = request.acks;
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let refused = || match acks {
-        _ if request.transactional_id.is_some() => Some(Failure::Transactional),
         -1..=1 => None,
         _ => Some(Failure::Acks),
     };
@@ -156,10 +168,11 @@ pub fn start(
         let rows = partitions.into_iter().map(|data| {
             let index = data.index;
             let id = known.map(|known| TopicPartition::new(known.id, index));
-            let prepared = prepared.next().flatten();
+            let (prepared, place) = (prepared.next().flatten(), places.next().unwrap_or_default());
             let outcome = match (refused(), known) {
                 (Some(failure), _) => Err(failure),
-                (None, Some(known)) => append(context, &image, known, data, prepared, acks),
+                (None, Some(known)) => appendable(context, &image, known, data, prepared)
+                    .and_then(|(partition, batches)| Ok(verifications.append(place, &partition, &batches, acks)?)),
                 (None, None) if context.version >= BY_ID => Err(Failure::UnknownTopicId),
                 (None, None) => Err(Failure::UnknownTopic),
             };
@@ -222,21 +235,20 @@ fn with_topic_rules(context: &RequestContext, image: &Image, topic: &Topic, byte
     UncheckedRecords { version: context.version, bytes, rules, now_ms: clock::wall_ms() }
 }
 
-fn append(
+fn appendable(
     context: &RequestContext,
     image: &Image,
     topic: &Topic,
     data: PartitionProduceData,
     prepared: Option<Prepared>,
-    acks: i16,
-) -> Result<AppendOutcome, Failure> {
+) -> Result<(Arc<Partition>, ValidBatches), Failure> {
     let partition = writable(context, topic, data.index)?;
     let batches = match prepared {
         Some(prepared) => prepared?,
         // The partition was opened here only a moment ago, so its batches are not prepared yet.
         None => with_topic_rules(context, image, topic, data.records.unwrap_or_default()).prepare()?,
     };
-    Ok(partition.append(&batches, acks)?)
+    Ok((partition, batches))
 }
 
 impl ProduceResults {

@@ -3,6 +3,7 @@
 //! ```text
 //! request ─→ progress ─┬→ pace: wait while the replicas are far behind
 //!                      ├→ records: check each partition's batches by the topic_rules
+//!                      ├→ verification: ask the coordinator about the first batches of a transaction
 //!                      └→ append: write them, wait for the replicas, answer
 //! ```
 
@@ -13,3 +14,4 @@ pub mod pace;
 pub mod progress;
 pub mod records;
 pub mod topic_rules;
+pub mod verification;

@@ -5,15 +5,20 @@
 //! much ─▶ NotYet ─▶ a thread for blocking work ─▶ the request begins again ─▶ append::start appends
 //! ```
 //!
+//! The first batch of a transaction waits in the same way for its coordinator.
+//!
 //! The connection holds back all later requests meanwhile, so appends stay in order. Other connections are still
 //! served.
 
 use super::append::{self, unchecked_records, wait_for_opening};
 use super::pace;
 use super::records::{Prepared, Refusal, UncheckedRecords};
+use super::verification::Verifications;
+use crate::ids::TopicPartition;
 use crate::kafka::context::RequestContext;
 use crate::kafka::outcome::Started;
 use crate::records::error::RecordError;
+use crate::transaction::types::Producer;
 use crate::wire::codec::Header;
 use kafka_protocol::messages::ProduceRequest;
 use std::time::Instant;
@@ -35,6 +40,8 @@ pub enum Progress {
     Waited(Option<Instant>),
     /// The produce's records were checked. The receiver gives one entry for each partition, in the request's order.
     Prepared(oneshot::Receiver<Vec<Option<Prepared>>>),
+    /// The coordinator of the produce's transaction was asked.
+    Verified(oneshot::Receiver<(Vec<Option<Prepared>>, Verifications)>),
 }
 
 /// Begins a produce, or continues one that had to wait.
@@ -51,7 +58,12 @@ pub fn begin(context: &RequestContext, header: &Header, request: ProduceRequest,
         Progress::Prepared(mut prepared) => {
             // The receiver is empty if the node is stopping. Each batch is then prepared as it is appended.
             let prepared = prepared.try_recv().unwrap_or_default();
-            return append::start(context, header, request, prepared);
+            return verify_and_append(context, header, request, prepared, progress);
+        }
+        Progress::Verified(mut verified) => {
+            // Without verifications, the partitions refuse transactional batches.
+            let (prepared, verifications) = verified.try_recv().unwrap_or_default();
+            return append::start(context, header, request, prepared, verifications);
         }
     };
     // Checked again after each wait, because other produces that waited for the same replicas may have begun first.
@@ -64,7 +76,7 @@ pub fn begin(context: &RequestContext, header: &Header, request: ProduceRequest,
     if weight <= WEIGHT_MAX
         && let Some(prepared) = prepare_small(&unchecked)
     {
-        return append::start(context, header, request, prepared);
+        return verify_and_append(context, header, request, prepared, progress);
     }
     let (done, prepared) = oneshot::channel();
     *progress = Progress::Prepared(prepared);
@@ -82,9 +94,47 @@ pub fn begin(context: &RequestContext, header: &Header, request: ProduceRequest,
     }))
 }
 
+/// Appends at once, unless the coordinator of a transaction must be asked first.
+fn verify_and_append(
+    context: &RequestContext,
+    header: &Header,
+    request: ProduceRequest,
+    prepared: Vec<Option<Prepared>>,
+    progress: &mut Progress,
+) -> Started {
+    let mut verifications = take_guards(context, &request, &prepared);
+    if !verifications.needs_coordinator() {
+        return append::start(context, header, request, prepared, verifications);
+    }
+    let (done, verified) = oneshot::channel();
+    *progress = Progress::Verified(verified);
+    let (services, version) = (context.services.clone(), context.version);
+    Started::NotYet(Box::pin(async move {
+        verifications.ask(&services.transactions, version).await;
+        drop(done.send((prepared, verifications)));
+    }))
+}
+
+fn take_guards(context: &RequestContext, request: &ProduceRequest, prepared: &[Option<Prepared>]) -> Verifications {
+    let (services, mut verifications) = (&context.services, Verifications::default());
+    let id = request.transactional_id.as_ref().map(|id| id.as_str());
+    let partitions =
+        request.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data.index)));
+    for (place, ((topic, index), prepared)) in partitions.zip(prepared).enumerate() {
+        if let Some(Ok(batches)) = prepared
+            && let Some(batch) = batches.headers().find(|batch| batch.is_transactional())
+            && let Some(topic) = append::find(&services.quorum.image(), context.version, topic)
+            && let Some(partition) = services.local_partitions.get(TopicPartition::new(topic.id, index))
+        {
+            verifications.add(place, id, Producer { id: batch.producer_id, epoch: batch.producer_epoch }, &partition);
+        }
+    }
+    verifications
+}
+
 fn unchecked_partitions(context: &RequestContext, request: &ProduceRequest) -> Vec<Option<UncheckedRecords>> {
     let image = context.services.quorum.image();
-    let is_refused = request.transactional_id.is_some() || !(-1..=1).contains(&request.acks);
+    let is_refused = !(-1..=1).contains(&request.acks);
     let partitions =
         request.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data)));
     partitions.map(|(topic, data)| unchecked_records(context, &image, topic, data).filter(|_| !is_refused)).collect()

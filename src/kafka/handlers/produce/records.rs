@@ -27,8 +27,6 @@ pub enum Refusal {
     Record(#[from] RecordError),
     #[error("zstd needs Produce version 7 or later")]
     Zstd,
-    #[error("transactions are not served")]
-    Transactional,
     #[error("the request has {0} batches for one partition, and must have one")]
     Batches(usize),
     #[error("the batch has {size} bytes, but max.message.bytes of the topic is {limit}")]
@@ -44,7 +42,6 @@ impl Refusal {
         match self {
             Refusal::Record(error) => errors::record(error),
             Refusal::Zstd => Code::UnsupportedCompressionType,
-            Refusal::Transactional => Code::InvalidTxnState,
             Refusal::Batches(_) => Code::InvalidRecord,
             Refusal::TooLarge { .. } => Code::MessageTooLarge,
             Refusal::Rejected { records, .. } => {
@@ -91,9 +88,6 @@ impl UncheckedRecords {
             return Err(Refusal::TooLarge { size, limit });
         }
         for header in batches.headers() {
-            if header.is_transactional() {
-                return Err(Refusal::Transactional);
-            }
             if *version < WITH_ZSTD && header.compression()? == Compression::Zstd {
                 return Err(Refusal::Zstd);
             }
@@ -287,13 +281,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_damage_and_transactions_are_refused() {
+    fn nothing_damage_and_markers_are_refused() {
         assert_eq!(prepare(9, None, PLAIN).unwrap_err().code(), Code::InvalidRecord);
         let mut damaged = batch(Compression::None, None).to_vec();
         *damaged.last_mut().unwrap() ^= 1;
         assert_eq!(prepare(9, Some(Bytes::from(damaged)), PLAIN).unwrap_err().code(), Code::CorruptMessage);
-        let mut builder = BatchBuilder::new().producer(ProducerId(1), ProducerEpoch(0), 0).transactional();
+        let mut builder = BatchBuilder::new().producer(ProducerId(1), ProducerEpoch(0), 0).transactional().control();
         builder.append(1, None, None, &[]);
-        assert_eq!(prepare(9, Some(builder.build().unwrap()), PLAIN).unwrap_err().code().code(), 48);
+        assert_eq!(prepare(9, Some(builder.build().unwrap()), PLAIN).unwrap_err().code(), Code::InvalidRecord);
     }
 }

@@ -13,7 +13,6 @@ pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
 }
 
 /// Returns the code for a batch that was not verified.
-#[allow(dead_code)]
 pub fn for_produce(error: &TransactionError, version: i16) -> Code {
     match error {
         // Every producer retries after this code. Many take a coordinator's codes as fatal here.

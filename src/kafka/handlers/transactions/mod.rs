@@ -5,8 +5,12 @@
 //! end: EndTxn ──────────────────────────────┼─→ transaction/coordinator ─→ codes: as the client's version knows them
 //! describe: Describe-, ListTransactions ────┘
 //! ```
+//!
+//! Partitions answer WriteTxnMarkers (`markers`) and DescribeProducers (`producers`).
 
 pub mod add;
 pub mod codes;
 pub mod describe;
 pub mod end;
+pub mod markers;
+pub mod producers;

@@ -1,0 +1,250 @@
+//! Finds and aborts hanging transactions: those that are open in a partition, and that no coordinator will end.
+//!
+//! ```text
+//! open in a partition that this broker leads ─→ no coordinator has it unfinished ─→ still open ─→ it hangs
+//! ```
+//!
+//! The order matters. A coordinator knows a transaction before its first batch, and finishes it after its last marker.
+
+use self::suspects::Suspects;
+use super::coordinator::Coordinator;
+use super::types::{Description, PartitionName};
+use crate::config::broker::BrokerConfigs;
+use crate::ids::*;
+use crate::log::transactions::types::ProducerState;
+use crate::platform::clock;
+use crate::replica::error::PartitionError;
+use crate::replica::local_partitions::LocalPartitions;
+use crate::replica::partition::Partition;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+mod suspects;
+
+/// Producer ids in one question to the coordinators.
+const ASKED_AT_ONCE: usize = 1_000;
+/// How long an abort waits for its marker to be replicated.
+const REPLICATION_WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HangingTransaction {
+    pub topic: Arc<str>,
+    pub partition: TopicPartition,
+    pub producer: ProducerId,
+    pub producer_epoch: ProducerEpoch,
+    pub first_offset: Offset,
+    /// When this replica took in the transaction's last batch.
+    pub last_timestamp_ms: i64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum HangingError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error("no open transaction begins at offset {first_offset} of this partition")]
+    NoSuchTransaction { first_offset: Offset },
+    #[error(
+        "the transaction of '{transactional_id}' does not hang: its coordinator ends it, at the latest at its timeout"
+    )]
+    NotHanging { transactional_id: String },
+    #[error("not all transaction coordinators answered; check the leaders of __transaction_state, and try again")]
+    CoordinatorsUnavailable { unanswered: Vec<BrokerId> },
+    #[error("the abort marker is written, but not replicated yet; check the partition's in-sync replicas")]
+    NotReplicated,
+}
+
+/// The search for hanging transactions in the partitions that this broker leads.
+#[derive(Clone)]
+pub struct Hanging {
+    coordinator: Coordinator,
+    partitions: LocalPartitions,
+    count: Arc<AtomicU64>,
+    aborted_total: Arc<AtomicU64>,
+}
+
+/// A transaction that was seen open.
+struct Open {
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    producer: ProducerState,
+    first_offset: Offset,
+}
+
+/// Tells one open transaction from all others.
+type OpenId = (TopicPartition, ProducerId, Offset);
+
+impl Hanging {
+    /// Starts the background check, which runs until `stop` is set.
+    pub fn start(
+        configs: &BrokerConfigs,
+        coordinator: Coordinator,
+        partitions: LocalPartitions,
+        mut stop: watch::Receiver<bool>,
+    ) -> Hanging {
+        let duration = |name| u64::try_from(configs.int(name)).ok().map(Duration::from_millis);
+        let interval = duration("highwater.transaction.hanging.check.interval.ms").unwrap_or(Duration::MAX);
+        let suspects = Suspects::new(duration("highwater.transaction.hanging.abort.after.ms"));
+        let hanging = Hanging { coordinator, partitions, count: Arc::default(), aborted_total: Arc::default() };
+        let checks = hanging.clone().keep_checking(interval, suspects);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = checks => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        });
+        hanging
+    }
+
+    /// The number of hanging transactions at the last background check.
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// The number of hanging transactions that this process has aborted, by policy or on request.
+    pub fn aborted_total(&self) -> u64 {
+        self.aborted_total.load(Ordering::Relaxed)
+    }
+
+    /// Returns the hanging transactions whose last batch is at least this old.
+    pub async fn find(&self, older_than: Duration) -> Result<Vec<HangingTransaction>, HangingError> {
+        let now_ms = clock::wall_ms();
+        let mut open = self.all_open().await;
+        open.retain(|open| {
+            Duration::from_millis(now_ms.saturating_sub(open.producer.last_timestamp_ms).max(0).unsigned_abs())
+                >= older_than
+        });
+        Ok(self.hanging_among(open).await?.iter().map(Open::describe).collect())
+    }
+
+    /// Aborts the transaction that begins at `first_offset`, if it hangs. Aborting any other could tear it.
+    pub async fn abort(
+        &self,
+        partition: TopicPartition,
+        first_offset: Offset,
+    ) -> Result<HangingTransaction, HangingError> {
+        let partition = self.partitions.get(partition).ok_or(PartitionError::NotHosted)?;
+        let open = open_in(&partition)?.into_iter().find(|open| open.first_offset == first_offset);
+        let open = open.ok_or(HangingError::NoSuchTransaction { first_offset })?;
+        if let Some(owner) = open.owner(&self.unfinished(std::slice::from_ref(&open)).await?) {
+            return Err(HangingError::NotHanging { transactional_id: owner.transactional_id.clone() });
+        }
+        self.write_abort(&open).await?;
+        Ok(open.describe())
+    }
+
+    async fn keep_checking(self, interval: Duration, mut suspects: Suspects<OpenId>) {
+        loop {
+            tokio::time::sleep(interval).await;
+            if let Err(error) = self.check(&mut suspects).await {
+                tracing::warn!(%error, "cannot check whether long transactions hang");
+            }
+            self.count.store(suspects.hanging_count() as u64, Ordering::Relaxed);
+        }
+    }
+
+    async fn check(&self, suspects: &mut Suspects<OpenId>) -> Result<(), HangingError> {
+        let mut open = self.all_open().await;
+        let lasting = suspects.note_open(open.iter().map(Open::id).collect());
+        open.retain(|open| lasting.contains(&open.id()));
+        let hanging = self.hanging_among(open).await?;
+        let findings = suspects.note_hanging(hanging.iter().map(Open::id).collect(), clock::now());
+        for open in hanging {
+            if findings.new.contains(&open.id()) {
+                tracing::warn!(
+                    partition = ?open.partition, producer = %open.producer.id, first_offset = %open.first_offset,
+                    "a transaction hangs and holds up read_committed consumers; `highwater txn abort` ends it"
+                );
+            }
+            if findings.due.contains(&open.id())
+                && let Err(error) = self.abort(open.partition.id, open.first_offset).await
+            {
+                tracing::warn!(partition = ?open.partition, %error, "cannot abort a hanging transaction now");
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the lock of every partition, so it runs on a thread for blocking work.
+    async fn all_open(&self) -> Vec<Open> {
+        let partitions = self.partitions.clone();
+        let collect =
+            move || partitions.all().iter().flat_map(|partition| open_in(partition).unwrap_or_default()).collect();
+        tokio::task::spawn_blocking(collect).await.unwrap_or_default()
+    }
+
+    async fn hanging_among(&self, mut open: Vec<Open>) -> Result<Vec<Open>, HangingError> {
+        let unfinished = self.unfinished(&open).await?;
+        open.retain(|open| open.owner(&unfinished).is_none());
+        if !open.is_empty() {
+            let still_open: BTreeSet<OpenId> = self.all_open().await.iter().map(Open::id).collect();
+            open.retain(|open| still_open.contains(&open.id()));
+        }
+        open.sort_unstable_by_key(|open| (open.partition.topic.clone(), open.partition.id, open.first_offset));
+        Ok(open)
+    }
+
+    /// Asks all coordinators for the unfinished transactions of these producers.
+    async fn unfinished(&self, open: &[Open]) -> Result<BTreeMap<ProducerId, Description>, HangingError> {
+        let producers = Vec::from_iter(open.iter().map(|open| open.producer.id).collect::<BTreeSet<_>>());
+        let mut unfinished = BTreeMap::new();
+        for some in producers.chunks(ASKED_AT_ONCE) {
+            let listing = self.coordinator.of_producers(some).await;
+            if !listing.is_complete {
+                return Err(HangingError::CoordinatorsUnavailable { unanswered: listing.unanswered });
+            }
+            let found = listing.transactions.into_iter().filter(|found| found.state.is_unfinished());
+            unfinished.extend(found.map(|found| (found.producer.id, found)));
+        }
+        Ok(unfinished)
+    }
+
+    async fn write_abort(&self, open: &Open) -> Result<(), HangingError> {
+        let outcome = open.partition.abort_transaction(&open.producer, open.leader_epoch)?;
+        let outcome = outcome.ok_or(HangingError::NoSuchTransaction { first_offset: open.first_offset })?;
+        self.aborted_total.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(
+            partition = ?open.partition, producer = %open.producer.id, first_offset = %open.first_offset,
+            "a hanging transaction is aborted"
+        );
+        let Some(wait) = outcome.wait else { return Ok(()) };
+        match tokio::time::timeout(REPLICATION_WAIT, wait.0).await {
+            Ok(Ok(replicated)) => Ok(replicated?),
+            _ => Err(HangingError::NotReplicated),
+        }
+    }
+}
+
+fn open_in(partition: &Arc<Partition>) -> Result<Vec<Open>, PartitionError> {
+    let (leader_epoch, producers) = partition.open_transactions()?;
+    let open = |producer: ProducerState| {
+        Some(Open { partition: partition.clone(), leader_epoch, producer, first_offset: producer.transaction_start? })
+    };
+    Ok(producers.into_iter().filter_map(open).collect())
+}
+
+impl Open {
+    fn id(&self) -> OpenId {
+        (self.partition.id, self.producer.id, self.first_offset)
+    }
+
+    /// Returns the transaction whose marker will end this one. A marker of an older epoch would be refused.
+    fn owner<'a>(&self, unfinished: &'a BTreeMap<ProducerId, Description>) -> Option<&'a Description> {
+        let name = PartitionName { topic: self.partition.topic.clone(), partition: self.partition.id.partition };
+        let found = unfinished.get(&self.producer.id);
+        found.filter(|found| found.producer.epoch >= self.producer.epoch && found.partitions.contains(&name))
+    }
+
+    fn describe(&self) -> HangingTransaction {
+        HangingTransaction {
+            topic: self.partition.topic.clone(),
+            partition: self.partition.id,
+            producer: self.producer.id,
+            producer_epoch: self.producer.epoch,
+            first_offset: self.first_offset,
+            last_timestamp_ms: self.producer.last_timestamp_ms,
+        }
+    }
+}
