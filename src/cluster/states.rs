@@ -64,6 +64,9 @@ impl LocalReplicas {
 
 fn states_in(local_partitions: &LocalPartitions, partitions: &[TopicPartition]) -> Vec<ReplicaState> {
     let state = |id: &TopicPartition| {
+        if local_partitions.folders().is_replica_offline(*id) {
+            return Some(ReplicaState::offline(*id));
+        }
         let partition = local_partitions.get(*id)?;
         let status = partition.status();
         let follower = |(broker, end): (BrokerId, Option<Offset>)| FollowerProgress {

@@ -22,6 +22,29 @@ pub struct ReplicaState {
     pub followers: Vec<FollowerProgress>,
 }
 
+impl ReplicaState {
+    /// The state of a replica whose log folder has failed. Its log ends at −1, so it is shorter than every other.
+    pub fn offline(partition: TopicPartition) -> ReplicaState {
+        let none = Offset(-1);
+        ReplicaState {
+            partition,
+            is_leader: false,
+            leader_epoch: LeaderEpoch::NONE,
+            last_epoch: LeaderEpoch::NONE,
+            log_start: none,
+            log_end: none,
+            durable_end: none,
+            high_watermark: none,
+            size_bytes: 0,
+            followers: Vec::new(),
+        }
+    }
+
+    pub fn is_offline(&self) -> bool {
+        self.log_end < Offset::ZERO
+    }
+}
+
 /// The progress of a follower, as its leader knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerProgress {

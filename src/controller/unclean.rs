@@ -108,12 +108,13 @@ pub fn choose(
         };
         let length = (state.last_epoch, state.log_end);
         // The first of equals wins, because `asked` is in the order of preference.
-        if best.is_none_or(|(_, longest)| length > longest) {
+        if !state.is_offline() && best.is_none_or(|(_, longest)| length > longest) {
             best = Some((*broker, length));
         }
     }
-    let (leader, (last_epoch, end)) =
-        best.ok_or_else(|| IntentError::EligibleLeadersNotAvailable("no replica is alive".into()))?;
+    let (leader, (last_epoch, end)) = best.ok_or_else(|| {
+        IntentError::EligibleLeadersNotAvailable("every live replica lies in a log folder that is offline".into())
+    })?;
     let topic = image.topic(id.topic).map_or("", |topic| topic.name.as_str());
     tracing::error!(
         topic,
@@ -174,6 +175,10 @@ mod tests {
         assert_eq!(choose(&image, id, &asked, &told).unwrap().leader, BrokerId(2));
         told.insert(BrokerId(1), state(id, 5, 100));
         assert_eq!(choose(&image, id, &asked, &told).unwrap().leader, BrokerId(1), "preference breaks the tie");
+        told.insert(BrokerId(1), ReplicaState::offline(id));
+        assert_eq!(choose(&image, id, &asked, &told).unwrap().leader, BrokerId(2));
+        told.insert(BrokerId(2), ReplicaState::offline(id));
+        assert!(choose(&image, id, &asked, &told).is_err(), "a replica on a failed disk cannot lead");
     }
 
     #[test]

@@ -318,7 +318,7 @@ impl Reconciler {
                 Err(_) if !self.is_assigned(id) => gone.push(id),
                 // The failure of the folder is in the node's log already.
                 Err(_) if self.registry.folders.is_replica_offline(id) => {
-                    drop(self.failed.note(id, false, clock::now()))
+                    self.failed.note(id, false, clock::now());
                 }
                 Err(error) => {
                     let turns = self.failed.note(id, error.is_transient(), clock::now());

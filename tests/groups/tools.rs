@@ -1,6 +1,7 @@
 //! Runs commands and the admin client from Kafka's own jars against Highwater: for groups, moves, topics and the
 //! quorum.
 
+use super::support::load::{Load, assert_exactly_once, read_all};
 use super::support::programs;
 use super::support::{Cluster, Finished, wait_for};
 use rdkafka::config::ClientConfig;
@@ -251,4 +252,33 @@ fn kafkas_reassign_command_moves_partitions_with_a_throttle_and_reports_progress
     let answer = reassign(&cluster, &["--reassignment-json-file", plan, "--verify"]).assert_ok("verify").stdout();
     assert!(answer.contains("Clearing broker-level throttles"), "{answer}");
     wait_for("broker 1 has no replica any more", DEADLINE, || sizes(&cluster, "moved", 1).is_empty().then_some(()));
+}
+
+#[test]
+fn kafkas_reassign_command_moves_replicas_between_log_folders() {
+    if programs::java("GroupMember").is_none() {
+        return;
+    }
+    let cluster = Cluster::reserve("log-dirs", 2);
+    cluster.dev(&["--nodes", "2", "--disks", "2", "--port", &cluster.port.to_string(), "--detach"]).assert_ok("dev");
+    cluster.create_topic("moved", 1, 1, &[]);
+    cluster.cli(1, &["topic", "reassign", "moved", "--replicas", "1"]).assert_ok("on the first broker");
+    let mut load = Load::start_slow(&cluster.bootstrap(), "moved", 1, Duration::from_millis(50));
+    load.wait_acked(100, DEADLINE);
+
+    // Broker 1 moves its replica, and broker 2 makes a new one in the named folder.
+    let folders = [1, 2].map(|node| cluster.node_dir(node).join("disk-2"));
+    let plan = cluster.dir.join("plan.json");
+    let plan = plan.to_str().expect("a path");
+    let row = format!(r#"{{"topic":"moved","partition":0,"replicas":[1,2],"log_dirs":{folders:?}}}"#);
+    std::fs::write(plan, format!(r#"{{"version":1,"partitions":[{row}]}}"#)).expect("written");
+    let throttle = ["--replica-alter-log-dirs-throttle", "1000000", "--timeout", "60000"];
+    reassign(&cluster, &[&["--reassignment-json-file", plan, "--execute"], &throttle[..]].concat())
+        .assert_ok("execute");
+    wait_for("both replicas lie in their folders", DEADLINE, || {
+        let answer = reassign(&cluster, &["--reassignment-json-file", plan, "--verify"]).assert_ok("verify").stdout();
+        (answer.matches("completed successfully").count() == 2).then_some(())
+    });
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "moved", 1));
 }

@@ -136,7 +136,7 @@ impl LogCopy {
 
     fn is_current(&self, file: &CopiedFile, layout: &Layout) -> bool {
         let is_there = |(base, id)| layout.segments.get(&base).is_some_and(|(now, _)| *now == id);
-        self.version == layout.version && file.segment.is_some_and(is_there)
+        self.version == layout.version && file.segment.is_none_or(is_there)
     }
 
     /// Returns false if `pace` ended the round. Until the log is closed, only its records and the files of sealed
@@ -160,7 +160,7 @@ impl LogCopy {
                     self.copy_file(layout, name, CopiedFile { segment: Some((base, id)), bytes, stamp: None }, pace)?
                 }
                 (Some((_, "log")), None) => true,
-                _ if is_closed || segment.is_some_and(|(base, _)| Some(base) != active) => {
+                _ if is_closed || parsed.is_some_and(|(offset, _)| Some(offset) < active) => {
                     let path = layout.folder.join(name);
                     let (bytes, stamp) = stamp_of(&path).map_err(|error| read_failed(&path, error))?;
                     let segment = segment.map(|(base, (id, _))| (base, id));

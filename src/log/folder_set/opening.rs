@@ -203,6 +203,9 @@ fn open_folder(
         disk::sync_dir(&path.join(PARTITIONS)).map_err(failed)?;
     }
     let folder = LogFolder::open_with(path, config.clean, folder::open_files_max() / config.folders.len(), free_space)?;
+    if folder.is_offline() {
+        return Err(FolderError::Offline { path: path.to_path_buf() });
+    }
     Ok((folder, identify(config, path)?))
 }
 
