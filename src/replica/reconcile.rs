@@ -11,7 +11,7 @@
 
 use self::affected::Affected;
 use self::failed_opens::{Due, FailedOpens};
-use self::folders::{delete_folders, is_assigned, set_strays_aside};
+use self::folders::{Deletions, is_assigned, set_strays_aside};
 use self::opening::{Job, Opened, Opener};
 use self::role_changes::apply_all;
 use super::fetch::fetchers::Fetchers;
@@ -56,6 +56,7 @@ pub(super) struct Reconciler {
     failed: FailedOpens,
     /// Reports to the controller that are under way.
     reports: JoinSet<()>,
+    deletions: Deletions,
     strays_set_aside: bool,
 }
 
@@ -85,6 +86,7 @@ impl Reconciler {
             opening: BTreeSet::new(),
             failed: FailedOpens::default(),
             reports: JoinSet::new(),
+            deletions: Deletions::default(),
             strays_set_aside: false,
         }
     }
@@ -109,6 +111,7 @@ impl Reconciler {
 
     pub async fn stop(&mut self) {
         self.reports.shutdown().await;
+        self.deletions.finish().await;
         self.opener.stop().await;
         self.fetchers.stop().await;
     }
@@ -187,7 +190,7 @@ impl Reconciler {
         self.drop_all(to_drop).await;
         if !gone.is_empty() {
             self.note_failed();
-            delete_folders(self.registry.folders.clone(), gone).await;
+            self.deletions.delete(&self.registry.folders, &self.image, gone).await;
         }
         self.open(to_open);
         self.update_readiness().await;
@@ -253,7 +256,7 @@ impl Reconciler {
             self.announce(&partition, before, RoleSnapshot::Stopped);
             ids.push(partition.id);
         }
-        delete_folders(self.registry.folders.clone(), ids).await;
+        self.deletions.delete(&self.registry.folders, &self.image, ids).await;
     }
 
     fn open(&mut self, ids: Vec<TopicPartition>) {
@@ -363,7 +366,7 @@ impl Reconciler {
         self.note_failed();
         self.fetchers.kick();
         if !gone.is_empty() {
-            delete_folders(self.registry.folders.clone(), gone).await;
+            self.deletions.delete(&self.registry.folders, &self.image, gone).await;
         }
         self.update_readiness().await;
     }

@@ -45,7 +45,7 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 type Check = fn(&Reader, &str);
 
 /// The blocks of `docs/operations.md` after the start of the cluster, in their order.
-const OPERATIONS: [(&str, Check); 9] = [
+const OPERATIONS: [(&str, Check); 10] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
     }),
@@ -56,6 +56,7 @@ const OPERATIONS: [(&str, Check); 9] = [
             (folders.len() == 1 && folders[0][1] != "learner").then_some(())
         });
     }),
+    ("list the disks", |_, output| assert_eq!(output.matches(" online ").count(), 4, "{output}")),
     ("replace a voter", |_, output| {
         assert_eq!(output.matches("warning: 4 voters").count(), 1, "the first command warns");
         assert_eq!(output.matches("warning").count(), 1, "the second command corrects the number");

@@ -7,20 +7,50 @@ use crate::log::folder::{PartitionFolder, StrayFolder};
 use crate::log::folder_set::FolderSet;
 use crate::metadata::image::Image;
 use crate::platform::clock;
+use tokio::task::JoinSet;
 
-/// Removes the folders of partitions that the image has taken from this broker.
-pub async fn delete_folders(folders: FolderSet, ids: Vec<TopicPartition>) {
-    let _done_or_logged = tokio::task::spawn_blocking(move || {
-        let (Some(partition), others) = (ids.first(), ids.len().saturating_sub(1)) else { return };
-        match folders.delete_all(&ids) {
-            Ok(()) => tracing::info!(%partition, others, "removed the folder: the partition left this broker"),
-            Err(error) => tracing::warn!(
-                %error,
-                "the folder of a partition that left this broker could not be removed; check the disk"
-            ),
+/// Deletions that run beside the changes of roles. A further one waits.
+const DELETIONS_MAX: usize = 8;
+
+/// The deletions that are under way.
+#[derive(Default)]
+pub struct Deletions(JoinSet<()>);
+
+impl Deletions {
+    /// Removes the folders of partitions that the image has taken from this broker.
+    ///
+    /// Does not wait for deleted topics, because a failover must not wait for thousands of folders. A partition that
+    /// has only moved away may come back, so its folder is gone when this returns.
+    pub async fn delete(&mut self, folders: &FolderSet, image: &Image, ids: Vec<TopicPartition>) {
+        if self.0.len() >= DELETIONS_MAX {
+            self.0.join_next().await;
         }
-    })
-    .await;
+        let may_return = ids.iter().any(|id| image.topic(id.topic).is_some());
+        let (folders, (running, ended)) = (folders.clone(), tokio::sync::oneshot::channel::<()>());
+        self.0.spawn_blocking(move || {
+            delete_folders(&folders, &ids);
+            drop(running);
+        });
+        if may_return {
+            let _ = ended.await;
+        }
+    }
+
+    pub async fn finish(&mut self) {
+        while self.0.join_next().await.is_some() {}
+    }
+}
+
+fn delete_folders(folders: &FolderSet, ids: &[TopicPartition]) {
+    let [partition, others @ ..] = ids else { return };
+    match folders.delete_all(ids) {
+        Ok(()) => {
+            tracing::info!(%partition, others = others.len(), "removed the folder: the partition left this broker")
+        }
+        Err(error) => {
+            tracing::warn!(%error, "the folder of a partition that left this broker could not be removed; check the disk");
+        }
+    }
 }
 
 /// Sets the folders aside that belong to no partition assigned here. Retention removes them after `grace_ms`.
