@@ -20,6 +20,10 @@ pub const STABLE: Duration = Duration::from_secs(5);
 pub const STABLE_COORDINATOR: Duration = Duration::from_secs(300);
 /// Elections in one tick, so that only the clients of a few partitions look for their new leader at a time.
 pub const ELECTIONS_PER_TICK: usize = 10;
+/// If many partitions wait, one in so many moves in a tick. Each tick makes followers open their fetch sessions anew,
+/// so thousands of leaders must not take minutes.
+const WAITING_PER_ELECTION: usize = 10;
+const ELECTIONS_PER_TICK_MAX: usize = 500;
 /// Interval at which [`PreferredElections::due`] is called.
 pub const TICK: Duration = Duration::from_millis(100);
 
@@ -59,6 +63,7 @@ impl PreferredElections {
     /// Returns the elections to propose now. A partition whose election is refused waits for the full time again.
     pub fn due(&mut self, image: &Image, now: Instant) -> Vec<Election> {
         let mut elections = Vec::new();
+        let most = (self.waiting.len() / WAITING_PER_ELECTION).clamp(ELECTIONS_PER_TICK, ELECTIONS_PER_TICK_MAX);
         self.waiting.retain(|id, since| {
             let Some((partition, (leader, reason))) =
                 image.partition(*id).and_then(|p| better_leader(image, p).map(|better_leader| (p, better_leader)))
@@ -69,7 +74,7 @@ impl PreferredElections {
             let coordinates = image.topic(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC);
             let stable = if coordinates { STABLE_COORDINATOR } else { STABLE };
             let settled = at_once || now.saturating_duration_since(*since) >= stable;
-            if settled && elections.len() < ELECTIONS_PER_TICK {
+            if settled && elections.len() < most {
                 elections.push(Election { partition: *id, partition_epoch: partition.partition_epoch, leader, reason });
                 *since = now;
             }
@@ -234,6 +239,20 @@ mod tests {
         edit(&mut image, id, |p| p.leader = Some(BrokerId(2)));
         elections.observe(&image, [id], now);
         assert!(elections.due(&image, now + STABLE * 2).is_empty(), "a drained broker gets no leadership back");
+    }
+
+    #[test]
+    fn more_leaders_move_at_a_time_if_many_wait() {
+        let now = crate::platform::clock::now();
+        let mut image = image_with(&[1, 2]);
+        let replicas: Vec<&[i32]> = vec![&[1, 2]; 400];
+        let id = topic(&mut image, "t", 1, &replicas);
+        for n in 0..400 {
+            edit(&mut image, TopicPartition::new(id, n), |p| p.leader = Some(BrokerId(2)));
+        }
+        let mut elections = PreferredElections::default();
+        elections.rebuild(&image, now);
+        assert_eq!(elections.due(&image, now + STABLE).len(), 40);
     }
 
     #[test]
