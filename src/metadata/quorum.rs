@@ -10,6 +10,7 @@ mod describe;
 pub mod error;
 mod membership;
 mod raft_config;
+mod snapshot_timing;
 pub mod status;
 
 use self::error::{MembershipError, ProposeError, StartError};
@@ -37,8 +38,8 @@ use openraft::ServerState;
 use openraft::error::{ClientWriteError, Fatal, RaftError};
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, broadcast, watch};
 use tokio::time::timeout as within;
@@ -116,6 +117,8 @@ impl Quorum {
         let transport = Transport::new(cluster.clone(), contacts.clone(), times.clone());
         let reader = log.reader();
         let log_end_at_start = reader.last_log_id()?;
+        // Subscribe first, so that the entries count which are applied again at the start.
+        let updates = publisher.subscribe();
         let raft = Raft::new(config.me, Arc::new(raft_config()?), transport.clone(), log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
@@ -136,6 +139,7 @@ impl Quorum {
             proposed,
         });
         tokio::spawn(follow_leadership(core.clone()));
+        tokio::spawn(snapshot_when_due(Arc::downgrade(&core), updates));
         Ok((Quorum { core }, service))
     }
 
@@ -277,6 +281,16 @@ impl Quorum {
     /// Builds a snapshot now instead of after the next 10,000 entries.
     pub async fn snapshot_now(&self) -> Result<(), MembershipError> {
         self.core.raft.trigger().snapshot().await.map_err(|e| MembershipError::Fatal(e.to_string()))
+    }
+}
+
+async fn snapshot_when_due(core: Weak<Core>, mut updates: broadcast::Receiver<Update>) {
+    while snapshot_timing::until_due(&mut updates).await {
+        let Some(core) = core.upgrade() else { return };
+        if core.raft.trigger().snapshot().await.is_err() {
+            // The Raft core has ended, and `Quorum::fatal` tells why.
+            return;
+        }
     }
 }
 
