@@ -105,7 +105,7 @@ fn writes_outside_the_transaction(producer: RawProducer<'_>) {
     assert_refused(producer.produce(0, 0, "early"), InvalidTxnState);
     producer.write(0, "good");
     assert_refused(producer.produce(1, 0, "outside"), InvalidTxnState);
-    assert_refused(producer.commit_offset(7), InvalidTxnState);
+    assert_refused(producer.commit_offset(7), TransactionAbortable);
     assert_refused(producer.add_partition(2), UnknownTopicOrPartition);
     producer.commit().expect("committed");
     assert_stored(producer, "good", "good");
@@ -176,9 +176,8 @@ fn a_late_write_opens_no_transaction(producer: RawProducer<'_>) {
     let next = producer.abort().expect("aborted");
     // The repeated request is answered when the markers are written.
     producer.abort().expect("an abort may be repeated");
-    let expected = producer.by_protocol(InvalidTxnState, InvalidProducerEpoch);
-    assert_refused(producer.produce(0, 1, "late"), expected);
-    assert_refused(producer.commit_offset(7), expected);
+    assert_refused(producer.produce(0, 1, "late"), producer.by_protocol(InvalidTxnState, InvalidProducerEpoch));
+    assert_refused(producer.commit_offset(7), producer.by_protocol(TransactionAbortable, InvalidProducerEpoch));
     next.write(next.by_protocol(1, 0), "next");
     next.commit().expect("committed");
     assert_stored(producer, "next", "aborted next");

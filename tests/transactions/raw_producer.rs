@@ -122,7 +122,7 @@ impl<'a> RawProducer<'a> {
             .with_producer_epoch(self.epoch)
             .with_topics(vec![topic]);
         let code = |answer: &TxnOffsetCommitResponse| answer.topics[0].partitions[0].error_code;
-        self.wire.call(Recipient::GroupCoordinator, self.by_protocol(3, 5), &request, code).map(drop)
+        self.wire.call(Recipient::GroupCoordinator, self.by_protocol(4, 5), &request, code).map(drop)
     }
 
     pub fn commit(self) -> Answer<RawProducer<'a>> {
