@@ -5,6 +5,8 @@ use crate::metadata::command::MetadataError;
 use crate::metadata::history::HistoryGone;
 use crate::metadata::intent::{IntentError, SubmitError};
 use crate::metadata::voters::request::VoterError;
+use crate::transaction::error::TransactionError;
+use crate::transaction::hanging::HangingError;
 use tonic::{Code, Status};
 
 /// Translates the failure of an intent as a whole. The codes tell "nothing happened" from "the outcome is unknown".
@@ -14,6 +16,26 @@ pub fn of_submit(error: &SubmitError) -> Status {
         SubmitError::Timeout(_) => Code::DeadlineExceeded,
         SubmitError::Unreachable(_) => Code::Unknown,
         SubmitError::Refused(_) => Code::FailedPrecondition,
+    };
+    Status::new(code, error.to_string())
+}
+
+/// Translates the failure to describe a transactional id.
+pub fn of_transaction(id: &str, error: TransactionError) -> Status {
+    let code = match error {
+        TransactionError::NotFound => Code::NotFound,
+        TransactionError::InvalidId => Code::InvalidArgument,
+        _ => Code::Unavailable,
+    };
+    Status::new(code, format!("'{id}': {error}"))
+}
+
+pub fn of_hanging(error: &HangingError) -> Status {
+    let code = match error {
+        HangingError::NoSuchTransaction { .. } => Code::NotFound,
+        HangingError::NotHanging { .. } => Code::FailedPrecondition,
+        HangingError::Partition(_) | HangingError::CoordinatorsUnavailable { .. } => Code::Unavailable,
+        HangingError::NotReplicated => Code::DeadlineExceeded,
     };
     Status::new(code, error.to_string())
 }

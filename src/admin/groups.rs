@@ -3,6 +3,7 @@
 
 use super::errors;
 use super::parts::LocalGroups;
+use super::peers::{self, forwarded};
 use super::proto::groups_client::GroupsClient;
 use super::proto::groups_server::Groups;
 use super::proto::*;
@@ -13,13 +14,10 @@ use crate::ids::BrokerId;
 use crate::metadata::group_partition::OFFSETS_TOPIC;
 use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
-use crate::platform::address::host_and_port;
 use crate::platform::clock;
-use crate::wire::grpc_error;
 use futures::future::join_all;
-use std::future::Future;
 use std::time::Duration;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 mod reset_offsets;
@@ -27,10 +25,7 @@ mod views;
 
 /// How long the other coordinators may take to list their groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a forwarded call may take. It is longer than the coordinator's own waits for commits and for leaders.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
-/// Size limit of one answer: a group with some 50,000 partitions.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
+const SILENCE: &str = "the group's coordinator did not answer; check whether the change was made before you retry";
 
 #[derive(Clone)]
 pub struct GroupsService {
@@ -71,21 +66,7 @@ fn is_without_groups(image: &Image) -> bool {
 
 /// Returns a client that connects when it is first used.
 fn client(image: &Image, broker: BrokerId) -> Option<GroupsClient<Channel>> {
-    let admin = &image.brokers.get(&broker)?.registration.admin_endpoint;
-    let address = host_and_port(&admin.host, admin.port);
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?.connect_timeout(LIST_TIMEOUT);
-    Some(GroupsClient::new(endpoint.connect_lazy()).max_decoding_message_size(MESSAGE_BYTES_MAX))
-}
-
-/// Returns the other node's answer or refusal. If the connection fails, the error says so in plain words.
-async fn forwarded<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Status> {
-    match tokio::time::timeout(FORWARD_TIMEOUT, call).await {
-        Ok(Ok(answer)) => Ok(Response::new(answer.into_inner())),
-        Ok(Err(status)) => Err(Status::new(status.code(), grpc_error::reason(&status))),
-        Err(_) => Err(Status::deadline_exceeded(
-            "the group's coordinator did not answer; check whether the change was made before you retry",
-        )),
-    }
+    Some(GroupsClient::new(peers::channel(image, broker)?).max_decoding_message_size(peers::MESSAGE_BYTES_MAX))
 }
 
 #[tonic::async_trait]
@@ -131,7 +112,7 @@ impl Groups for GroupsService {
         match self.coordinator_location(&request.name, request.local_only)? {
             CoordinatorLocation::There(mut client) => {
                 request.local_only = true;
-                forwarded(client.describe(request)).await
+                forwarded(client.describe(request), SILENCE).await
             }
             CoordinatorLocation::Here(groups) => {
                 let told = views::describe(groups, &self.quorum.image(), self.node, &request.name).await;
@@ -153,7 +134,7 @@ impl Groups for GroupsService {
                 let client = alive.and_then(|(broker, _)| client(&image, *broker));
                 let mut client =
                     client.ok_or_else(|| Status::unavailable("no broker is alive; start one and retry"))?;
-                return forwarded(client.reset_offsets(request)).await;
+                return forwarded(client.reset_offsets(request), SILENCE).await;
             };
             groups.locate(&request.name).await.map_err(|_| {
                 Status::unavailable(format!("{OFFSETS_TOPIC} cannot be created yet: too few brokers are alive; retry"))
@@ -162,7 +143,7 @@ impl Groups for GroupsService {
         match self.coordinator_location(&request.name, request.local_only)? {
             CoordinatorLocation::There(mut client) => {
                 request.local_only = true;
-                forwarded(client.reset_offsets(request)).await
+                forwarded(client.reset_offsets(request), SILENCE).await
             }
             CoordinatorLocation::Here(groups) => {
                 reset_offsets::reset(groups, &self.quorum.image(), request).await.map(Response::new)
@@ -175,7 +156,7 @@ impl Groups for GroupsService {
         match self.coordinator_location(&request.name, request.local_only)? {
             CoordinatorLocation::There(mut client) => {
                 request.local_only = true;
-                forwarded(client.delete(request)).await
+                forwarded(client.delete(request), SILENCE).await
             }
             CoordinatorLocation::Here(groups) => {
                 let deleted = groups.delete(&request.name).await;

@@ -2,7 +2,7 @@
 
 use super::brokers::liveness;
 use super::counts::{ByReason, Counts, Totals};
-use super::parts::{AdminParts, LocalGroups};
+use super::parts::{AdminParts, LocalGroups, LocalTransactions, TransactionParts};
 use super::proto::Liveness;
 use crate::group::coordinator::Coordinator;
 use crate::group::counts::Gauges;
@@ -27,6 +27,7 @@ pub struct Metrics {
     local_partitions: LocalPartitions,
     counts: Counts,
     groups: LocalGroups,
+    transactions: LocalTransactions,
     /// The most lines for the lag of partitions, and for the lag of groups.
     lag_lines_max: usize,
     /// Admits one page at a time, because each visits all partitions and anybody may ask.
@@ -42,6 +43,7 @@ impl Metrics {
             local_partitions: parts.local_partitions.clone(),
             counts,
             groups: parts.groups.clone(),
+            transactions: parts.transactions.clone(),
             lag_lines_max,
             turn: Semaphore::new(1),
         }
@@ -66,6 +68,7 @@ impl Metrics {
         let lags = self.groups.get().map(Coordinator::lags).unwrap_or_default();
         write_lags(&page, &lags, self.lag_lines_max, clock::wall_ms());
         write_groups(&page, &self.groups.get().map(Coordinator::gauges).unwrap_or_default());
+        write_transactions(&page, self.transactions.get());
         write_quorum(&page, &self.quorum.status());
         match process::usage() {
             Ok(usage) => write_process(&page, usage),
@@ -223,6 +226,19 @@ fn write_lags(page: &Page, lags: &Lags, lines_max: usize, now_ms: i64) {
     }
     page.set(&names::GROUP_LAG_UNLISTED_GROUPS, left.partitions as u64);
     page.set(&names::GROUP_LAG_UNMEASURED_OFFSETS, lags.unmeasured as u64);
+}
+
+fn write_transactions(page: &Page, parts: Option<&TransactionParts>) {
+    let counts = parts.map(|parts| parts.coordinator.counts()).unwrap_or_default();
+    page.set(&names::TRANSACTIONAL_IDS, counts.ids);
+    page.set_labeled(&names::TRANSACTIONS_OPEN, "ongoing", counts.open);
+    page.set_labeled(&names::TRANSACTIONS_OPEN, "completing", counts.completing);
+    page.set(&names::TRANSACTION_OLDEST, counts.oldest_open_ms / 1_000);
+    page.set_labeled(&names::TRANSACTIONS_ENDED, "committed", counts.committed);
+    page.set_labeled(&names::TRANSACTIONS_ENDED, "aborted", counts.aborted.saturating_sub(counts.timed_out));
+    page.set_labeled(&names::TRANSACTIONS_ENDED, "timed_out", counts.timed_out);
+    page.set(&names::TRANSACTIONS_HANGING, parts.map_or(0, |parts| parts.hanging.count()));
+    page.set(&names::TRANSACTIONS_HANGING_ABORTED, parts.map_or(0, |parts| parts.hanging.aborted_total()));
 }
 
 fn write_quorum(page: &Page, status: &QuorumStatus) {

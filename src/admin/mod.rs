@@ -5,6 +5,7 @@
 //!                                           │    reads ───→ the image, and the states of replicas
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
 //!                                           ├→ groups: the group's coordinator, here or on another node
+//!                                           ├→ transactions: all coordinators, and the leaders of partitions
 //!                                           ├→ events: the kept history, then updates, as fast as the watcher reads
 //!                                           ├→ health, reflection
 //!                                           ├→ /healthz, /readyz: also over HTTP/1
@@ -23,9 +24,11 @@ mod intents;
 mod log_folders;
 mod metrics;
 pub mod parts;
+mod peers;
 pub mod proto;
 mod quorum;
 mod reassignments;
 mod router;
 pub mod server;
 mod topics;
+mod transactions;

@@ -6,14 +6,24 @@ use crate::group::coordinator::Coordinator;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
+use crate::transaction::{self, hanging::Hanging};
 use std::sync::{Arc, OnceLock};
 
 /// The groups that this node coordinates, once it is a broker. Cheap to clone.
 pub type LocalGroups = Arc<OnceLock<Coordinator>>;
 
+/// The node's share of the work on transactions, once it is a broker. Cheap to clone.
+pub type LocalTransactions = Arc<OnceLock<TransactionParts>>;
+
+pub struct TransactionParts {
+    pub coordinator: transaction::coordinator::Coordinator,
+    pub hanging: Hanging,
+}
+
 /// The parts of the node that the admin services use.
 pub struct AdminParts {
     pub groups: LocalGroups,
+    pub transactions: LocalTransactions,
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
     pub controller: Arc<dyn ControllerChannel>,

@@ -16,10 +16,12 @@ use super::proto::groups_server::GroupsServer;
 use super::proto::quorum_server::QuorumServer;
 use super::proto::reassignments_server::ReassignmentsServer;
 use super::proto::topics_server::TopicsServer;
+use super::proto::transactions_server::TransactionsServer;
 use super::quorum::QuorumService;
 use super::reassignments::ReassignmentsService;
 use super::router::{Page, Routes};
 use super::topics::TopicsService;
+use super::transactions::TransactionsService;
 use crate::config::node::ListenerConfig;
 use crate::platform::network;
 use crate::telemetry::health::HealthState;
@@ -71,6 +73,7 @@ pub async fn serve(
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
     let metrics = Arc::new(Metrics::new(&parts, counts));
     let groups = GroupsService { node, quorum: parts.quorum.clone(), groups: parts.groups };
+    let transactions = TransactionsService { node, quorum: parts.quorum.clone(), transactions: parts.transactions };
     let metrics: Page = Arc::new(move || {
         let metrics = metrics.clone();
         Box::pin(async move { Ok(metrics.page().await) })
@@ -91,6 +94,7 @@ pub async fn serve(
         .with(BrokersServer::new(brokers))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
+        .with(TransactionsServer::new(transactions))
         .with(EventsServer::new(EventsService::new(parts.quorum, stop.clone())))
         .with(health)
         .with(reflection().build_v1().map_err(broken)?)
@@ -137,6 +141,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .with_service_name(<ReassignmentsServer<ReassignmentsService> as NamedService>::NAME)
         .with_service_name(<GroupsServer<GroupsService> as NamedService>::NAME)
         .with_service_name(<EventsServer<EventsService> as NamedService>::NAME)
+        .with_service_name(<TransactionsServer<TransactionsService> as NamedService>::NAME)
         .with_service_name("grpc.health.v1.Health")
 }
 
@@ -147,12 +152,13 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 
 /// Reports readiness to the health service. Never ends: when the sender is gone, the last status stays.
 async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<HealthState>) {
-    const SERVICES: [&str; 8] = [
+    const SERVICES: [&str; 9] = [
         "",
         <ClusterServer<ClusterService> as NamedService>::NAME,
         <QuorumServer<QuorumService> as NamedService>::NAME,
         <TopicsServer<TopicsService> as NamedService>::NAME,
         <GroupsServer<GroupsService> as NamedService>::NAME,
+        <TransactionsServer<TransactionsService> as NamedService>::NAME,
         <BrokersServer<BrokersService> as NamedService>::NAME,
         <ReassignmentsServer<ReassignmentsService> as NamedService>::NAME,
         <EventsServer<EventsService> as NamedService>::NAME,
@@ -200,7 +206,7 @@ mod tests {
         };
         let mut names: Vec<String> = list.service.into_iter().map(|service| service.name).collect();
         names.sort();
-        let ours = ["Brokers", "Cluster", "Events", "Groups", "Quorum", "Reassignments", "Topics"]
+        let ours = ["Brokers", "Cluster", "Events", "Groups", "Quorum", "Reassignments", "Topics", "Transactions"]
             .map(|name| format!("highwater.admin.v1.{name}"));
         assert!(ours.iter().all(|name| names.contains(name)), "{names:?}");
         assert!(names.contains(&"grpc.health.v1.Health".to_string()));

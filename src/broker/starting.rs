@@ -4,7 +4,7 @@ use super::error::BrokerError;
 use super::parts::{ClusterParts, StartedParts};
 use super::settings::{millis, replica_config, session_timeout};
 use super::{folder, registration};
-use crate::admin::parts::{AdminParts, LocalGroups};
+use crate::admin::parts::{AdminParts, LocalGroups, LocalTransactions, TransactionParts};
 use crate::admin::server as admin;
 use crate::cluster::channel::Channel;
 use crate::cluster::node::ClusterMember;
@@ -69,8 +69,10 @@ impl StartedParts {
         let (local_partitions, log_folders) = self.open_logs(&node.quorum, channel.clone()).await?;
         let registration = registration.complete(&log_folders);
         let local_groups = LocalGroups::default();
+        let local_transactions = LocalTransactions::default();
         let parts = AdminParts {
             groups: local_groups.clone(),
+            transactions: local_transactions.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
             controller: channel.clone(),
@@ -107,7 +109,13 @@ impl StartedParts {
             controller: channel.clone(),
             broker_epoch: self.epoch.subscribe(),
         });
-        Hanging::start(&self.config.kafka, transactions.clone(), local_partitions.clone(), self.ports_stop.subscribe());
+        let hanging = Hanging::start(
+            &self.config.kafka,
+            transactions.clone(),
+            local_partitions.clone(),
+            self.ports_stop.subscribe(),
+        );
+        let _ = local_transactions.set(TransactionParts { coordinator: transactions.clone(), hanging });
         let services = Arc::new(Services {
             config: self.config.clone(),
             quorum: node.quorum.clone(),

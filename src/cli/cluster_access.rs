@@ -108,6 +108,7 @@ pub type TopicsClient = proto::topics_client::TopicsClient<Channel>;
 pub type BrokersClient = proto::brokers_client::BrokersClient<Channel>;
 pub type ReassignmentsClient = proto::reassignments_client::ReassignmentsClient<Channel>;
 pub type QuorumClient = proto::quorum_client::QuorumClient<Channel>;
+pub type TransactionsClient = proto::transactions_client::TransactionsClient<Channel>;
 pub type GroupsClient = proto::groups_client::GroupsClient<Channel>;
 
 impl ClusterAccess {
@@ -128,6 +129,9 @@ impl ClusterAccess {
     }
     pub async fn quorum(&self) -> anyhow::Result<QuorumClient> {
         Ok(QuorumClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+    pub async fn transactions(&self) -> anyhow::Result<TransactionsClient> {
+        Ok(TransactionsClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
     pub async fn groups(&self) -> anyhow::Result<GroupsClient> {
         Ok(GroupsClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))

@@ -3,7 +3,7 @@
 use super::cluster_access::ClusterAccess;
 use super::options::GlobalOptions;
 use super::output;
-use super::{broker, cluster, consume, dev, group, log, produce, quorum, serve, topic};
+use super::{broker, cluster, consume, dev, group, log, produce, quorum, serve, topic, txn};
 use clap::{Parser, Subcommand};
 use std::io;
 use std::process::ExitCode;
@@ -54,6 +54,8 @@ pub enum Command {
     Broker(broker::Broker),
     /// List, describe and delete consumer groups, and reset their offsets
     Group(group::Group),
+    /// List and describe transactions; find and abort hanging ones
+    Txn(txn::Txn),
     /// Write lines from standard input to a topic
     Produce(produce::Produce),
     /// Print a topic's records
@@ -88,6 +90,7 @@ pub fn main() -> ExitCode {
             Command::Topic(topic) => topic::run(topic, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,
             Command::Group(group) => group::run(group, &access, format).await,
+            Command::Txn(txn) => txn::run(txn, &access, format).await,
             Command::Produce(produce) => produce::run(produce, &access, format).await,
             Command::Consume(consume) => consume::run(consume, &access, format).await,
         }

@@ -3,7 +3,7 @@
 //! ```text
 //! main ─→ command ─┬→ serve ─→ logging, broker::run
 //!                  ├→ dev/args ─→ child processes of this executable
-//!                  ├→ cluster, quorum, topic, broker, group ─→ cluster_access ─→ admin port (gRPC)
+//!                  ├→ cluster, quorum, topic, broker, group, txn ─→ cluster_access ─→ admin port (gRPC)
 //!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
 //!                  ├→ produce, consume ─→ client ─→ Kafka port
 //!                  └→ log ─→ files on this machine
@@ -33,3 +33,4 @@ mod record_bytes;
 mod serve;
 mod times;
 mod topic;
+mod txn;

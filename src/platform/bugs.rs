@@ -20,6 +20,10 @@ pub enum Bug {
     ForgetProducerState,
     /// Offset commits are taken from anyone, member of the group or not, in any generation.
     ZombieCommits,
+    /// Consumers with read_committed are given records above the last stable offset.
+    UnstableReads,
+    /// The offsets of an aborted transaction become the group's offsets.
+    AbortedOffsets,
 }
 
 /// Whether this process has that bug.
@@ -40,7 +44,7 @@ mod chosen {
     use std::sync::OnceLock;
 
     const VARIABLE: &str = "HIGHWATER_CHAOS_BUG";
-    const NAMES: [(&str, Bug); 7] = [
+    const NAMES: [(&str, Bug); 9] = [
         ("ack-before-isr", Bug::AckBeforeIsr),
         ("no-truncation", Bug::NoTruncation),
         ("no-fsync", Bug::NoFsync),
@@ -48,6 +52,8 @@ mod chosen {
         ("hw-jumps", Bug::HighWatermarkJumps),
         ("forget-producer-state", Bug::ForgetProducerState),
         ("zombie-commits", Bug::ZombieCommits),
+        ("unstable-reads", Bug::UnstableReads),
+        ("aborted-offsets", Bug::AbortedOffsets),
     ];
 
     static CHOSEN: OnceLock<Option<Bug>> = OnceLock::new();

@@ -236,6 +236,32 @@ pub static GROUP_LAG_UNMEASURED_OFFSETS: Metric = gauge(
     "Committed offsets whose lag is not measured, because there are too many.",
 );
 
+// Transactions.
+
+pub static TRANSACTIONAL_IDS: Metric =
+    gauge("highwater_transactional_ids", "ids", "Transactional ids that this node coordinates.");
+pub static TRANSACTIONS_OPEN: Metric =
+    gauge("highwater_transactions_open", "transactions", "Unfinished transactions that this node coordinates.")
+        .by("state", &["completing", "ongoing"]);
+pub static TRANSACTION_OLDEST: Metric = gauge(
+    "highwater_transaction_oldest_seconds",
+    "seconds",
+    "Age of the oldest unfinished transaction, in whole seconds.",
+);
+pub static TRANSACTIONS_ENDED: Metric =
+    counter("highwater_transactions_ended_total", "transactions", "Transactions that this coordinator has ended.")
+        .by("outcome", &["aborted", "committed", "timed_out"]);
+pub static TRANSACTIONS_HANGING: Metric = gauge(
+    "highwater_transactions_hanging",
+    "transactions",
+    "Hanging transactions in the partitions that this node leads, at the last search.",
+);
+pub static TRANSACTIONS_HANGING_ABORTED: Metric = counter(
+    "highwater_transactions_hanging_aborted_total",
+    "transactions",
+    "Hanging transactions that this node has aborted.",
+);
+
 // The metadata log on this node.
 
 pub static CONTROLLER_ACTIVE: Metric =
@@ -257,7 +283,7 @@ pub static PROCESS_CPU: Metric =
     counter("highwater_process_cpu_seconds_total", "seconds", "CPU time of the process, in whole seconds.");
 
 /// All metrics, in the order of `docs/metrics.md`.
-pub static ALL: [&Metric; 51] = [
+pub static ALL: [&Metric; 57] = [
     &PARTITIONS_LED,
     &PARTITIONS_UNDER_REPLICATED,
     &PARTITIONS_UNDER_MIN_ISR,
@@ -302,6 +328,12 @@ pub static ALL: [&Metric; 51] = [
     &GROUP_LAG_UNLISTED_RECORDS,
     &GROUP_LAG_UNLISTED_GROUPS,
     &GROUP_LAG_UNMEASURED_OFFSETS,
+    &TRANSACTIONAL_IDS,
+    &TRANSACTIONS_OPEN,
+    &TRANSACTION_OLDEST,
+    &TRANSACTIONS_ENDED,
+    &TRANSACTIONS_HANGING,
+    &TRANSACTIONS_HANGING_ABORTED,
     &CONTROLLER_ACTIVE,
     &RAFT_TERM,
     &RAFT_LOG_INDEX,

@@ -72,6 +72,7 @@ const OPERATIONS: [(&str, Check); 10] = [
         assert!(output.contains("broker 3 is removed from the cluster"));
         assert_eq!(rows(&reader.ask(&["cluster", "status"]), 3)[0][1], "-", "the state of node 3");
     }),
+    ("transactions", |_, output| assert!(output.contains("transactional id  state"), "{output}")),
     ("check the files", |_, output| {
         let good = output.lines().filter(|line| line.starts_with("good  ")).count();
         assert!(good > 1 && good == output.lines().count(), "all files of a running node are good:\n{output}");

@@ -110,7 +110,8 @@ impl Partition {
         let guard = self.state.lock();
         let log = readable(&guard, request)?;
         let committed = if bugs::is(Bug::HighWatermarkJumps) { log.log_end() } else { guard.high_watermark };
-        let visible = if request.read_committed { log.last_stable(committed) } else { committed };
+        let is_isolated = request.read_committed && !bugs::is(Bug::UnstableReads);
+        let visible = if is_isolated { log.last_stable(committed) } else { committed };
         let upper = guard.read_end(log, request.offset, visible)?;
         assert!(upper <= committed, "no consumer sees an offset above the high watermark");
         let reader = (request.offset < upper).then(|| log.reader());

@@ -1,0 +1,34 @@
+//! Calls to the admin ports of other brokers.
+
+use crate::ids::BrokerId;
+use crate::metadata::image::Image;
+use crate::platform::address::host_and_port;
+use crate::wire::grpc_error;
+use std::time::Duration;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Response, Status};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a forwarded call may take. It is longer than the other broker's own waits for commits and for leaders.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Size limit of one answer: a group with some 50,000 partitions.
+pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Returns a channel that connects when it is first used.
+pub fn channel(image: &Image, broker: BrokerId) -> Option<Channel> {
+    let admin = &image.brokers.get(&broker)?.registration.admin_endpoint;
+    let address = host_and_port(&admin.host, admin.port);
+    Some(Endpoint::from_shared(format!("http://{address}")).ok()?.connect_timeout(CONNECT_TIMEOUT).connect_lazy())
+}
+
+/// Returns the other broker's answer or refusal. If no answer comes in time, the error has the text `silence`.
+pub async fn forwarded<T>(
+    call: impl Future<Output = Result<Response<T>, Status>>,
+    silence: &str,
+) -> Result<Response<T>, Status> {
+    match tokio::time::timeout(FORWARD_TIMEOUT, call).await {
+        Ok(Ok(answer)) => Ok(Response::new(answer.into_inner())),
+        Ok(Err(status)) => Err(Status::new(status.code(), grpc_error::reason(&status))),
+        Err(_) => Err(Status::deadline_exceeded(silence)),
+    }
+}

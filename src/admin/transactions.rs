@@ -1,0 +1,149 @@
+//! The `Transactions` service. Any broker can ask all coordinators, but only a partition's leader knows the
+//! transactions that are open in its log.
+
+use super::errors;
+use super::parts::{LocalTransactions, TransactionParts};
+use super::peers::{self, forwarded};
+use super::proto::transactions_client::TransactionsClient;
+use super::proto::transactions_server::Transactions;
+use super::proto::*;
+use crate::ids::{self, BrokerId, Offset};
+use crate::metadata::image::Image;
+use crate::metadata::quorum::Quorum;
+use crate::platform::clock;
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+mod views;
+
+const SILENCE: &str = "the broker did not answer in time; retry";
+
+pub struct TransactionsService {
+    pub node: BrokerId,
+    pub quorum: Quorum,
+    pub transactions: LocalTransactions,
+}
+
+impl TransactionsService {
+    fn local(&self) -> Result<&TransactionParts, Status> {
+        self.transactions.get().ok_or_else(|| Status::unavailable(format!("broker {} is starting; retry", self.node)))
+    }
+
+    /// Returns a broker to answer in place of this node, if this one is only a controller or is starting.
+    fn substitute(&self, is_forwarded: bool) -> Result<Option<TransactionsClient<Channel>>, Status> {
+        if is_forwarded || self.transactions.get().is_some() {
+            return Ok(None);
+        }
+        let image = self.quorum.image();
+        let alive = image.brokers.iter().find(|(id, broker)| **id != self.node && !broker.fenced);
+        let (broker, _) = alive.ok_or_else(|| Status::unavailable("no broker is alive; start one and retry"))?;
+        client(&image, *broker).map(Some)
+    }
+
+    /// Searches the partitions that one broker leads.
+    async fn hanging_at(&self, broker: BrokerId, older_than_ms: u64) -> Result<Vec<HangingTransaction>, Status> {
+        if broker != self.node {
+            let mut client = client(&self.quorum.image(), broker)?;
+            let request = FindHangingRequest { older_than_ms, local_only: true };
+            return Ok(forwarded(client.find_hanging(request), SILENCE).await?.into_inner().transactions);
+        }
+        let found = self.local()?.hanging.find(Duration::from_millis(older_than_ms)).await;
+        Ok(found
+            .map_err(|error| errors::of_hanging(&error))?
+            .iter()
+            .map(|found| views::hanging(found, broker))
+            .collect())
+    }
+}
+
+fn client(image: &Image, broker: BrokerId) -> Result<TransactionsClient<Channel>, Status> {
+    let channel = peers::channel(image, broker)
+        .ok_or_else(|| Status::unavailable(format!("the admin address of broker {broker} is not known; retry")))?;
+    Ok(TransactionsClient::new(channel).max_decoding_message_size(peers::MESSAGE_BYTES_MAX))
+}
+
+#[tonic::async_trait]
+impl Transactions for TransactionsService {
+    async fn list(
+        &self,
+        request: Request<ListTransactionsRequest>,
+    ) -> Result<Response<ListTransactionsResponse>, Status> {
+        let request = request.into_inner();
+        let filter = views::Filter::of(&request)?;
+        if let Some(mut broker) = self.substitute(request.forwarded)? {
+            return forwarded(broker.list(ListTransactionsRequest { forwarded: true, ..request }), SILENCE).await;
+        }
+        let listing = self.local()?.coordinator.list_all().await;
+        Ok(Response::new(views::list(&listing, &filter, clock::wall_ms())))
+    }
+
+    async fn describe(
+        &self,
+        request: Request<DescribeTransactionRequest>,
+    ) -> Result<Response<DescribeTransactionResponse>, Status> {
+        let request = request.into_inner();
+        if let Some(mut broker) = self.substitute(request.forwarded)? {
+            return forwarded(broker.describe(DescribeTransactionRequest { forwarded: true, ..request }), SILENCE)
+                .await;
+        }
+        let id = &request.transactional_id;
+        let found = self.local()?.coordinator.describe_anywhere(id).await;
+        Ok(Response::new(views::describe(&found.map_err(|error| errors::of_transaction(id, error))?, clock::wall_ms())))
+    }
+
+    async fn find_hanging(
+        &self,
+        request: Request<FindHangingRequest>,
+    ) -> Result<Response<FindHangingResponse>, Status> {
+        let FindHangingRequest { older_than_ms, local_only } = request.into_inner();
+        let mut response = FindHangingResponse::default();
+        if local_only {
+            response.transactions = self.hanging_at(self.node, older_than_ms).await?;
+            return Ok(Response::new(response));
+        }
+        let mut leaders = BTreeSet::new();
+        for partition in self.quorum.image().topics.values().flat_map(|topic| topic.partitions.iter()) {
+            leaders.extend(partition.leader);
+            response.partitions_without_leader += u32::from(partition.leader.is_none());
+        }
+        let answers = join_all(leaders.iter().map(|leader| self.hanging_at(*leader, older_than_ms))).await;
+        for (leader, answer) in leaders.into_iter().zip(answers) {
+            match answer {
+                Ok(found) => response.transactions.extend(found),
+                Err(status) => {
+                    response.failures.push(SearchFailure { broker: leader.0, reason: status.message().into() })
+                }
+            }
+        }
+        response.transactions.sort_by_cached_key(|found| (found.topic.clone(), found.partition, found.start_offset));
+        Ok(Response::new(response))
+    }
+
+    async fn abort(
+        &self,
+        request: Request<AbortTransactionRequest>,
+    ) -> Result<Response<AbortTransactionResponse>, Status> {
+        let (request, image) = (request.into_inner(), self.quorum.image());
+        let name = format!("{}-{}", request.topic, request.partition);
+        let unknown = || Status::not_found(format!("there is no partition {name}"));
+        let topic = image.topic_by_name(&request.topic).ok_or_else(unknown)?;
+        let partition = usize::try_from(request.partition).ok().and_then(|number| topic.partitions.get(number));
+        match partition.ok_or_else(unknown)?.leader {
+            Some(leader) if leader == self.node => {
+                let partition = ids::TopicPartition::new(topic.id, request.partition);
+                let aborted = self.local()?.hanging.abort(partition, Offset(request.start_offset)).await;
+                let aborted = views::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
+                Ok(Response::new(AbortTransactionResponse { aborted: Some(aborted) }))
+            }
+            Some(leader) if !request.forwarded => {
+                let silence = format!("the leader of {name} did not answer; check whether the transaction still hangs");
+                let request = AbortTransactionRequest { forwarded: true, ..request };
+                forwarded(client(&image, leader)?.abort(request), &silence).await
+            }
+            _ => Err(Status::unavailable(format!("{name} has no leader right now; retry"))),
+        }
+    }
+}
