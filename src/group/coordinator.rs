@@ -184,7 +184,7 @@ fn start_runtime(
     runtime
 }
 
-fn check_group_id(group: &str) -> Result<(), GroupError> {
+pub(super) fn check_group_id(group: &str) -> Result<(), GroupError> {
     if group.is_empty() { Err(GroupError::InvalidGroupId) } else { check_group_id_length(group) }
 }
 

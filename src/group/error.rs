@@ -1,7 +1,9 @@
 //! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin/errors.rs`
 //! to those of gRPC.
 
+use crate::log::error::AppendError;
 use crate::records::error::RecordError;
+use crate::replica::error::PartitionError;
 
 /// The reason why a request about a group failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +42,7 @@ pub enum GroupError {
     NonEmptyGroup,
     #[error("the group does not exist")]
     GroupNotFound,
-    #[error("an offset commit of the partition is not replicated yet; try again")]
+    #[error("an offset commit of the partition is not replicated yet, or its transaction is open; try again")]
     UnstableOffset,
     #[error("no topic has this id")]
     UnknownTopicId,
@@ -62,6 +64,38 @@ pub enum GroupError {
     SubscribedToTopic,
     #[error("members of the consumer protocol commit offsets with version 9 or above")]
     UnsupportedVersion,
+    #[error("an open transaction has offsets of the group; try again when it has ended")]
+    OpenTransaction,
+    #[error("the producer's epoch is over: its transaction has ended, or a newer producer has its transactional id")]
+    FencedProducer,
+    #[error("the producer's transaction ended before the offsets were written")]
+    TransactionEnded,
+}
+
+impl From<PartitionError> for GroupError {
+    fn from(error: PartitionError) -> GroupError {
+        match error {
+            PartitionError::NotLeader(_)
+            | PartitionError::FencedEpoch(_)
+            | PartitionError::UnknownEpoch
+            | PartitionError::NotHosted
+            | PartitionError::UnknownReplica => GroupError::NotCoordinator,
+            PartitionError::Append(AppendError::TooLarge { .. }) => GroupError::OffsetMetadataTooLarge,
+            PartitionError::Append(AppendError::InvalidProducerEpoch { .. }) => GroupError::FencedProducer,
+            PartitionError::TransactionEnded => GroupError::TransactionEnded,
+            PartitionError::NotEnoughReplicas
+            | PartitionError::ReplicasBehind
+            | PartitionError::NotEnoughReplicasAfterAppend => GroupError::NotAvailable,
+            error @ (PartitionError::OffsetNotAvailable
+            | PartitionError::OutOfRange { .. }
+            | PartitionError::Append(_)
+            | PartitionError::Damaged { .. }
+            | PartitionError::Storage(_)) => {
+                tracing::warn!(%error, "an offsets partition refused a request");
+                GroupError::NotAvailable
+            }
+        }
+    }
 }
 
 /// The reason why a record of `__consumer_offsets` cannot be encoded or decoded.

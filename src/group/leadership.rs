@@ -6,6 +6,7 @@
 //! resigned ─→ requests fail at once ─→ parked requests are refused
 //! ```
 
+use super::offsets::loaded::LoadedOffsets;
 use super::offsets::log::OffsetsLog;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
@@ -47,7 +48,7 @@ impl GroupRuntime {
 
     async fn load(self: Arc<Self>, partition: Arc<OffsetsPartition>, begun: Arc<Image>) {
         let started = self.timers.now();
-        let mut offsets = loop {
+        let LoadedOffsets { groups: mut offsets, transactions, end } = loop {
             if partition.is_gone() {
                 return;
             }
@@ -72,7 +73,11 @@ impl GroupRuntime {
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let groups = &image.groups.groups;
         let led_groups = groups.iter().filter(|(name, _)| partition_for(name, count) == partition.id.partition);
+        let awaits_markers = partition.restore_transactions(transactions, end);
         let handles = partition.restore_groups(self.settings.rules, offsets, led_groups, &image, self.timers.now());
+        if awaits_markers {
+            self.tokio.spawn(partition.clone().read_markers(end));
+        }
         for handle in &handles {
             self.with_group(&partition, handle, |state, now| ((), state.machine.topics_changed(now)));
         }

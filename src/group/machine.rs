@@ -6,6 +6,7 @@ use super::classic::requests::{Join, Leaver, SyncGroup};
 use super::consumer::requests::{Heartbeat, JOIN};
 use super::effect::{Attempt, Effect, Ticket};
 use super::error::GroupError;
+use super::offsets::requests::OffsetCommit;
 use super::settings::Rules;
 use super::timers::Millis;
 use super::{classic, consumer};
@@ -286,6 +287,14 @@ impl Machine {
         match self {
             Machine::Classic(group) => group.member_count(),
             Machine::Consumer(group) => group.member_count(),
+        }
+    }
+
+    /// Checks that a producer may commit these offsets in its transaction now.
+    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+        match self {
+            Machine::Classic(group) => group.check_transactional_commit(commit),
+            Machine::Consumer(group) => group.check_transactional_commit(commit),
         }
     }
 

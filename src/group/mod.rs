@@ -24,8 +24,8 @@
 //!   step → `consumer/commit` → `handle` → `committer` → Raft → `machine` → `consumer/commit` → `handle`.
 //! - **OffsetCommit**: `offsets/commit` → `machine`: may this member commit? → `offsets/tombstones` → `offsets/writes`
 //!   → `offsets/log` → `offsets/committed`, where the offset becomes visible once it is replicated.
-//! - **the loading of an offsets partition**, when this broker becomes its leader: `leadership` → `offsets/log` →
-//!   `offsets/records` → `offsets/committed` → `offsets_partition` → `machine` → `classic/restore` or
+//! - **the loading of an offsets partition**, when this broker becomes its leader: `leadership` → `offsets/reading` →
+//!   `offsets/loaded` → `offsets/committed` → `offsets_partition` → `machine` → `classic/restore` or
 //!   `consumer/restore`.
 //!
 //! State that must outlive the coordinator is in two places. Members, generation and assignment are in the metadata

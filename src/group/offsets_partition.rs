@@ -4,17 +4,19 @@ use super::error::GroupError;
 use super::handle::{GroupHandle, TotalBytes};
 use super::machine::Machine;
 use super::offsets::committed::Offsets;
-use super::offsets::log::{LoadedOffsets, OffsetsLog};
+use super::offsets::loaded::OpenTransactions;
+use super::offsets::log::OffsetsLog;
 use super::revisions::Revisions;
 use super::settings::{GROUPS_PER_PARTITION_MAX, Rules};
 use super::timers::Millis;
-use crate::ids::{LeaderEpoch, TopicPartition};
+use crate::ids::{LeaderEpoch, Offset, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::image::groups::Group;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tokio::sync::watch;
 
 type GroupHandles = BTreeMap<String, Arc<GroupHandle>>;
 
@@ -35,6 +37,10 @@ pub struct OffsetsPartition {
     handles: Mutex<Option<GroupHandles>>,
     /// A task is waiting to try again to delete offsets of deleted topics; see `offsets/tombstones.rs`.
     pub tombstones_are_due: AtomicBool,
+    /// No group may be locked under this lock. Bound: the transactions that their coordinators have verified.
+    pub transactions: Mutex<OpenTransactions>,
+    /// All markers below this offset were applied. `None` while no transaction is open, and no task reads markers.
+    pub markers_end: watch::Sender<Option<Offset>>,
 }
 
 impl OffsetsPartition {
@@ -53,6 +59,8 @@ impl OffsetsPartition {
             revision: AtomicU64::new(0),
             handles: Mutex::new(None),
             tombstones_are_due: AtomicBool::new(false),
+            transactions: Mutex::default(),
+            markers_end: watch::Sender::new(None),
         }
     }
 
@@ -69,7 +77,7 @@ impl OffsetsPartition {
     pub fn restore_groups<'a>(
         &self,
         rules: Rules,
-        mut offsets: LoadedOffsets,
+        mut offsets: BTreeMap<String, Offsets>,
         groups: impl Iterator<Item = (&'a String, &'a Arc<Group>)>,
         image: &Arc<Image>,
         now: Millis,

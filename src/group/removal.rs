@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 impl Coordinator {
     /// Deletes an empty group with its offsets.
     pub async fn delete(&self, group: &str) -> Result<(), GroupError> {
+        self.wait_for_markers(group).await?;
         // The empty group id is allowed here, because consumers without a group id may have committed under it.
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let begun = self.runtime.with_group(&partition, &handle, |state, _| {
@@ -19,6 +20,9 @@ impl Coordinator {
             }
             if !state.machine.is_empty() {
                 return (Err(GroupError::NonEmptyGroup), Vec::new());
+            }
+            if state.offsets.has_undecided() {
+                return (Err(GroupError::OpenTransaction), Vec::new());
             }
             let tombstones = state.offsets.tombstones(group, |_| true);
             match self.runtime.write_offsets(&partition, &handle, state, tombstones) {

@@ -169,6 +169,10 @@ fn read_chunk(view: &View, reach: Reach, from: Offset, limits: Limits) -> Result
         return Ok(Chunk::default());
     }
     for segment in view.segments_from(from) {
+        // Compaction keeps the last batch of each segment. A reader must not take a lost end for one of its gaps.
+        if segment.base > from {
+            return Err(ReadError::Damaged(format!("the records from offset {from} to {} are missing", segment.base)));
+        }
         if let Some(first) = segment.locate_within(reach, from)? {
             return read_from(segment, reach, &first, limits);
         }

@@ -24,6 +24,8 @@ use tokio::task::JoinSet;
 /// How long a log rests after a pass that failed, and after one that something else interrupted.
 const REST_AFTER_ERROR: Duration = Duration::from_secs(60);
 const REST_AFTER_CHANGE: Duration = Duration::from_secs(1);
+/// Time for the check that confirms the damage that a pass has met.
+const REST_AFTER_DAMAGE: Duration = Duration::from_secs(5);
 /// The first release whose followers can copy a log with gaps.
 const KNOWS_GAPS: (u64, u64) = (0, 2);
 /// The least memory for the keys of one pass. With less, a log would need very many passes.
@@ -195,8 +197,8 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
     match outcome {
         Ok(()) => None,
         Err(CompactionError::Stopped | CompactionError::Outdated) => Some(REST_AFTER_CHANGE),
-        // The check that follows logs the damage.
-        Err(CompactionError::Damaged(_)) => Some(REST_AFTER_ERROR),
+        // The check that follows logs the damage. From then on the log is not due until it is repaired.
+        Err(CompactionError::Damaged(_)) => Some(REST_AFTER_DAMAGE),
         Err(CompactionError::Disk(error)) => {
             tracing::error!(
                 ?partition, %error,

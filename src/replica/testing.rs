@@ -10,8 +10,10 @@ use super::status::RoleSnapshot;
 use crate::config::broker::BrokerConfigs;
 use crate::config::topic::{Durability, TopicConfig};
 use crate::ids::*;
+use crate::log::config::LogConfig;
 use crate::log::flusher::Flusher;
 use crate::log::folder::LogFolder;
+use crate::log::transactions::types::TransactionMarker;
 use crate::metadata::command::{BrokerRegistration, Endpoint};
 use crate::metadata::image::Image;
 use crate::metadata::image::brokers::Broker;
@@ -21,6 +23,7 @@ use crate::metadata::image::topics::{Partition as PartitionImage, Topic};
 use crate::platform::clock;
 use crate::platform::disk::{self, File};
 use crate::records::batch::batches;
+use crate::records::control::Outcome;
 use crate::records::validate::ValidBatches;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::sync::Arc;
@@ -245,6 +248,32 @@ impl Replica {
         while self.fetch(leader).await.unwrap() {}
     }
 
+    /// Makes the log a compacted one, with segments of this size.
+    pub fn make_compacted(&self, segment_bytes: u64, delete_retention_ms: i64) {
+        let mut state = self.partition.lock_state();
+        let log = state.log.as_mut().unwrap();
+        log.set_config(LogConfig {
+            compact: true,
+            delete: false,
+            segment_bytes,
+            delete_retention_ms,
+            ..log.config().clone()
+        });
+    }
+
+    /// Syncs the log, and runs one pass of compaction.
+    pub fn compact(&self, now_ms: i64) {
+        {
+            let mut state = self.partition.lock_state();
+            let log = state.log.as_mut().unwrap();
+            while let Some(task) = log.begin_flush() {
+                let synced = task.sync();
+                log.end_flush(&task, &synced);
+            }
+        }
+        self.partition.compact(now_ms, 1 << 10, &mut |_| true).unwrap();
+    }
+
     pub fn consume(&self, offset: i64) -> Result<Bytes, PartitionError> {
         let request = ReadRequest {
             offset: Offset(offset),
@@ -273,6 +302,18 @@ pub(super) async fn answer(wait: Option<HighWatermarkWait>) -> Result<(), Partit
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("an answer").expect("not dropped")
 }
 
+/// Returns a marker for a producer that stays in epoch 0.
+pub(crate) fn marker(producer: i64, outcome: Outcome) -> TransactionMarker {
+    TransactionMarker {
+        producer: ProducerId(producer),
+        producer_epoch: ProducerEpoch(0),
+        outcome,
+        coordinator_epoch: 0,
+        has_new_epoch: false,
+        decision: None,
+    }
+}
+
 /// A partition with one replica, led in epoch 0, over a real log.
 pub(crate) struct Alone {
     pub partition: Arc<Partition>,
@@ -290,6 +331,22 @@ pub(crate) fn alone(durability: Durability) -> Alone {
 }
 
 impl Alone {
+    /// Runs one pass of compaction that keeps tombstones and markers as briefly as possible.
+    pub fn compact(&self) {
+        self.replica.make_compacted(250, 0);
+        self.replica.compact(clock::wall_ms());
+    }
+
+    /// Adds or removes an in-sync follower that never fetches, and so holds the high watermark back.
+    pub fn wait_for_a_follower(&self, waits: bool) {
+        let mut image = Image::clone(&self.replica.node.image.load());
+        let partition = &mut Arc::make_mut(image.topics.get_mut(&id().topic).expect("there")).partitions[0];
+        partition.replicas = (1..=1 + i32::from(waits)).map(BrokerId).collect();
+        partition.isr = partition.replicas.clone();
+        partition.partition_epoch.0 += 1;
+        self.replica.show(&image);
+    }
+
     pub fn log_bytes(&self) -> u64 {
         self.replica.partition.status().size_bytes
     }

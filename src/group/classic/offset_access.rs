@@ -2,6 +2,7 @@
 
 use super::group::{Group, Phase};
 use crate::group::error::GroupError;
+use crate::group::offsets::requests::OffsetCommit;
 use crate::group::timers::Millis;
 
 impl Group {
@@ -30,5 +31,16 @@ impl Group {
         }
         self.refresh_session(member, now);
         Ok(())
+    }
+
+    /// Checks whether a producer may commit these offsets in its transaction. A rebalance does not prevent that,
+    /// because the next owner of a partition waits for the end of the transaction. The session is not renewed.
+    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+        self.check_alive()?;
+        if !commit.names_member() || commit.generation < 0 && self.phase == Phase::Empty {
+            return Ok(());
+        }
+        self.check_identity(&commit.member, commit.instance.as_deref())?;
+        self.check_generation(commit.generation)
     }
 }

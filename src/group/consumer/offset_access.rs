@@ -3,6 +3,7 @@
 use super::group::Group;
 use super::member::Member;
 use crate::group::error::GroupError;
+use crate::group::offsets::requests::OffsetCommit;
 
 impl Group {
     /// Checks whether the caller may commit offsets of these partitions now. `epoch` is the member's epoch, or a
@@ -35,6 +36,20 @@ impl Group {
         };
         let current = known.stored.member_epoch;
         if epoch == current || epoch < current && partitions.all(has_since) { Ok(()) } else { Err(other_epoch(known)) }
+    }
+
+    /// Checks whether a producer may commit these offsets in its transaction.
+    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+        if !commit.names_member() {
+            return self.check_alive();
+        }
+        let partitions = commit.offsets.iter().map(|write| (&*write.topic, write.partition));
+        match self.check_offset_commit(&commit.member, commit.instance.as_deref(), commit.generation, true, partitions)
+        {
+            // Producers know only the error of the classic protocol.
+            Err(GroupError::StaleMemberEpoch) => Err(GroupError::IllegalGeneration),
+            checked => checked,
+        }
     }
 
     /// Checks whether the caller may fetch offsets now. A caller that names no member always may.

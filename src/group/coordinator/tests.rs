@@ -4,4 +4,5 @@ mod deletion;
 mod members;
 mod offsets;
 mod stage;
+mod transactions;
 mod writes;

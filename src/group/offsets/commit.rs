@@ -4,30 +4,20 @@ use super::records::{OffsetKey, OffsetRecord};
 use super::requests::OffsetCommit;
 use crate::group::coordinator::{Coordinator, check_group_id_length};
 use crate::group::error::GroupError;
+use crate::group::handle::GroupHandle;
 use crate::group::machine::Machine;
+use crate::group::offsets_partition::OffsetsPartition;
 use crate::group::settings::OFFSET_METADATA_BYTES_MAX;
 use crate::platform::bugs::{self, Bug};
+use std::sync::Arc;
 
 impl Coordinator {
     /// Commits all of the offsets or none. Resolves once they are replicated and visible.
     pub async fn commit_offsets(&self, commit: OffsetCommit) -> Result<(), GroupError> {
         check_group_id_length(&commit.group)?;
         let partition = self.runtime.partition_of(&commit.group)?;
-        let handle = if commit.generation < 0 {
-            partition.group_or_new(&commit.group, self.runtime.settings.rules, self.runtime.timers.now())?
-        } else {
-            partition.group(&commit.group)?.ok_or(GroupError::IllegalGeneration)?
-        };
-        let names = &self.runtime.names;
-        let group = names.share(&commit.group);
-        let records: Vec<OffsetRecord> = commit
-            .offsets
-            .into_iter()
-            .map(|write| OffsetRecord {
-                key: OffsetKey { group: group.clone(), topic: names.share(&write.topic), partition: write.partition },
-                value: Some(write.committed),
-            })
-            .collect();
+        let handle = self.committing_group(&partition, &commit)?;
+        let records = self.records_of(&commit);
         let begun = self.runtime.with_group(&partition, &handle, |state, now| {
             let instance = commit.instance.as_deref();
             let (generation, knows) = (commit.generation, commit.knows_epochs);
@@ -51,6 +41,29 @@ impl Coordinator {
             });
         }
         outcome
+    }
+
+    /// Returns the group of a commit. A caller that is no member creates the group if it does not exist.
+    pub(super) fn committing_group(
+        &self,
+        partition: &OffsetsPartition,
+        commit: &OffsetCommit,
+    ) -> Result<Arc<GroupHandle>, GroupError> {
+        if commit.generation < 0 {
+            partition.group_or_new(&commit.group, self.runtime.settings.rules, self.runtime.timers.now())
+        } else {
+            partition.group(&commit.group)?.ok_or(GroupError::IllegalGeneration)
+        }
+    }
+
+    pub(super) fn records_of(&self, commit: &OffsetCommit) -> Vec<OffsetRecord> {
+        let names = &self.runtime.names;
+        let group = names.share(&commit.group);
+        let records = commit.offsets.iter().map(|write| OffsetRecord {
+            key: OffsetKey { group: group.clone(), topic: names.share(&write.topic), partition: write.partition },
+            value: Some(write.committed.clone()),
+        });
+        records.collect()
     }
 
     /// Tells whether an offset's metadata is too large to commit. Kafka counts as Java's `String.length()` does.

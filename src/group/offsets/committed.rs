@@ -9,7 +9,7 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::Committed;
-use crate::ids::{Offset, TopicId};
+use crate::ids::{Offset, ProducerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -47,6 +47,9 @@ impl VisibleOffset {
 /// Data by topic and partition that is needed only while commits are pending.
 pub(super) type WhilePending<T> = BTreeMap<Arc<str>, BTreeMap<i32, T>>;
 
+/// Records by key, with their places in the log and in that order.
+pub(super) type PlacedRecords = BTreeMap<OffsetKey, Vec<(Offset, OffsetRecord)>>;
+
 /// The topic to which the offsets under a name belong.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
@@ -79,6 +82,8 @@ pub struct Offsets {
     newest_tombstones: WhilePending<Offset>,
     /// The origin of each name that has visible or pending offsets; see `stale.rs`.
     pub(super) origins: BTreeMap<Arc<str>, Origin>,
+    /// The records that wait for each producer's markers; see `undecided.rs`. They count as pending too.
+    pub(super) undecided: BTreeMap<ProducerId, PlacedRecords>,
 }
 
 impl Offsets {

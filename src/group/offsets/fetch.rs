@@ -14,8 +14,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns committed offsets. With `require_stable`, a partition with a pending commit gives an error instead of
-    /// the older offset.
+    /// Returns committed offsets. With `require_stable`, a partition gives an error instead of the older offset while
+    /// a commit waits for its replication, or for the end of its transaction.
     pub fn fetch_offsets(
         &self,
         group: &str,

@@ -3,7 +3,9 @@
 //! ```text
 //! OffsetCommit ─→ commit ─→ tombstones, for offsets of a former topic ─→ writes ─→ log (acks=all) ─→ committed
 //! OffsetFetch ─→ fetch ─→ committed
-//! a new coordinator ─→ log: reads the whole partition ─→ records ─→ committed
+//! TxnOffsetCommit ─→ transactional ─→ log ─→ undecided
+//! a transaction's marker, in the log ─→ reading ─→ markers ─→ undecided ─→ committed
+//! a new coordinator ─→ reading: the whole partition ─→ records ─→ loaded ─→ committed
 //! ```
 //!
 //! Three files delete offsets: `deletion` on request (OffsetDelete), `expirer` when they expire (rules in `expiry`),
@@ -15,9 +17,14 @@ mod deletion;
 pub(super) mod expirer;
 mod expiry;
 mod fetch;
+pub(super) mod loaded;
 pub(super) mod log;
+mod markers;
+pub(super) mod reading;
 pub(super) mod records;
 pub mod requests;
 mod stale;
 mod tombstones;
+pub mod transactional;
+mod undecided;
 mod writes;

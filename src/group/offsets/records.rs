@@ -9,9 +9,10 @@
 
 use super::requests::Committed;
 use crate::group::error::OffsetRecordError;
-use crate::ids::Offset;
-use crate::records::batch::{BatchAt, batches};
+use crate::ids::{Offset, ProducerEpoch, ProducerId};
+use crate::records::batch::{BatchAt, BatchHeader, batches};
 use crate::records::builder::BatchBuilder;
+use crate::records::control::{self, Outcome};
 use crate::records::error::RecordError;
 use crate::records::record::Records;
 use crate::records::validate::ValidBatches;
@@ -42,6 +43,35 @@ pub struct KeyRead<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub partition: i32,
+}
+
+/// One record that was read.
+pub enum Entry<'a> {
+    /// A commit or a tombstone. It has a `producer` if it is part of a transaction.
+    Offset {
+        at: Offset,
+        key: KeyRead<'a>,
+        value: Option<Committed>,
+        producer: Option<ProducerId>,
+    },
+    Marker(TransactionEnd),
+}
+
+/// A marker in the log. It decides the producer's offsets below `at`.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionEnd {
+    pub at: Offset,
+    /// `None` stands for all producers.
+    pub producer: Option<ProducerId>,
+    pub outcome: Outcome,
+}
+
+impl TransactionEnd {
+    /// Stands in for the markers among lost records that end at `at`. It aborts all open transactions, because their
+    /// consumers could otherwise wait for ever for stable offsets.
+    pub fn lost(at: Offset) -> TransactionEnd {
+        TransactionEnd { at, producer: None, outcome: Outcome::Abort }
+    }
 }
 
 const KEY_VERSION: i16 = 1;
@@ -103,9 +133,10 @@ pub fn decode_value(bytes: &[u8]) -> Result<Committed, OffsetRecordError> {
 }
 
 /// Encodes records as batches that are ready to append. Each has at least one record, and about `batch_bytes_max` at
-/// most.
+/// most. With a `producer` they are part of its transaction.
 pub fn encode_batches(
     records: &[OffsetRecord],
+    producer: Option<(ProducerId, ProducerEpoch)>,
     now_ms: i64,
     batch_bytes_max: usize,
 ) -> Result<ValidBatches, OffsetRecordError> {
@@ -116,7 +147,7 @@ pub fn encode_batches(
         let pair = (record.key.encode(), record.value.as_ref().map(encode_value));
         let pair_bytes = pair.0.len() + pair.1.as_ref().map_or(0, Vec::len);
         if size + pair_bytes > batch_bytes_max && !pairs.is_empty() {
-            all.extend_from_slice(&build_batch(&pairs, now_ms)?);
+            all.extend_from_slice(&build_batch(&pairs, producer, now_ms)?);
             pairs.clear();
             size = 0;
         }
@@ -124,26 +155,30 @@ pub fn encode_batches(
         pairs.push(pair);
     }
     if !pairs.is_empty() {
-        all.extend_from_slice(&build_batch(&pairs, now_ms)?);
+        all.extend_from_slice(&build_batch(&pairs, producer, now_ms)?);
     }
     Ok(ValidBatches::from_broker(Bytes::from(all))?)
 }
 
-/// Visits the records of one chunk that was read, and returns the offset after its last batch. Control batches and
-/// other kinds of records are skipped. Unreadable records and batches are reported to `skipped` and skipped too, as
-/// they would be on every node.
+/// Visits the records of one chunk that was read, and returns the offset after its last batch. Records that are
+/// neither offsets nor markers are skipped. Unreadable records and batches are reported to `skipped` and skipped too,
+/// as they would be on every node.
 pub fn visit_chunk(
     chunk: &[u8],
     mut skipped: impl FnMut(Offset, OffsetRecordError),
-    mut visit: impl FnMut(Offset, KeyRead<'_>, Option<Committed>),
+    mut visit: impl FnMut(Entry<'_>),
 ) -> Result<Option<Offset>, OffsetRecordError> {
     let mut next = None;
     for at in batches(chunk) {
         let BatchAt { header, position, size } = at?;
         next = Some(header.end_offset());
         if header.is_control() {
+            if let Some(end) = marker_in(&header, &chunk[position..position + size]) {
+                visit(Entry::Marker(end));
+            }
             continue;
         }
+        let producer = header.is_transactional().then_some(header.producer_id);
         // Do not fail here: the same error would end every attempt to load the partition, on every node.
         let records = match open_whole(&chunk[position..position + size]) {
             Ok(records) => records,
@@ -154,13 +189,34 @@ pub fn visit_chunk(
         };
         for record in records.iter().flatten() {
             match decode_pair(record.key, record.value) {
-                Ok(Some((key, value))) => visit(record.offset, key, value),
+                Ok(Some((key, value))) => visit(Entry::Offset { at: record.offset, key, value, producer }),
                 Ok(None) => {}
                 Err(error) => skipped(record.offset, error),
             }
         }
     }
     Ok(next)
+}
+
+/// Like [`visit_chunk`], for the markers alone. It reads only the headers of other batches.
+pub fn visit_markers(chunk: &[u8], mut visit: impl FnMut(TransactionEnd)) -> Result<Option<Offset>, OffsetRecordError> {
+    let mut next = None;
+    for batch in batches(chunk) {
+        let batch = batch?;
+        next = Some(batch.header.end_offset());
+        if batch.header.is_control()
+            && let Some(end) = marker_in(&batch.header, batch.of(chunk))
+        {
+            visit(end);
+        }
+    }
+    Ok(next)
+}
+
+/// Returns the marker in a control batch, if it has one.
+fn marker_in(header: &BatchHeader, batch: &[u8]) -> Option<TransactionEnd> {
+    let marker = control::decode_batch(batch, DECOMPRESSED_BYTES_MAX).ok()??;
+    Some(TransactionEnd { at: header.base_offset, producer: Some(header.producer_id), outcome: marker.outcome })
 }
 
 type PairRead<'a> = (KeyRead<'a>, Option<Committed>);
@@ -182,8 +238,16 @@ fn open_whole(batch: &[u8]) -> Result<Records<'_>, RecordError> {
 
 type Pair = (Vec<u8>, Option<Vec<u8>>);
 
-fn build_batch(pairs: &[Pair], now_ms: i64) -> Result<Bytes, RecordError> {
-    let mut batch = BatchBuilder::new();
+fn build_batch(
+    pairs: &[Pair],
+    producer: Option<(ProducerId, ProducerEpoch)>,
+    now_ms: i64,
+) -> Result<Bytes, RecordError> {
+    let mut batch = match producer {
+        // The coordinator writes for the producer, so the batch has no sequence.
+        Some((id, epoch)) => BatchBuilder::new().producer(id, epoch, -1).transactional(),
+        None => BatchBuilder::new(),
+    };
     for (key, value) in pairs {
         batch.append(now_ms, Some(key), value.as_deref(), &[]);
     }
@@ -318,7 +382,12 @@ mod tests {
         let chunk = Bytes::from([batch(0), malformed, mislabelled, batch(3)].concat());
         let mut skipped = Vec::new();
         let mut found = Vec::new();
-        let next = visit_chunk(&chunk, |at, _| skipped.push(at.0), |at, _, _| found.push(at.0)).unwrap();
+        let visit = |entry: Entry<'_>| {
+            if let Entry::Offset { at, .. } = entry {
+                found.push(at.0);
+            }
+        };
+        let next = visit_chunk(&chunk, |at, _| skipped.push(at.0), visit).unwrap();
         assert_eq!(found, [0, 3]);
         assert_eq!((skipped, next), (vec![1, 2], Some(Offset(4))));
     }
@@ -331,24 +400,25 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn keys_and_values_round_trip(
-            group in ".{0,40}", topic in "[a-z.]{1,40}", partition: i32,
-            offset: i64, leader_epoch: i32, metadata in ".{0,200}", commit_ms: i64,
-            expire_ms in proptest::option::of(0..i64::MAX),
-        ) {
-            let bytes = OffsetKey { group: group.as_str().into(), topic: topic.as_str().into(), partition }.encode();
-            prop_assert_eq!(decode_key(&bytes), Ok(Some(KeyRead { group: &group, topic: &topic, partition })));
-            let leader_epoch = if expire_ms.is_some() { -1 } else { leader_epoch };
-            let value = Committed { offset, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms };
-            prop_assert_eq!(decode_value(&encode_value(&value)), Ok(value));
-        }
+            #[test]
+            fn keys_and_values_round_trip(
+                group in ".{0,40}", topic in "[a-z.]{1,40}", partition: i32,
+                offset: i64, leader_epoch: i32, metadata in ".{0,200}", commit_ms: i64,
+                expire_ms in proptest::option::of(0..i64::MAX),
+            ) {
+                let bytes = OffsetKey { group: group.as_str().into(), topic: topic.as_str().into(), partition }.encode();
+                prop_assert_eq!(decode_key(&bytes), Ok(Some(KeyRead { group: &group, topic: &topic, partition })));
+                let leader_epoch = if expire_ms.is_some() { -1 } else { leader_epoch };
+                let value = Committed { offset, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms };
+                prop_assert_eq!(decode_value(&encode_value(&value)), Ok(value));
+            }
 
-        #[test]
-        fn any_bytes_are_decoded_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = decode_key(&bytes);
-            let _ = decode_value(&bytes);
-            let _ = visit_chunk(&bytes, |_, _| {}, |_, _, _| {});
+            #[test]
+            fn any_bytes_are_decoded_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+                let _ = decode_key(&bytes);
+                let _ = decode_value(&bytes);
+                let _ = visit_chunk(&bytes, |_, _| {}, |_| {});
+    let _ = visit_markers(&bytes, |_| {});
+            }
         }
-    }
 }

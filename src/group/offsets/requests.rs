@@ -3,7 +3,7 @@
 use crate::group::error::GroupError;
 use std::sync::Arc;
 
-/// An OffsetCommit request, after its topics and metadata were checked.
+/// An OffsetCommit or TxnOffsetCommit request, after its topics and metadata were checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetCommit {
     pub group: String,
@@ -15,6 +15,13 @@ pub struct OffsetCommit {
     /// protocol (KIP-848).
     pub knows_epochs: bool,
     pub offsets: Vec<OffsetWrite>,
+}
+
+impl OffsetCommit {
+    /// Tells whether the request names a member. TxnOffsetCommit cannot do that before version 3 (KIP-447).
+    pub fn names_member(&self) -> bool {
+        self.generation >= 0 || !self.member.is_empty() || self.instance.is_some()
+    }
 }
 
 /// One offset to commit.

@@ -12,7 +12,8 @@ use std::sync::Arc;
 impl Offsets {
     /// Assigns the loaded offsets to the topics that have these names.
     pub fn set_topics(&mut self, topics: impl Fn(&str) -> Option<TopicId>) {
-        let named = self.by_topic.keys().map(|name| (name.clone(), Origin::of(topics(name))));
+        let names = self.by_topic.keys().chain(self.pending.keys());
+        let named = names.map(|name| (name.clone(), Origin::of(topics(name))));
         self.origins = named.collect();
     }
 

@@ -80,6 +80,18 @@ impl GroupRuntime {
         state: &mut GroupState,
         commits: Vec<OffsetRecord>,
     ) -> Result<oneshot::Receiver<Result<(), GroupError>>, GroupError> {
+        let mut records = self.tombstones_before(partition, state, &commits);
+        records.extend(commits);
+        self.write_offsets(partition, handle, state, records)
+    }
+
+    /// Returns the tombstones that must be appended before these commits.
+    pub(super) fn tombstones_before(
+        &self,
+        partition: &OffsetsPartition,
+        state: &mut GroupState,
+        commits: &[OffsetRecord],
+    ) -> Vec<OffsetRecord> {
         let image = self.image();
         let mut records = Vec::new();
         let names: BTreeSet<_> = commits.iter().map(|record| (&record.key.topic, &record.key.group)).collect();
@@ -87,7 +99,6 @@ impl GroupRuntime {
             let topic = image.topic_ids.get(&**name).copied();
             records.extend(state.offsets.tombstones_before_commit(group, name, topic, || partition.log.end()));
         }
-        records.extend(commits);
-        self.write_offsets(partition, handle, state, records)
+        records
     }
 }

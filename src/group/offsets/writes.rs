@@ -29,7 +29,7 @@ impl GroupRuntime {
         if partition.is_gone() {
             return Err(GroupError::NotCoordinator);
         }
-        let written = partition.log.append(partition.epoch, &records, clock::wall_ms())?;
+        let written = partition.log.append(partition.epoch, &records, None, clock::wall_ms())?;
         state.offsets.begin(written.first, &records);
         let (partition, handle) = (partition.clone(), handle.clone());
         // Use a task of its own: if the client goes away, the offset must still become visible.

@@ -27,6 +27,7 @@ impl PartitionLog {
         let unsynced = self.unsynced.iter().map(|rolled| rolled.segment.base).min().unwrap_or(self.log_end);
         let end = high_watermark.min(self.durable_end).min(unsynced);
         let closed = self.segments[1..].partition_point(|next| next.base <= end);
+        let last_markers = self.producers.iter().map(|(id, _)| Offset(self.producers.markers_end(id).0 - 1));
         (closed > 0).then(|| Compactable {
             view: self.published.view(),
             closed,
@@ -36,7 +37,7 @@ impl PartitionLog {
             file: Arc::downgrade(&self.compaction),
             published: self.published.clone(),
             version: self.version(),
-            last_of_producers: self.producers.last_offsets().collect(),
+            last_of_producers: self.producers.last_offsets().chain(last_markers).collect(),
         })
     }
 

@@ -42,7 +42,7 @@ pub struct Compactable {
     /// Shows which segments retention has removed meanwhile.
     pub(super) published: Arc<Published>,
     pub(super) version: LogVersion,
-    /// The last offset of each active producer. The batch that has it tells the producer's sequence and epoch.
+    /// The last record and the last marker of each active producer. Their batches tell its sequence and epoch.
     pub(super) last_of_producers: HashSet<Offset>,
 }
 

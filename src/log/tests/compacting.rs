@@ -267,6 +267,29 @@ fn compaction_stops_at_damage_and_reports_it_as_the_scrub_does() {
 }
 
 #[test]
+fn a_segment_that_lost_its_end_or_its_file_does_not_become_a_gap() {
+    for kept_offsets in [None, Some(0), Some(2)] {
+        let data = tempfile::tempdir().unwrap();
+        let folder = LogFolder::open(data.path(), true).unwrap();
+        let mut log = open(&folder, compacted());
+        write(&mut log);
+        let (from, to) = (log.segments[2].base + kept_offsets.unwrap_or(0), log.segments[3].base);
+        let (path, position) = (log.segments[2].log.path(), log.segments[2].locate(from).unwrap().unwrap().position);
+        log.close().unwrap();
+        drop(log);
+        match kept_offsets {
+            None => disk::remove_file(&path).unwrap(),
+            Some(_) => File::open(&path).unwrap().set_len(position).unwrap(),
+        }
+        let mut log = open(&folder, compacted());
+        assert!(log.reader().read(from, 500, ALL, true).is_err(), "{kept_offsets:?}: no reader skips the loss");
+        assert_eq!(damage_in(&log).map(|damage| (damage.from, damage.to)), Some((from, to)), "{kept_offsets:?}");
+        let outcome = compact(&mut log, 0, KEYS);
+        assert!(matches!(outcome, Err(CompactionError::Damaged(_))), "{kept_offsets:?}: {outcome:?}");
+    }
+}
+
+#[test]
 fn appends_go_on_during_a_pass() {
     let data = tempfile::tempdir().unwrap();
     let folder = LogFolder::open(data.path(), true).unwrap();

@@ -9,6 +9,11 @@ use crate::log::compaction::plan::Dirtiness;
 use crate::log::partition_log::PartitionLog;
 
 impl Partition {
+    /// Returns the offset below which compaction may have removed tombstones and markers.
+    pub fn removed_tombstones_end(&self) -> Offset {
+        self.state.lock().log.as_ref().map_or(Offset::ZERO, |log| log.compaction().removed_tombstones_end)
+    }
+
     /// Returns how dirty the log is, if it is due for compaction. Waits for the disk.
     pub(in crate::replica) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
         let (compactable, config) = {
@@ -38,11 +43,11 @@ impl Partition {
     }
 
     fn run_pass(&self, now_ms: i64, map_bytes_max: usize, pace: Pace<'_>) -> Result<(), CompactionError> {
-        let (compactable, tombstones_needed_from) = {
+        let (compactable, tombstones_needed_from, clean_end) = {
             let state = self.state.lock();
             let Some(log) = state.log.as_ref() else { return Ok(()) };
             let Some(compactable) = log.compactable(state.high_watermark) else { return Ok(()) };
-            (compactable, tombstones_needed_from(&state, log))
+            (compactable, tombstones_needed_from(&state, log), log.compaction().clean_end)
         };
         let pass = compactable.begin_pass(now_ms, map_bytes_max, tombstones_needed_from, pace)?;
         let Some(mut pass) = pass else { return Ok(()) };
@@ -54,6 +59,10 @@ impl Partition {
             if !is_swapped {
                 return Err(CompactionError::Outdated);
             }
+        }
+        // The index lags one pass behind, because a read that is under way may hold records that this pass removed.
+        if let Some(log) = self.state.lock().log.as_mut() {
+            log.forget_aborted_below(clean_end.min(log.compaction().clean_end));
         }
         Ok(())
     }

@@ -5,7 +5,9 @@ use crate::group::coordinator::{Coordinator, start_runtime};
 use crate::group::error::GroupError;
 use crate::group::lag_watch::LagWatch;
 use crate::group::names::Names;
-use crate::group::offsets::log::{LoadedOffsets, OffsetsLog, PendingAppend};
+use crate::group::offsets::loaded::LoadedOffsets;
+use crate::group::offsets::log::{OffsetsLog, PendingAppend, Transaction};
+use crate::group::offsets::reading::Markers;
 use crate::group::offsets::records::OffsetRecord;
 use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
 use crate::group::settings::Settings;
@@ -17,6 +19,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::groups::Group;
 use crate::metadata::image::topics::{Partition, Topic};
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, SubmitError, SubmitFuture};
+use crate::replica::request::TransactionGuard;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -141,7 +144,7 @@ impl ControllerChannel for Cluster {
     }
 }
 
-/// A log of appended records, with a high watermark that tests move.
+/// A log of appended records, with a high watermark that tests move. Tests of transactions use a real log.
 pub(super) struct FakeLog {
     pub records: Mutex<Vec<OffsetRecord>>,
     pub high_watermark: watch::Sender<usize>,
@@ -163,7 +166,13 @@ impl FakeLog {
 }
 
 impl OffsetsLog for FakeLog {
-    fn append(&self, _: LeaderEpoch, records: &[OffsetRecord], _: i64) -> Result<PendingAppend, GroupError> {
+    fn append(
+        &self,
+        _: LeaderEpoch,
+        records: &[OffsetRecord],
+        _: Option<&Transaction>,
+        _: i64,
+    ) -> Result<PendingAppend, GroupError> {
         if *self.refuses.lock() {
             return Err(GroupError::NotAvailable);
         }
@@ -183,10 +192,22 @@ impl OffsetsLog for FakeLog {
         Offset(self.records.lock().len().try_into().expect("small"))
     }
 
+    fn high_watermark(&self) -> Offset {
+        unreachable!("this log has no transactions")
+    }
+
+    fn guard(&self, _: ProducerId, _: ProducerEpoch) -> Result<TransactionGuard, GroupError> {
+        unreachable!("this log has no transactions")
+    }
+
+    fn markers(self: Arc<Self>, _: LeaderEpoch, _: Offset) -> BoxFuture<'static, Result<Markers, GroupError>> {
+        unreachable!("this log has no transactions")
+    }
+
     fn load(self: Arc<Self>, _: LeaderEpoch, _: Arc<Names>) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
-        let mut loaded = LoadedOffsets::new();
+        let mut loaded = LoadedOffsets::default();
         for (at, record) in (0..).zip(self.records.lock().iter().cloned()) {
-            let offsets = loaded.entry(record.key.group.to_string()).or_default();
+            let offsets = loaded.groups.entry(record.key.group.to_string()).or_default();
             offsets.apply(Offset(at), &record.key.topic, record.key.partition, record.value);
         }
         let mut gate = self.loads.subscribe();

@@ -43,10 +43,8 @@ pub async fn commit(context: &RequestContext, request: OffsetCommitRequest) -> O
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in topic.partitions {
             let metadata = wanted.committed_metadata.map(|text| text.to_string()).unwrap_or_default();
-            let checked = name.clone().and_then(|name| match is_known(&image, &name, wanted.partition_index) {
-                false => Err(GroupError::UnknownTopicOrPartition),
-                true if groups.is_offset_metadata_too_large(&metadata) => Err(GroupError::OffsetMetadataTooLarge),
-                true => Ok(name),
+            let checked = name.clone().and_then(|name| {
+                check_offset(context, &image, &name, wanted.partition_index, &metadata).map(|()| name)
             });
             partitions.push((wanted.partition_index, checked.as_ref().err().cloned()));
             if let Ok(topic) = checked {
@@ -86,9 +84,22 @@ fn topic_name(image: &Image, version: i16, name: &TopicName, id: Uuid) -> Result
     image.topic(TopicId(id)).map(|topic| topic.name.clone()).ok_or(GroupError::UnknownTopicId)
 }
 
-fn is_known(image: &Image, topic: &str, partition: i32) -> bool {
+/// Checks that an offset's partition exists, and that its metadata is not too large.
+pub(super) fn check_offset(
+    context: &RequestContext,
+    image: &Image,
+    topic: &str,
+    partition: i32,
+    metadata: &str,
+) -> Result<(), GroupError> {
     let count = image.topic_by_name(topic).map_or(0, |topic| topic.partitions.len());
-    usize::try_from(partition).is_ok_and(|partition| partition < count)
+    match usize::try_from(partition).is_ok_and(|partition| partition < count) {
+        false => Err(GroupError::UnknownTopicOrPartition),
+        true if context.services.groups.is_offset_metadata_too_large(metadata) => {
+            Err(GroupError::OffsetMetadataTooLarge)
+        }
+        true => Ok(()),
+    }
 }
 
 fn commit_response(
@@ -122,19 +133,19 @@ pub async fn fetch(context: &RequestContext, request: OffsetFetchRequest) -> Off
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, Uuid::nil(), topic.partition_indexes)).collect());
-        let outcome = fetch_group(context, &request.group_id, NO_MEMBER, topics, stable);
+        let outcome = fetch_group(context, &request.group_id, NO_MEMBER, topics, stable).await;
         return single_response(context.version, outcome);
     }
-    let groups = first_of_each(request.groups, |group| group.group_id.clone());
-    let groups = groups.into_iter().map(|group| {
+    let mut groups = Vec::new();
+    for group in first_of_each(request.groups, |group| group.group_id.clone()) {
         let topics = group.topics.map(|topics| {
             topics.into_iter().map(|topic| (topic.name, topic.topic_id, topic.partition_indexes)).collect()
         });
         let member = (group.member_id.as_deref(), group.member_epoch);
-        let outcome = fetch_group(context, &group.group_id, member, topics, stable);
-        group_response(context.version, group.group_id, outcome)
-    });
-    OffsetFetchResponse::default().with_groups(groups.collect())
+        let outcome = fetch_group(context, &group.group_id, member, topics, stable).await;
+        groups.push(group_response(context.version, group.group_id, outcome));
+    }
+    OffsetFetchResponse::default().with_groups(groups)
 }
 
 /// A member and its epoch, which requests carry from version 9 on (KIP-848).
@@ -146,7 +157,7 @@ type AskedTopics = Vec<(TopicName, Uuid, Vec<i32>)>;
 /// partition.
 type GroupOutcome = Result<Vec<FetchedTopic>, (GroupError, AskedTopics)>;
 
-fn fetch_group(
+async fn fetch_group(
     context: &RequestContext,
     group: &str,
     (member, epoch): MemberEpoch<'_>,
@@ -154,7 +165,9 @@ fn fetch_group(
     stable: bool,
 ) -> GroupOutcome {
     let groups = &context.services.groups;
-    if let Err(error) = groups.check_offset_fetch(group, member, epoch) {
+    if let Err(error) =
+        groups.wait_for_markers(group).await.and_then(|()| groups.check_offset_fetch(group, member, epoch))
+    {
         return Err((error, asked.unwrap_or_default()));
     }
     let image = context.services.quorum.image();

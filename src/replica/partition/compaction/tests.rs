@@ -1,15 +1,17 @@
 //! Random lives of a compacted partition with three replicas, compared with a map. Replicas fall behind, leave the
-//! partition and come back with their old logs, lead, and compact whenever they like. A deleted key never comes back.
+//! partition and come back with their old logs, lead, and compact whenever they like. A deleted key never comes back,
+//! and each transaction has the same outcome on all of them.
 
 use super::*;
 use crate::config::topic::Durability;
-use crate::log::config::LogConfig;
 use crate::metadata::image::Image;
+use crate::platform::disk::Reach;
 use crate::records::batch::batches;
 use crate::records::builder::BatchBuilder;
+use crate::records::control::Outcome;
 use crate::records::record::Records;
 use crate::records::validate::ValidBatches;
-use crate::replica::testing::{Replica, id, image};
+use crate::replica::testing::{Replica, id, image, marker};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +21,9 @@ const RETENTION_MS: i64 = 1_000;
 enum Event {
     Put(u8),
     Delete(u8),
+    /// The producer writes a key in its transaction; with `true`, a tombstone.
+    Send(i64, u8, bool),
+    End(i64, Outcome),
     /// The replica no longer fetches, and leaves the ISR.
     Stop(usize),
     /// The replica is taken out of the partition while it is stopped. It keeps its log.
@@ -35,6 +40,9 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         5 => (0u8..3).prop_map(Event::Put),
         5 => (0u8..3).prop_map(Event::Delete),
+        4 => (0i64..2, 0u8..3, any::<bool>()).prop_map(|(producer, key, deletes)| Event::Send(producer, key, deletes)),
+        3 => (0i64..2).prop_map(|producer| Event::End(producer, Outcome::Commit)),
+        3 => (0i64..2).prop_map(|producer| Event::End(producer, Outcome::Abort)),
         2 => (0usize..3).prop_map(Event::Stop),
         1 => (0usize..3).prop_map(Event::Remove),
         1 => (0usize..3).prop_map(Event::Lose),
@@ -46,18 +54,8 @@ fn event() -> impl Strategy<Value = Event> {
 
 fn empty_replica(number: usize) -> Replica {
     let replica = Replica::new(number as i32 + 1, Durability::PageCache);
-    {
-        let mut state = replica.partition.lock_state();
-        let log = state.log.as_mut().unwrap();
-        let config = LogConfig {
-            compact: true,
-            delete: false,
-            segment_bytes: 1,
-            delete_retention_ms: RETENTION_MS,
-            ..log.config().clone()
-        };
-        log.set_config(config);
-    }
+    // The replicas differ in where their segments end, and so in the batches that they must keep.
+    replica.make_compacted([160, 240, 1][number], RETENTION_MS);
     replica
 }
 
@@ -69,8 +67,16 @@ struct World {
     leader_epoch: i32,
     partition_epoch: i32,
     now_ms: i64,
-    /// The latest value of each key that was ever written; `None` if it was deleted.
-    expected: BTreeMap<u8, Option<String>>,
+    /// All records that were written and not aborted.
+    written: Vec<Written>,
+}
+
+struct Written {
+    offset: Offset,
+    key: u8,
+    value: Option<String>,
+    /// The producer whose marker the record still waits for.
+    open: Option<i64>,
 }
 
 impl World {
@@ -85,7 +91,7 @@ impl World {
             leader_epoch: 0,
             partition_epoch: 0,
             now_ms: 1_000_000,
-            expected: BTreeMap::new(),
+            written: Vec::new(),
         };
         world.show();
         world
@@ -105,12 +111,29 @@ impl World {
         }
     }
 
-    async fn write(&mut self, key: u8, value: Option<String>) {
+    async fn write(&mut self, key: u8, value: Option<String>, producer: Option<i64>) {
         let mut builder = BatchBuilder::new();
         builder.append(1_000, Some(&[key]), value.as_ref().map(String::as_bytes), &[]);
-        let batch = ValidBatches::from_client(builder.build().unwrap()).unwrap();
-        self.replicas[self.leader].partition.append(&batch, 1).unwrap();
-        self.expected.insert(key, value);
+        let leader = &self.replicas[self.leader].partition;
+        let outcome = match producer.map(ProducerId) {
+            None => leader.append(&ValidBatches::from_client(builder.build().unwrap()).unwrap(), 1),
+            Some(id) => {
+                let batch = builder.producer(id, ProducerEpoch(0), -1).transactional().build().unwrap();
+                let guard = leader.transaction_guard(id, ProducerEpoch(0)).unwrap();
+                leader.append_transactional(&ValidBatches::from_broker(batch).unwrap(), 1, LeaderEpoch::NONE, guard)
+            }
+        };
+        self.written.push(Written { offset: outcome.unwrap().appended.base_offset, key, value, open: producer });
+        self.replicate().await;
+    }
+
+    async fn end(&mut self, producer: i64, outcome: Outcome) {
+        self.replicas[self.leader].partition.append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
+        self.written.retain_mut(|one| one.open.take_if(|id| *id == producer).is_none() || outcome == Outcome::Commit);
+        self.replicate().await;
+    }
+
+    async fn replicate(&self) {
         // The second round tells the followers that the record is committed.
         for _ in 0..2 {
             for replica in self.in_sync.iter().filter(|replica| **replica != self.leader) {
@@ -136,47 +159,56 @@ impl World {
 
     fn compact(&mut self, replica: usize, later_ms: i64) {
         self.now_ms += later_ms;
-        let partition = &self.replicas[replica].partition;
-        {
-            let mut state = partition.lock_state();
-            let log = state.log.as_mut().unwrap();
-            while let Some(task) = log.begin_flush() {
-                let synced = task.sync();
-                log.end_flush(&task, &synced);
-            }
-        }
-        partition.compact(self.now_ms, 1 << 10, &mut |_| true).unwrap();
+        self.replicas[replica].compact(self.now_ms);
     }
 
-    /// Compares what consumers of this replica find with the map.
-    fn check(&self, replica: usize) {
+    /// Reads a replica as a read_committed consumer does. Returns the latest values, and the offsets of all records
+    /// and markers, the aborted ones included.
+    fn read(&self, replica: usize) -> (BTreeMap<u8, Option<String>>, Vec<i64>) {
         let status = self.replicas[replica].partition.status();
-        let (mut next, mut found) = (status.log_start, BTreeMap::new());
-        while next < status.high_watermark {
-            let chunk = {
-                let state = self.replicas[replica].partition.lock_state();
-                state.log.as_ref().unwrap().reader().read(next, 1 << 20, status.high_watermark, true).unwrap()
-            };
-            for batch in batches(&chunk.bytes).map(Result::unwrap) {
-                for record in Records::open(batch.of(&chunk.bytes), 1 << 10).unwrap().iter().map(Result::unwrap) {
+        let state = self.replicas[replica].partition.lock_state();
+        let log = state.log.as_ref().unwrap();
+        let (mut next, mut found, mut offsets) = (status.log_start, BTreeMap::new(), Vec::new());
+        while next < status.last_stable {
+            // Each read returns one batch.
+            let chunk = log.reader().read(next, 1, status.last_stable, true).unwrap();
+            let chunk = log.aborted().add_to(chunk, Reach::Disk).unwrap();
+            let Some(batch) = batches(&chunk.bytes).next().map(Result::unwrap) else { break };
+            for record in Records::open(batch.of(&chunk.bytes), 1 << 10).unwrap().iter().map(Result::unwrap) {
+                offsets.push(record.offset.0);
+                if chunk.aborted.is_empty() && !batch.header.is_control() {
                     let value = record.value.map(|value| String::from_utf8(value.to_vec()).unwrap());
                     found.insert(record.key.unwrap()[0], value);
                 }
-                next = batch.header.end_offset();
             }
+            next = batch.header.end_offset();
         }
+        (found, offsets)
+    }
+
+    fn check(&self, replica: usize) {
+        let status = self.replicas[replica].partition.status();
+        let first_open = self.written.iter().find(|one| one.open.is_some()).map(|one| one.offset);
+        assert_eq!(status.last_stable, first_open.unwrap_or(status.high_watermark), "broker {}", replica + 1);
+        let stable = self.written.iter().take_while(|one| one.open.is_none());
+        let expected = stable.map(|one| (one.key, one.value.clone())).collect();
+        let (found, _) = self.read(replica);
         let there = |map: &BTreeMap<u8, Option<String>>| -> BTreeMap<u8, String> {
             map.iter().filter_map(|(key, value)| Some((*key, value.clone()?))).collect()
         };
-        assert_eq!(there(&found), there(&self.expected), "broker {}", replica + 1);
+        assert_eq!(there(&found), there(&expected), "broker {}", replica + 1);
     }
 
     async fn step(&mut self, number: usize, event: Event) {
         match event {
             // A topic takes records while two of its three replicas are in sync.
-            Event::Put(_) | Event::Delete(_) if self.in_sync.len() < 2 => {}
-            Event::Put(key) => self.write(key, Some(format!("{number}"))).await,
-            Event::Delete(key) => self.write(key, None).await,
+            Event::Put(_) | Event::Delete(_) | Event::Send(..) | Event::End(..) if self.in_sync.len() < 2 => {}
+            Event::Put(key) => self.write(key, Some(format!("{number}")), None).await,
+            Event::Delete(key) => self.write(key, None, None).await,
+            Event::Send(producer, key, deletes) => {
+                self.write(key, (!deletes).then(|| format!("{number}")), Some(producer)).await
+            }
+            Event::End(producer, outcome) => self.end(producer, outcome).await,
             Event::Stop(replica) if replica != self.leader => {
                 self.in_sync.remove(&replica);
                 self.show();
@@ -229,7 +261,32 @@ async fn live(events: Vec<Event>) {
 #[tokio::test]
 async fn a_replica_that_was_removed_and_comes_back_copies_the_log_anew() {
     use Event::*;
-    live(vec![Put(2), Stop(1), Delete(2), Put(0), Remove(1), Compact(0, 0), Compact(2, 0), Put(0), Put(0)]).await;
+    let round = [Put(0), Put(0), Compact(0, RETENTION_MS), Compact(2, 0)];
+    live([&[Put(2), Stop(1), Delete(2), Remove(1)][..], &round, &round, &round].concat()).await;
+}
+
+#[tokio::test]
+async fn aborted_records_go_but_markers_wait_for_an_absent_replica() {
+    use Event::*;
+    async fn compact_often(world: &mut World) -> Vec<i64> {
+        for number in 0..35 {
+            for event in [Put(0), Compact(0, RETENTION_MS), Compact(1, 0), Compact(2, 0)] {
+                world.step(number, event).await;
+            }
+        }
+        world.read(0).1.into_iter().filter(|offset| *offset < 10).collect()
+    }
+    let mut world = World::new();
+    // Compaction keeps the last batch of each segment, so the markers must lie inside of one.
+    world.replicas[0].make_compacted(700, RETENTION_MS);
+    let first = [Put(2), Send(0, 2, true), Send(1, 1, false), Stop(2), End(0, Outcome::Abort), End(1, Outcome::Commit)];
+    let second = [Send(1, 1, false), End(1, Outcome::Commit), Send(0, 1, false), End(0, Outcome::Abort), Put(0)];
+    for (number, event) in first.into_iter().chain(second).enumerate() {
+        world.step(number, event).await;
+    }
+    assert_eq!(compact_often(&mut world).await, [0, 3, 4, 5, 6, 8]);
+    world.fetch(2, usize::MAX).await;
+    assert_eq!(compact_often(&mut world).await, [0, 5, 6, 8], "each producer's last marker stays");
 }
 
 proptest! {

@@ -1,0 +1,85 @@
+//! Rebuilds the offsets of all groups from the records of their partition. Reads nothing itself.
+
+use super::committed::Offsets;
+use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
+use crate::group::error::OffsetRecordError;
+use crate::group::names::Names;
+use crate::ids::{Offset, ProducerId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The groups that have offsets in each producer's open transaction.
+#[derive(Debug, Default)]
+pub struct OpenTransactions(BTreeMap<ProducerId, BTreeSet<Arc<str>>>);
+
+impl OpenTransactions {
+    pub fn add(&mut self, producer: ProducerId, group: Arc<str>) {
+        self.0.entry(producer).or_default().insert(group);
+    }
+
+    /// Removes and returns the producers and groups that `end` concerns.
+    pub fn take(&mut self, end: &TransactionEnd) -> Vec<(ProducerId, Arc<str>)> {
+        let ended = match end.producer {
+            Some(producer) => self.0.remove_entry(&producer).into_iter().collect(),
+            None => std::mem::take(&mut self.0),
+        };
+        ended.into_iter().flat_map(|(id, groups)| groups.into_iter().map(move |group| (id, group))).collect()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// All offsets of one partition.
+#[derive(Debug, Default)]
+pub struct LoadedOffsets {
+    pub groups: BTreeMap<String, Offsets>,
+    pub transactions: OpenTransactions,
+    /// The log is read up to this offset.
+    pub end: Offset,
+}
+
+impl LoadedOffsets {
+    /// Applies the batches that were read at `self.end`. Returns the offset after the last one.
+    pub fn apply_chunk(&mut self, chunk: &[u8], names: &Names) -> Result<Option<Offset>, OffsetRecordError> {
+        let skipped = |at: Offset, error| tracing::warn!(%at, %error, "skipping an unreadable offset record");
+        // Most records are for the same topic as the record before.
+        let mut topic: Arc<str> = Arc::default();
+        records::visit_chunk(chunk, skipped, |entry| {
+            let (at, KeyRead { group, topic: name, partition }, value, producer) = match entry {
+                Entry::Marker(end) => return self.end_transaction(&end),
+                // The batch that contains the log start may begin before it.
+                Entry::Offset { at, .. } if at < self.end => return,
+                Entry::Offset { at, key, value, producer } => (at, key, value, producer),
+            };
+            let offsets = match self.groups.get_mut(group) {
+                Some(offsets) => offsets,
+                None if value.is_none() => return,
+                None => self.groups.entry(group.to_string()).or_default(),
+            };
+            if *topic != *name {
+                topic = names.share(name);
+            }
+            if let Some(producer) = producer {
+                let key = OffsetKey { group: names.share(group), topic: topic.clone(), partition };
+                self.transactions.add(producer, key.group.clone());
+                return offsets.add_undecided(producer, at, OffsetRecord { key, value }, at);
+            }
+            offsets.apply(at, &topic, partition, value);
+            if offsets.is_empty() {
+                self.groups.remove(group);
+            }
+        })
+    }
+
+    pub fn end_transaction(&mut self, end: &TransactionEnd) {
+        for (producer, group) in self.transactions.take(end) {
+            let Some(offsets) = self.groups.get_mut(&*group) else { continue };
+            offsets.decide(producer, end.at, end.outcome);
+            if offsets.is_empty() {
+                self.groups.remove(&*group);
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! TxnOffsetCommit: checks the offsets, has the transaction verified, and hands both to the group's coordinator.
+
+use super::offsets::check_offset;
+use crate::group::error::GroupError;
+use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
+use crate::ids::{ProducerEpoch, ProducerId};
+use crate::kafka::context::RequestContext;
+use crate::kafka::errors;
+use crate::kafka::handlers::transactions::codes;
+use crate::metadata::group_partition::OFFSETS_TOPIC;
+use crate::platform::clock;
+use crate::transaction::types::{PartitionName, Producer, Verification};
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+
+/// From this version on, clients try again while the coordinator is loading (KAFKA-7296).
+const KNOWS_LOADING: i16 = 2;
+/// From this version on, the request itself adds the offsets partition to the transaction (KIP-890).
+const ADDS_PARTITION: i16 = 5;
+/// Verifications of one request. Another one is needed if a marker of the producer's previous transaction came between.
+const VERIFICATIONS_MAX: usize = 3;
+
+pub async fn handle(context: &RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let (image, now_ms) = (context.services.quorum.image(), clock::wall_ms());
+    let mut commit = OffsetCommit {
+        group: request.group_id.to_string(),
+        member: request.member_id.to_string(),
+        instance: request.group_instance_id.as_ref().map(ToString::to_string),
+        generation: request.generation_id,
+        knows_epochs: true,
+        offsets: Vec::new(),
+    };
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut rows = Vec::with_capacity(topic.partitions.len());
+        for wanted in topic.partitions {
+            let partition = wanted.partition_index;
+            let metadata = wanted.committed_metadata.as_deref().unwrap_or_default();
+            let checked = check_offset(context, &image, &topic.name, partition, metadata);
+            if checked.is_ok() {
+                let committed = Committed {
+                    offset: wanted.committed_offset,
+                    leader_epoch: wanted.committed_leader_epoch,
+                    metadata: metadata.into(),
+                    commit_ms: now_ms,
+                    expire_ms: None,
+                };
+                commit.offsets.push(OffsetWrite { topic: topic.name.to_string(), partition, committed });
+            }
+            let row = TxnOffsetCommitResponsePartition::default().with_partition_index(partition);
+            rows.push(row.with_error_code(checked.err().as_ref().map_or(0, errors::group)));
+        }
+        topics.push(TxnOffsetCommitResponseTopic::default().with_name(topic.name).with_partitions(rows));
+    }
+    let producer = Producer { id: ProducerId(request.producer_id.0), epoch: ProducerEpoch(request.producer_epoch) };
+    if !commit.offsets.is_empty()
+        && let Err(code) = verify_and_commit(context, &request.transactional_id, producer, &commit).await
+    {
+        let rows = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        rows.filter(|row| row.error_code == 0).for_each(|row| row.error_code = code);
+    }
+    TxnOffsetCommitResponse::default().with_topics(topics)
+}
+
+/// Fails with the error code for all offsets.
+async fn verify_and_commit(
+    context: &RequestContext,
+    transactional_id: &str,
+    producer: Producer,
+    commit: &OffsetCommit,
+) -> Result<(), i16> {
+    let (services, version) = (&context.services, context.version);
+    let code = |error| match error {
+        GroupError::Loading if version < KNOWS_LOADING => errors::group(&GroupError::NotAvailable),
+        error => errors::group(&error),
+    };
+    for _ in 0..VERIFICATIONS_MAX {
+        let place = services.groups.transaction_place(&commit.group, producer.id, producer.epoch).map_err(code)?;
+        if let Some(partition) = place.partition_to_verify() {
+            let verification = Verification {
+                transactional_id: transactional_id.to_string(),
+                producer,
+                partitions: vec![PartitionName { topic: OFFSETS_TOPIC.into(), partition }],
+                adds: version >= ADDS_PARTITION,
+            };
+            let verified = services.transactions.verify(verification).await.pop();
+            let verified = verified.ok_or_else(|| code(GroupError::NotAvailable))?;
+            verified.map_err(|error| codes::for_offset_commit(&error, version).code())?;
+        }
+        match services.groups.commit_offsets_in(place, commit).await {
+            Err(GroupError::TransactionEnded) => {}
+            outcome => return outcome.map_err(code),
+        }
+    }
+    Err(code(GroupError::NotAvailable))
+}
