@@ -138,7 +138,7 @@ async fn a_damaged_replica_is_repaired_from_a_compacted_one_before_it_is_compact
         wait_for_records(node, count);
     }
     // The first segment loses all batches but one. No CRC shows that.
-    cluster.dev(&["stop", "3"]).assert_ok("dev stop");
+    cluster.kill(3);
     let path = folder_of(&cluster, 3, "t").join("00000000000000000000.log");
     let bytes = std::fs::read(&path).expect("a segment");
     let first = 12 + u32::from_be_bytes(bytes[8..12].try_into().expect("four bytes")) as usize;

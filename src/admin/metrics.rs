@@ -131,6 +131,7 @@ fn write_node(page: &Page, local_partitions: &LocalPartitions) {
     page.set(&names::SCRUBBED_BYTES, gauges.scrubbed_bytes());
     page.set(&names::COMPACTION_DUE, gauges.compaction_due() as u64);
     page.set(&names::COMPACTIONS, gauges.compactions());
+    page.set(&names::COMPACTION_FAILURES, gauges.compaction_failures());
     page.set(&names::COMPACTED_BYTES, gauges.compacted_bytes());
     page.set(&names::DAMAGE_FOUND, gauges.damage_found());
     super::log_folders::write_metrics(page, local_partitions.folders());

@@ -145,7 +145,7 @@ impl SegmentCheck<'_> {
         let size = self.segment.size();
         let Start { mut position, offset: mut next } = start;
         if size == 0 {
-            return Ok(CheckEnd::Until(0, self.end));
+            return Ok(self.end_of_file(next));
         }
         let file = self.segment.log.open_again()?;
         let mut window = FileWindow::without_caching(&file, size);
@@ -164,7 +164,17 @@ impl SegmentCheck<'_> {
                 }
             }
         }
-        Ok(if position < size { CheckEnd::Until(position, next) } else { CheckEnd::Until(size, self.end) })
+        Ok(if position < size { CheckEnd::Until(position, next) } else { self.end_of_file(next) })
+    }
+
+    /// Checks that a closed segment, whose batches end at `next`, reaches up to the next segment.
+    fn end_of_file(&self, next: Offset) -> CheckEnd {
+        let (size, end) = (self.segment.size(), self.end);
+        if self.is_active || next >= end.min(self.upper) {
+            return CheckEnd::Until(size, end);
+        }
+        let reason = format!("a segment ends at offset {next}, but the next one begins at {end}");
+        CheckEnd::Damage(Damage { from: next, to: end, reason }, size)
     }
 
     /// Returns the place of the batch behind the one that ends at `next`.

@@ -3,7 +3,7 @@
 //! The batch is made anew from its own bytes: each record that stays keeps its bytes, headers included, and the batch
 //! keeps its offsets, its leader epoch and its producer. So a batch may have fewer records than offsets, or none.
 
-use super::batch::{BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TimestampType};
+use super::batch::{BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, TimestampType};
 use super::builder::assemble;
 use super::codec;
 use super::compression::Compression;
@@ -26,8 +26,8 @@ pub enum Retained {
 /// Removes the records of one whole batch for which `keeps` returns false. Decompresses at most `decompressed_max`
 /// bytes, and compresses the rest with the same codec.
 ///
-/// `horizon_ms` is the time after which tombstones may be removed. The batch takes it over if a tombstone stays, unless
-/// the batch has such a time already (KIP-534).
+/// `horizon_ms` is the time after which tombstones may be removed. The batch takes it over if a tombstone or a
+/// marker stays, unless the batch has such a time already (KIP-534).
 pub fn retain(
     batch: &[u8],
     decompressed_max: usize,
@@ -57,7 +57,7 @@ pub fn retain(
     if count == 0 {
         return Ok(Retained::Nothing);
     }
-    let horizon_ms = horizon_ms.filter(|_| has_tombstone && !header.has_delete_horizon());
+    let horizon_ms = horizon_ms.filter(|_| (has_tombstone || header.is_control()) && !header.has_delete_horizon());
     if rest.is_none() && horizon_ms.is_none() {
         return Ok(Retained::Unchanged);
     }
@@ -80,9 +80,9 @@ pub fn retain(
 }
 
 /// Returns a batch without records in the place of the one with this header. It still tells the offsets, the leader
-/// epoch, and the producer's last sequence.
+/// epoch, and the producer's last sequence. It is no part of a transaction any more, so it needs no marker.
 pub fn without_records(header: &BatchHeader) -> Bytes {
-    let attributes = header.attributes & !(COMPRESSION_BITS | DELETE_HORIZON_BIT);
+    let attributes = header.attributes & !(COMPRESSION_BITS | DELETE_HORIZON_BIT | TRANSACTIONAL_BIT);
     // The base timestamp may have been a delete horizon.
     let base_timestamp_ms = header.max_timestamp_ms;
     let empty = BatchHeader { record_count: 0, attributes, base_timestamp_ms, ..*header };

@@ -16,7 +16,7 @@ use crate::metadata::image::config_layers::ConfigLayers;
 use crate::platform::clock;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -52,7 +52,7 @@ impl Settings {
         let threads = number("log.cleaner.threads");
         let rate: f64 = layers.text("log.cleaner.io.max.bytes.per.second").parse().unwrap_or(f64::MAX);
         Settings {
-            is_enabled: layers.boolean("log.cleaner.enable"),
+            is_enabled: layers.boolean("log.cleaner.enable") && threads > 0,
             threads,
             backoff: Duration::from_millis(number("log.cleaner.backoff.ms").max(10) as u64),
             map_bytes_max: (number("log.cleaner.dedupe.buffer.size") / threads.max(1)).max(MAP_BYTES_MIN),
@@ -78,17 +78,19 @@ fn release(version: &str) -> Option<(u64, u64)> {
 /// Limits how fast all passes together read and write.
 struct Limit {
     bucket: Mutex<TokenBucket>,
-    /// Set when the task ends.
+    /// A new rate applies to the passes that are under way too.
+    bytes_per_second: AtomicI64,
+    /// Set while compaction is turned off, and when the task ends.
     is_stopped: AtomicBool,
 }
 
 impl Limit {
     /// Takes the bytes that a pass has just read or written, and sleeps if there were too many. Returns false once the
     /// pass must end.
-    fn take(&self, bytes: u64, bytes_per_second: i64) -> bool {
+    fn take(&self, bytes: u64) -> bool {
         self.bucket.lock().take(usize::try_from(bytes).unwrap_or(usize::MAX));
         while !self.is_stopped.load(Ordering::Relaxed) {
-            let until = self.bucket.lock().wait(bytes_per_second, clock::now());
+            let until = self.bucket.lock().wait(self.bytes_per_second.load(Ordering::Relaxed), clock::now());
             let Some(until) = until else { return true };
             std::thread::sleep(until.saturating_duration_since(clock::now()).min(SLEEP_MAX));
         }
@@ -106,7 +108,11 @@ impl Drop for StopsPasses {
 }
 
 pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
-    let limit = Limit { bucket: Mutex::new(TokenBucket::new(clock::now())), is_stopped: AtomicBool::new(false) };
+    let limit = Limit {
+        bucket: Mutex::new(TokenBucket::new(clock::now())),
+        bytes_per_second: AtomicI64::new(i64::MAX),
+        is_stopped: AtomicBool::new(false),
+    };
     let limit = StopsPasses(Arc::new(limit));
     let mut passes: JoinSet<(TopicPartition, Option<Duration>)> = JoinSet::new();
     // Logs with a pass under way, and those that rest after an error until that time.
@@ -117,6 +123,8 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
     loop {
         let image = registry.node.image.load_full();
         let settings = Settings::of(&registry, &image);
+        limit.0.bytes_per_second.store(settings.bytes_per_second, Ordering::Relaxed);
+        limit.0.is_stopped.store(!settings.is_enabled, Ordering::Relaxed);
         let old_before = std::mem::replace(&mut old, old_brokers(&image));
         if !old.is_empty() && old != old_before {
             tracing::info!(
@@ -136,15 +144,20 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
             for partition in waiting.drain(..count).filter_map(|partition| partition.upgrade()) {
                 busy.insert(partition.id, None);
                 let (limit, node) = (limit.0.clone(), registry.node.clone());
-                let (map_bytes_max, rate) = (settings.map_bytes_max, settings.bytes_per_second);
+                let map_bytes_max = settings.map_bytes_max;
                 passes.spawn_blocking(move || {
                     let mut unpaid = 0;
                     let mut pace = |bytes| {
                         node.gauges.compacted(bytes);
                         unpaid += bytes;
-                        unpaid < PACE_BYTES || limit.take(std::mem::take(&mut unpaid), rate)
+                        unpaid < PACE_BYTES || limit.take(std::mem::take(&mut unpaid))
                     };
                     let outcome = partition.compact(clock::wall_ms(), map_bytes_max, &mut pace);
+                    // Without this, passes over small logs would never be throttled.
+                    limit.take(unpaid);
+                    if matches!(outcome, Err(CompactionError::Damaged(_) | CompactionError::Disk(_))) {
+                        node.gauges.compaction_failed();
+                    }
                     (partition.id, rest_after(&partition, outcome))
                 });
             }

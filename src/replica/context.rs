@@ -38,6 +38,8 @@ pub(super) struct ReplicaContext {
     holding_ready: AtomicUsize,
     /// Notified when the last of these copies has been reported.
     pub ready_released: Notify,
+    /// Notified when a topic's policy gains `delete`, so that retention does not wait for its next check.
+    pub retention_due: Notify,
 }
 
 impl ReplicaContext {
@@ -61,6 +63,7 @@ impl ReplicaContext {
             high_watermarks_moved: AtomicBool::new(false),
             holding_ready: AtomicUsize::new(0),
             ready_released: Notify::new(),
+            retention_due: Notify::new(),
         })
     }
 

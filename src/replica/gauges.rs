@@ -13,6 +13,7 @@ pub struct Gauges {
     scrubbed_bytes: AtomicU64,
     compaction_due: AtomicUsize,
     compactions: AtomicU64,
+    compaction_failures: AtomicU64,
     compacted_bytes: AtomicU64,
 }
 
@@ -67,6 +68,11 @@ impl Gauges {
         self.compactions.load(Ordering::Relaxed)
     }
 
+    /// Passes that met damage or a disk error since the process started.
+    pub fn compaction_failures(&self) -> u64 {
+        self.compaction_failures.load(Ordering::Relaxed)
+    }
+
     /// Bytes that compaction has read and written since the process started.
     pub fn compacted_bytes(&self) -> u64 {
         self.compacted_bytes.load(Ordering::Relaxed)
@@ -78,6 +84,10 @@ impl Gauges {
 
     pub(super) fn compaction_ended(&self) {
         self.compactions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn compaction_failed(&self) {
+        self.compaction_failures.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn compacted(&self, bytes: u64) {

@@ -50,7 +50,8 @@ pub(super) async fn checkpoint(registry: Arc<PartitionRegistry>) {
 /// Applies retention to one log at a time, away from the threads that serve requests.
 pub(super) async fn retention(registry: Arc<PartitionRegistry>) {
     loop {
-        tokio::time::sleep(registry.node.config.retention_check_interval).await;
+        let interval = registry.node.config.retention_check_interval;
+        let _due_either_way = tokio::time::timeout(interval, registry.node.retention_due.notified()).await;
         let registry = registry.clone();
         let _done_or_logged = tokio::task::spawn_blocking(move || {
             let grace_ms = registry.node.config.stray_retention_ms;

@@ -84,6 +84,8 @@ pub static COMPACTION_DUE: Metric =
     gauge("highwater_compaction_due_replicas", "replicas", "Replicas on this node whose logs wait for compaction.");
 pub static COMPACTIONS: Metric =
     counter("highwater_compactions_total", "passes", "Passes of compaction that were finished on this node.");
+pub static COMPACTION_FAILURES: Metric =
+    counter("highwater_compaction_failures_total", "passes", "Passes of compaction that met damage or a disk error.");
 pub static COMPACTED_BYTES: Metric =
     counter("highwater_compaction_bytes_total", "bytes", "Read and written by compaction on this node.");
 
@@ -295,6 +297,7 @@ pub static ALL: [&Metric; 57] = [
     &DAMAGE_FOUND,
     &COMPACTION_DUE,
     &COMPACTIONS,
+    &COMPACTION_FAILURES,
     &COMPACTED_BYTES,
     &LOG_FOLDER_OFFLINE,
     &LOG_FOLDER_FULL,

@@ -25,11 +25,13 @@
 //! | `pass` | one pass: reads and writes, without the log's lock |
 //! | `key_map` | the newest offset of each key, in a bounded memory |
 //! | `survivors` | decides which records and batches stay |
+//! | `aborted` | the batches of aborted transactions |
 //! | `source`, `output` | reading checked batches; writing new segments |
 //! | `swap` | new files take the place of old ones, whatever a crash interrupts |
 //! | `state` | what the log remembers of its compaction |
 //! | `error` | the reasons for which a pass ends early |
 
+mod aborted;
 pub mod error;
 mod key_map;
 mod output;

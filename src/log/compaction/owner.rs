@@ -11,12 +11,12 @@ use crate::platform::threads;
 use crate::records::validate::ValidBatches;
 use crate::wire::compaction::LeaderCompaction;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 impl PartitionLog {
-    /// Returns the part of the log that may be compacted: closed segments below the high watermark, as far as they are
-    /// durable. `None` if there is none, if the topic is not compacted, or while damage waits for its repair.
+    /// Returns the part of the log that may be compacted: closed segments below the last stable offset, as far as they
+    /// are durable. `None` if there is none, if the topic is not compacted, or while damage waits for its repair.
     ///
     /// [`Compactable::dirtiness`] tells whether the log is due, and [`Compactable::begin_pass`] compacts it. At most
     /// one pass of a log may be under way.
@@ -25,9 +25,8 @@ impl PartitionLog {
             return None;
         }
         let unsynced = self.unsynced.iter().map(|rolled| rolled.segment.base).min().unwrap_or(self.log_end);
-        let end = high_watermark.min(self.durable_end).min(unsynced);
+        let end = self.last_stable(high_watermark).min(self.durable_end).min(unsynced);
         let closed = self.segments[1..].partition_point(|next| next.base <= end);
-        let last_markers = self.producers.iter().map(|(id, _)| Offset(self.producers.markers_end(id).0 - 1));
         (closed > 0).then(|| Compactable {
             view: self.published.view(),
             closed,
@@ -37,7 +36,9 @@ impl PartitionLog {
             file: Arc::downgrade(&self.compaction),
             published: self.published.clone(),
             version: self.version(),
-            last_of_producers: self.producers.last_offsets().chain(last_markers).collect(),
+            last_of_producers: self.producers.last_offsets().collect(),
+            epoch_markers: self.producer_states().iter().map(|one| ((one.id, one.epoch), OnceLock::new())).collect(),
+            aborted: self.aborted(),
         })
     }
 
@@ -80,7 +81,12 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// What this log remembers of its compaction.
+    /// Tells whether the active segment of a compacted log must be rolled, so that its records are compacted in time.
+    pub fn must_roll_for_compaction(&self, now_ms: i64) -> bool {
+        self.config.compact && self.is_old(now_ms)
+    }
+
+    /// Returns the progress of this log's compaction.
     pub fn compaction(&self) -> CompactionState {
         self.compaction.state()
     }
@@ -100,7 +106,7 @@ impl PartitionLog {
             next = header.end_offset();
         }
         let mut to = CompactionState::default();
-        if last_gap > self.gaps_end && last_gap <= gaps_end {
+        if last_gap > Offset::ZERO && last_gap <= gaps_end && gaps_end > self.gaps_end {
             to.gaps_end = gaps_end;
         }
         let own = self.compaction();

@@ -4,35 +4,38 @@
 //! The order matters. When a tombstone gets its horizon, or goes, the values that it deletes are gone from all segments
 //! before it. So a group is rewritten only after the swap of the one before.
 
+use super::aborted::AbortedBatches;
 use super::error::CompactionError;
 use super::key_map::KeyMap;
 use super::output::{Destination, NewSegment, SegmentWriter};
 use super::plan::{self, ClosedSegment, Dirtiness};
 use super::source::{Pace, visit_batches};
 use super::state::{CompactionFile, CompactionState};
-use super::survivors::{DECOMPRESSED_BYTES_MAX, Fate, Rules, Survivors, counts};
+use super::survivors::{DECOMPRESSED_BYTES_MAX, Fate, Rules, Survivors};
 use super::swap::Swap;
-use crate::ids::Offset;
+use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::log::config::LogConfig;
+use crate::log::error::ReadError;
 use crate::log::folder::context::Context;
 use crate::log::segment::{SEGMENT_BYTES_MAX, Segment};
+use crate::log::transactions::reader::AbortedReader;
 use crate::log::view::{Published, View};
 use crate::platform::{disk, random};
 use crate::records::batch::BatchHeader;
 use crate::records::record::Records;
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::vec;
 
 /// The part of a log that may be compacted, as it is at one moment.
 pub struct Compactable {
     pub(super) view: Arc<View>,
-    /// Number of closed segments that are committed and durable.
+    /// Number of closed segments that are durable, and below the last stable offset.
     pub(super) closed: usize,
     pub(super) context: Arc<Context>,
     pub(super) folder: Arc<Path>,
@@ -42,8 +45,11 @@ pub struct Compactable {
     /// Shows which segments retention has removed meanwhile.
     pub(super) published: Arc<Published>,
     pub(super) version: LogVersion,
-    /// The last record and the last marker of each active producer. Their batches tell its sequence and epoch.
+    /// The last offset of each active producer. The batch that has it tells the producer's sequence and epoch.
     pub(super) last_of_producers: HashSet<Offset>,
+    /// The first marker in each active producer's epoch, once the pass has met it. No other batch may tell that epoch.
+    pub(super) epoch_markers: HashMap<(ProducerId, ProducerEpoch), OnceLock<Offset>>,
+    pub(super) aborted: AbortedReader,
 }
 
 /// Tells whether closed segments have changed.
@@ -108,7 +114,7 @@ impl Compactable {
         tombstones_needed_from: Offset,
         pace: Pace<'_>,
     ) -> Result<Option<Pass>, CompactionError> {
-        let clean_end = self.file()?.state().clean_end;
+        let CompactionState { clean_end, gaps_end, .. } = self.file()?.state();
         let mut segments = self.old_enough(now_ms)?;
         let dirty = segments.partition_point(|segment| segment.end <= clean_end);
         let Some(last) = segments.last().filter(|_| dirty < segments.len()) else { return Ok(None) };
@@ -119,7 +125,12 @@ impl Compactable {
             if self.is_removed(segment.base) {
                 continue;
             }
+            let aborted = self.aborted_in(segment)?;
             let flow = visit_batches(&self.view, index, &mut self.unless_closed(pace), |header, batch, _| {
+                // An aborted transaction replaces no value and deletes none.
+                if header.is_control() || aborted.contains(header) {
+                    return Ok(ControlFlow::Continue(()));
+                }
                 Ok(match note_keys(&mut newest, header, batch, clean_end) {
                     None => ControlFlow::Continue(()),
                     Some(full_at) => {
@@ -135,7 +146,8 @@ impl Compactable {
         segments.retain(|segment| segment.base < covered_end);
         let groups = plan::groups(&segments, self.segment_bytes_max()).into_iter();
         let delete_retention_ms = self.config.delete_retention_ms;
-        let rules = Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from };
+        let compacted_end = clean_end.max(gaps_end);
+        let rules = Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, compacted_end };
         let survivors = Survivors::new(newest, rules);
         Ok(Some(Pass { log: self, segments, groups, survivors, previous: None }))
     }
@@ -153,6 +165,14 @@ impl Compactable {
         let mut segments = facts.collect::<io::Result<Vec<_>>>()?;
         segments.truncate(plan::count_old_enough(&segments, &self.config, now_ms));
         Ok(segments)
+    }
+
+    fn aborted_in(&self, segment: &ClosedSegment) -> Result<AbortedBatches, CompactionError> {
+        let found = self.aborted.overlapping(segment.base..segment.end).map_err(|error| match error {
+            ReadError::Damaged(reason) => CompactionError::Disk(io::Error::other(reason)),
+            error => error.into(),
+        })?;
+        Ok(AbortedBatches::new(found.iter().map(|one| (one.producer, one.first_offset..one.marker_offset)).collect()))
     }
 
     /// Whether retention has removed the segment with this base offset.
@@ -185,7 +205,13 @@ impl Compactable {
     fn must_stay(&self, header: &BatchHeader, end: Offset) -> bool {
         let is_last_of_producer = header.has_producer() && self.last_of_producers.contains(&header.last_offset());
         let begins_epoch = self.view.epochs.starts_in(header.base_offset..header.end_offset());
-        header.end_offset() == end || is_last_of_producer || begins_epoch
+        header.end_offset() == end || is_last_of_producer || begins_epoch || self.is_epoch_marker(header)
+    }
+
+    fn is_epoch_marker(&self, header: &BatchHeader) -> bool {
+        let is_first = |first: &OnceLock<Offset>| *first.get_or_init(|| header.base_offset) == header.base_offset;
+        header.is_control()
+            && self.epoch_markers.get(&(header.producer_id, header.producer_epoch)).is_some_and(is_first)
     }
 
     /// Takes the log's folder offline after a failed write or sync, unless the error passes. The new files are not part
@@ -211,7 +237,7 @@ impl Compactable {
 
 /// Notes the keys of a batch's records from `from` on. If the map is full, returns the first offset without room.
 fn note_keys(newest: &mut KeyMap, header: &BatchHeader, batch: &[u8], from: Offset) -> Option<Offset> {
-    if !counts(header) || header.end_offset() <= from {
+    if header.end_offset() <= from {
         return None;
     }
     // A batch that cannot be read whole stays as it is, and replaces nothing.
@@ -256,12 +282,17 @@ impl Pass {
     /// Whether the pass would remove anything from this segment.
     fn changes(&mut self, index: usize, pace: Pace<'_>) -> Result<bool, CompactionError> {
         let (log, survivors, end) = (&self.log, &mut self.survivors, self.segments[index].end);
+        let (aborted, awaiting_marker) = (log.aborted_in(&self.segments[index])?, survivors.awaiting_marker.clone());
         let flow = visit_batches(&log.view, index, &mut log.unless_closed(pace), |header, batch, _| {
-            Ok(match survivors.judge(header, batch, log.must_stay(header, end)) {
+            Ok(match survivors.judge(header, batch, &aborted, log.must_stay(header, end)) {
                 Fate::Stays => ControlFlow::Continue(()),
                 Fate::Rewritten(_) | Fate::Removed => ControlFlow::Break(()),
             })
         })?;
+        if flow.is_break() {
+            // The rewrite judges this segment again from its beginning.
+            survivors.awaiting_marker = awaiting_marker;
+        }
         Ok(flow.is_break())
     }
 
@@ -300,8 +331,9 @@ impl Pass {
         let mut writer = log.written(SegmentWriter::begin(&destination, self.segments[group.start].base))?;
         let mut new = Vec::new();
         for index in group {
+            let aborted = log.aborted_in(&self.segments[index])?;
             let _whole = visit_batches(&log.view, index, &mut log.unless_closed(pace), |header, batch, pace| {
-                let batch = match survivors.judge(header, batch, log.must_stay(header, end)) {
+                let batch = match survivors.judge(header, batch, &aborted, log.must_stay(header, end)) {
                     Fate::Stays => Cow::Borrowed(batch),
                     Fate::Rewritten(bytes) => Cow::Owned(Vec::from(bytes)),
                     Fate::Removed => return Ok(ControlFlow::Continue(())),

@@ -45,6 +45,10 @@ pub fn visit_batches(
         position += header.size() as u64;
         next = header.end_offset();
     }
+    // A file has lost its end, or the next file is missing. A rewrite would turn that loss into an ordinary gap.
+    if next < end && end > view.log_start {
+        return Err(damage_from(view, next, end));
+    }
     Ok(ControlFlow::Continue(()))
 }
 

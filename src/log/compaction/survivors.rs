@@ -1,11 +1,13 @@
 //! Decides which records and which batches survive a pass. Reads and writes nothing.
 
+use super::aborted::AbortedBatches;
 use super::key_map::KeyMap;
-use crate::ids::Offset;
+use crate::ids::{Offset, ProducerId};
 use crate::records::batch::BatchHeader;
 use crate::records::record::Record;
 use crate::records::retain::{Retained, retain, without_records};
 use bytes::Bytes;
+use std::collections::HashSet;
 
 /// The most that is decompressed of one batch: as much as a leader lets in.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -29,6 +31,8 @@ pub struct Rules {
     pub delete_retention_ms: i64,
     /// Tombstones from this offset on are kept for longer, because some replica may still have values that they delete.
     pub tombstones_needed_from: Offset,
+    /// Earlier passes have removed records only because of newer ones below this offset.
+    pub compacted_end: Offset,
 }
 
 /// The decisions of one pass.
@@ -36,46 +40,83 @@ pub struct Survivors {
     /// The newest offset of each key in the dirty part, as far as `covered_end`.
     newest: KeyMap,
     rules: Rules,
-    /// The end of the last batch that lost a tombstone.
+    /// A replica that is not compacted up to here may need a tombstone or a marker that this pass has removed.
     removed_tombstones_end: Offset,
     /// An older batch cannot be read, and may hold a value that some tombstone deletes. Without the tombstone the value
     /// would come back.
     keeps_tombstones: bool,
-}
-
-/// Whether the records of this batch count as written. An aborted transaction replaces no value and deletes none. As
-/// long as the log does not know which ones were aborted, none of them counts.
-pub fn counts(header: &BatchHeader) -> bool {
-    !header.is_control() && !header.is_transactional()
+    /// Producers with records since their last marker. A caller that judges batches twice restores this in between.
+    pub awaiting_marker: HashSet<ProducerId>,
 }
 
 impl Survivors {
     pub fn new(newest: KeyMap, rules: Rules) -> Survivors {
-        Survivors { newest, rules, removed_tombstones_end: Offset::ZERO, keeps_tombstones: false }
+        Survivors {
+            newest,
+            rules,
+            removed_tombstones_end: Offset::ZERO,
+            keeps_tombstones: false,
+            awaiting_marker: HashSet::new(),
+        }
     }
 
     pub fn covered_end(&self) -> Offset {
         self.rules.covered_end
     }
 
-    /// Below this offset, tombstones were removed.
+    /// Below this offset, tombstones or markers were removed.
     pub fn removed_tombstones_end(&self) -> Offset {
         self.removed_tombstones_end
     }
 
     /// Decides about one whole batch. Batches must come in their order. One that `must_stay` stays without records if
     /// none of them survives.
-    pub fn judge(&mut self, header: &BatchHeader, batch: &[u8], must_stay: bool) -> Fate {
-        let Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from } = self.rules;
-        if header.is_control() || header.base_offset >= covered_end {
+    pub fn judge(&mut self, header: &BatchHeader, batch: &[u8], aborted: &AbortedBatches, must_stay: bool) -> Fate {
+        if header.base_offset >= self.rules.covered_end {
             return Fate::Stays;
         }
-        let is_covered = counts(header) && header.end_offset() <= covered_end;
+        if header.is_control() {
+            return self.judge_marker(header, batch, must_stay);
+        }
+        if header.is_transactional() {
+            self.awaiting_marker.insert(header.producer_id);
+        }
+        if aborted.contains(header) { emptied(header, must_stay) } else { self.judge_records(header, batch, must_stay) }
+    }
+
+    /// A marker stays as long as any replica may have a record of its transaction. A copy that got the record from one
+    /// leader, and no marker from the next, would take the transaction for open or give it another outcome.
+    fn judge_marker(&mut self, header: &BatchHeader, batch: &[u8], must_stay: bool) -> Fate {
+        let Rules { now_ms, delete_retention_ms, tombstones_needed_from, compacted_end, .. } = self.rules;
+        if self.awaiting_marker.remove(&header.producer_id) {
+            return Fate::Stays;
+        }
+        // A consumer may have read the transaction's records just before they were removed. It gets time for the marker.
+        let Some(horizon_ms) = header.delete_horizon_ms() else {
+            return match retain(batch, DECOMPRESSED_BYTES_MAX, Some(now_ms.saturating_add(delete_retention_ms)), |_| {
+                true
+            }) {
+                Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
+                Ok(Retained::Unchanged | Retained::Nothing) | Err(_) => Fate::Stays,
+            };
+        };
+        // The records that replaced those of the transaction may lie far behind the marker.
+        let needed_until = compacted_end.max(header.end_offset());
+        if must_stay || now_ms < horizon_ms || needed_until > tombstones_needed_from {
+            return Fate::Stays;
+        }
+        self.removed_tombstones_end = self.removed_tombstones_end.max(needed_until);
+        Fate::Removed
+    }
+
+    fn judge_records(&mut self, header: &BatchHeader, batch: &[u8], must_stay: bool) -> Fate {
+        let Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, .. } = self.rules;
+        let is_covered = header.end_offset() <= covered_end;
         // The first pass that sees a tombstone says when it may go (KIP-534). This pass removes the values before it.
         let horizon_ms = is_covered.then(|| now_ms.saturating_add(delete_retention_ms));
         let is_over = header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
         let is_needed = self.keeps_tombstones || header.end_offset() > tombstones_needed_from;
-        let removes_tombstones = is_over && counts(header) && !is_needed;
+        let removes_tombstones = is_over && !is_needed;
         let mut has_removed_tombstone = false;
         let retained = retain(batch, DECOMPRESSED_BYTES_MAX, horizon_ms, |record| {
             let survives = self.survives(record, removes_tombstones);
@@ -88,9 +129,7 @@ impl Survivors {
         match retained {
             Ok(Retained::Unchanged) => Fate::Stays,
             Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
-            Ok(Retained::Nothing) if !must_stay => Fate::Removed,
-            Ok(Retained::Nothing) if header.record_count == 0 => Fate::Stays,
-            Ok(Retained::Nothing) => Fate::Rewritten(without_records(header)),
+            Ok(Retained::Nothing) => emptied(header, must_stay),
             // The CRC is good, so the client sent these bytes, and an older release let them in. No consumer can read
             // them either.
             Err(_) => {
@@ -109,6 +148,15 @@ impl Survivors {
         let Some(key) = record.key else { return false };
         let is_newest = self.newest.newest(key).is_none_or(|newest| newest <= record.offset);
         is_newest && (record.value.is_some() || !removes_tombstones)
+    }
+}
+
+/// Returns the fate of a batch of which no record survives.
+fn emptied(header: &BatchHeader, must_stay: bool) -> Fate {
+    match must_stay {
+        false => Fate::Removed,
+        true if header.record_count == 0 && !header.is_transactional() => Fate::Stays,
+        true => Fate::Rewritten(without_records(header)),
     }
 }
 
@@ -141,13 +189,22 @@ mod tests {
         newest.iter().for_each(|(key, offset)| assert!(map.note(key.as_bytes(), Offset(*offset))));
         let covered_end = Offset(covered_end);
         let tombstones_needed_from = Offset(TOMBSTONES_NEEDED_FROM);
-        Survivors::new(map, Rules { covered_end, now_ms, delete_retention_ms: DAY_MS, tombstones_needed_from })
+        Survivors::new(
+            map,
+            Rules {
+                covered_end,
+                now_ms,
+                delete_retention_ms: DAY_MS,
+                tombstones_needed_from,
+                compacted_end: covered_end,
+            },
+        )
     }
 
     /// Returns the keys that survive, with their offsets, and the batch as it is then.
     fn judge(survivors: &mut Survivors, batch: &Bytes, must_stay: bool) -> Option<(Vec<String>, Bytes)> {
         let header = BatchHeader::parse(batch).unwrap();
-        let bytes = match survivors.judge(&header, batch, must_stay) {
+        let bytes = match survivors.judge(&header, batch, &AbortedBatches::default(), must_stay) {
             Fate::Stays => batch.clone(),
             Fate::Rewritten(bytes) => bytes,
             Fate::Removed => return None,
@@ -184,7 +241,7 @@ mod tests {
         assert_eq!((left, horizon(&bytes)), (vec!["a@11".into(), "a@12".into(), "a@13".into()], None));
         let behind = batch(14, &["b=", "=1"]).build().unwrap();
         let header = BatchHeader::parse(&behind).unwrap();
-        assert_eq!(survivors.judge(&header, &behind, false), Fate::Stays);
+        assert_eq!(survivors.judge(&header, &behind, &AbortedBatches::default(), false), Fate::Stays);
     }
 
     #[test]
@@ -212,24 +269,24 @@ mod tests {
         unreadable[61] = 1;
         let header = BatchHeader::parse(&unreadable).unwrap();
         let mut survivors = rules(&[], 11, NOW_MS + DAY_MS);
-        assert_eq!(survivors.judge(&header, &unreadable, false), Fate::Stays);
+        assert_eq!(survivors.judge(&header, &unreadable, &AbortedBatches::default(), false), Fate::Stays);
         assert_eq!(judge(&mut survivors, &marked, false).unwrap().0, ["a@10"]);
     }
 
     #[test]
-    fn records_of_transactions_delete_nothing() {
+    fn a_marker_stays_until_no_replica_has_a_record_of_its_transaction() {
         let transactional = |builder: BatchBuilder| {
             builder.producer(ProducerId(1), ProducerEpoch(0), 0).transactional().build().unwrap()
         };
-        let records = transactional(batch(10, &["a=1", "b="]));
-        assert!(!counts(&BatchHeader::parse(&records).unwrap()));
-        let (left, bytes) = judge(&mut rules(&[("a", 20)], 30, NOW_MS), &records, false).unwrap();
-        assert_eq!(
-            (left, horizon(&bytes)),
-            (vec!["b@11".into()], None),
-            "a newer record outside of them replaces theirs"
-        );
         let marker = transactional(batch(12, &["a=1"]).control());
-        assert_eq!(judge(&mut rules(&[("a", 20)], 30, NOW_MS), &marker, false).unwrap().1, marker);
+        let mut first = rules(&[("a", 20)], 30, NOW_MS);
+        assert_eq!(judge(&mut first, &transactional(batch(10, &["a=1"])), false), None);
+        assert_eq!(judge(&mut first, &marker, false).unwrap().1, marker);
+        let (_, marked) = judge(&mut rules(&[], 30, NOW_MS), &marker, false).unwrap();
+        assert_eq!(horizon(&marked), Some(NOW_MS + DAY_MS));
+        let stays = |end, now_ms, must_stay| judge(&mut rules(&[], end, now_ms), &marked, must_stay).is_some();
+        assert!(stays(30, NOW_MS + DAY_MS - 1, false) && stays(30, NOW_MS + DAY_MS, true));
+        assert!(stays(TOMBSTONES_NEEDED_FROM + 1, NOW_MS + DAY_MS, false), "another replica is compacted less far");
+        assert!(!stays(30, NOW_MS + DAY_MS, false));
     }
 }

@@ -16,6 +16,11 @@ impl Partition {
 
     /// Returns how dirty the log is, if it is due for compaction. Waits for the disk.
     pub(in crate::replica) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
+        // Retention rolls the segments of quiet logs, but by itself it comes too seldom for a short max.compaction.lag.ms.
+        let must_roll = self.state.lock().log.as_ref().is_some_and(|log| log.must_roll_for_compaction(now_ms));
+        if must_roll {
+            self.apply_retention(now_ms)?;
+        }
         let (compactable, config) = {
             let state = self.state.lock();
             let Some(log) = state.log.as_ref().filter(|log| log.config().compact) else { return Ok(None) };

@@ -116,7 +116,11 @@ impl Partition {
     ) -> Option<Durability> {
         self.update(|state, actions| {
             let log = state.log.as_mut()?;
+            let had_retention = log.config().delete;
             log.set_config(log_config(config));
+            if log.config().delete && !had_retention {
+                self.node.retention_due.notify_one();
+            }
             let before = std::mem::replace(&mut state.durability, config.durability);
             let ends = ends_of(log, config.durability);
             if let (Role::Leader(leader), Some(view)) = (&mut state.role, image.partition(self.id)) {

@@ -279,14 +279,14 @@ async fn aborted_records_go_but_markers_wait_for_an_absent_replica() {
     let mut world = World::new();
     // Compaction keeps the last batch of each segment, so the markers must lie inside of one.
     world.replicas[0].make_compacted(700, RETENTION_MS);
-    let first = [Put(2), Send(0, 2, true), Send(1, 1, false), Stop(2), End(0, Outcome::Abort), End(1, Outcome::Commit)];
-    let second = [Send(1, 1, false), End(1, Outcome::Commit), Send(0, 1, false), End(0, Outcome::Abort), Put(0)];
+    let first = [End(0, Outcome::Abort), End(1, Outcome::Abort), Put(2), Send(0, 2, true), Send(1, 1, false), Stop(2)];
+    let second = [End(0, Outcome::Abort), End(1, Outcome::Commit), Send(1, 1, false), End(1, Outcome::Commit)];
     for (number, event) in first.into_iter().chain(second).enumerate() {
         world.step(number, event).await;
     }
-    assert_eq!(compact_often(&mut world).await, [0, 3, 4, 5, 6, 8]);
+    assert_eq!(compact_often(&mut world).await, [0, 1, 2, 5, 6, 7, 8]);
     world.fetch(2, usize::MAX).await;
-    assert_eq!(compact_often(&mut world).await, [0, 5, 6, 8], "each producer's last marker stays");
+    assert_eq!(compact_often(&mut world).await, [0, 1, 2, 7, 8], "the first two markers tell the epochs");
 }
 
 proptest! {
