@@ -4,6 +4,7 @@
 use crate::log::error::AppendError;
 use crate::records::error::RecordError;
 use crate::replica::error::PartitionError;
+use crate::replica::replay::ReplayError;
 
 /// The reason why a request about a group failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,6 +71,20 @@ pub enum GroupError {
     FencedProducer,
     #[error("the producer's transaction ended before the offsets were written")]
     TransactionEnded,
+}
+
+impl From<ReplayError> for GroupError {
+    fn from(error: ReplayError) -> GroupError {
+        match error {
+            ReplayError::Partition(error) => error.into(),
+            ReplayError::Stopping => GroupError::NotCoordinator,
+            ReplayError::Overtaken => GroupError::Loading,
+            ReplayError::Unreadable(_) => {
+                tracing::error!(%error, "cannot read an offsets partition");
+                GroupError::NotAvailable
+            }
+        }
+    }
 }
 
 impl From<PartitionError> for GroupError {

@@ -58,10 +58,6 @@ pub const OFFSET_METADATA_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
 pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The pause before a write that the quorum did not take is tried again.
 pub const COMMIT_RETRY_MS: u64 = 500;
-/// Bytes of each read while a partition is loaded.
-pub const LOAD_BYTES_MAX: usize = 1024 * 1024;
-/// Partitions that are read at the same time. The others wait for their turn.
-pub const LOADS_AT_ONCE: usize = 2;
 
 /// Committed offsets whose lag is measured in each round, and records whose timestamps are looked up for it.
 pub const LAG_POSITIONS_MAX: usize = 200_000;

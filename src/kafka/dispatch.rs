@@ -112,6 +112,7 @@ pub fn start(
         ALTER_PARTITION_REASSIGNMENTS => later!(AlterPartitionReassignmentsRequest, topics::reassignments::alter),
         LIST_PARTITION_REASSIGNMENTS => later!(ListPartitionReassignmentsRequest, topics::reassignments::list),
         INCREMENTAL_ALTER_CONFIGS => later!(IncrementalAlterConfigsRequest, configs::alter::handle),
+        TXN_OFFSET_COMMIT => later!(TxnOffsetCommitRequest, groups::txn_offset_commit::handle),
         OFFSET_DELETE => later!(OffsetDeleteRequest, groups::offset_delete::delete),
         DESCRIBE_QUORUM => later!(DescribeQuorumRequest, cluster::quorum::describe),
         UPDATE_FEATURES => later!(UpdateFeaturesRequest, cluster::update_features::update),

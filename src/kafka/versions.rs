@@ -108,6 +108,7 @@ pub const TABLE: &[Api] = &[
     client(ADD_OFFSETS_TO_TXN, 0, 4),
     client(END_TXN, 0, 5),
     replicas(WRITE_TXN_MARKERS, 1, 1),
+    client(TXN_OFFSET_COMMIT, 0, 5),
     client(DESCRIBE_CONFIGS, 1, 4),
     client(ALTER_CONFIGS, 0, 2),
     client(ALTER_REPLICA_LOG_DIRS, 1, 2),

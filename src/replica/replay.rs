@@ -1,4 +1,5 @@
-//! Reads a whole partition of an internal topic, for the coordinator that has just become its leader.
+//! Reads a whole partition of an internal topic, for the coordinator that has just become its leader. A coordinator
+//! may also follow the records that others append later.
 //!
 //! Reading costs as much as the log holds. Compaction keeps that near the number of live keys, and may run meanwhile.
 
@@ -7,6 +8,8 @@ use super::partition::Partition;
 use super::request::ReadRequest;
 use super::watcher::Watcher;
 use crate::ids::{LeaderEpoch, Offset};
+use crate::log::reader::Remaining;
+use crate::platform::disk::Reach;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -25,6 +28,9 @@ pub trait Replayed: Send + 'static {
     /// Takes the records from offset `from` on out of whole batches. Returns the offset after the last batch; `None` if
     /// the bytes are not batches.
     fn take(&mut self, from: Offset, chunk: &[u8]) -> Option<Offset>;
+
+    /// Notes that the records up to this offset were deleted, or are damaged on all replicas.
+    fn skip_to(&mut self, _end: Offset) {}
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +39,8 @@ pub enum ReplayError {
     Partition(#[from] PartitionError),
     #[error("the batch at offset {0} cannot be read")]
     Unreadable(Offset),
+    #[error("compaction may have removed the tombstone or the marker of a record that was read; read again")]
+    Overtaken,
     #[error("the broker is stopping")]
     Stopping,
 }
@@ -40,67 +48,105 @@ pub enum ReplayError {
 /// Gives `state` everything up to the present end of the log. A new leader's high watermark may be below that end, so
 /// this waits for it to advance. Fails once this broker no longer leads in `epoch`.
 pub async fn replay<S: Replayed>(partition: &Arc<Partition>, epoch: LeaderEpoch, state: S) -> Result<S, ReplayError> {
-    let watcher = Watcher::new();
-    partition.watch(&watcher, 0);
-    let status = partition.status();
-    let replay = Replay { partition: partition.clone(), epoch, next: status.log_start, end: status.log_end, state };
-    let outcome = replay.run(&watcher).await;
-    partition.unwatch(&watcher);
-    outcome
+    let changes = Changes::of(partition);
+    let (status, removed_end) = (partition.status(), partition.removed_tombstones_end());
+    let end = status.log_end;
+    let mut replay = Replay { partition: partition.clone(), epoch, next: status.log_start, state };
+    loop {
+        let turn = TURNS.acquire().await.map_err(|_| ReplayError::Stopping)?;
+        let reading = tokio::task::spawn_blocking(move || replay.read_to(end, removed_end).map(|()| replay));
+        replay = reading.await.map_err(|_| ReplayError::Stopping)??;
+        drop(turn);
+        if replay.next >= end {
+            return Ok(replay.state);
+        }
+        changes.wait().await;
+    }
+}
+
+/// Waits until the high watermark is above `from`, and gives `state` the next batches.
+pub async fn follow<S: Replayed>(
+    partition: &Arc<Partition>,
+    epoch: LeaderEpoch,
+    from: Offset,
+    state: S,
+) -> Result<S, ReplayError> {
+    let changes = Changes::of(partition);
+    let mut replay = Replay { partition: partition.clone(), epoch, next: from, state };
+    loop {
+        if replay.step(Reach::PageCache)? == Step::NeedsDisk {
+            let reading = tokio::task::spawn_blocking(move || replay.step(Reach::Disk).map(|_| replay));
+            replay = reading.await.map_err(|_| ReplayError::Stopping)??;
+        }
+        if replay.next > from {
+            return Ok(replay.state);
+        }
+        changes.wait().await;
+    }
 }
 
 struct Replay<S> {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     next: Offset,
-    end: Offset,
     state: S,
 }
 
-impl<S: Replayed> Replay<S> {
-    async fn run(mut self, watcher: &Watcher) -> Result<S, ReplayError> {
-        loop {
-            let turn = TURNS.acquire().await.map_err(|_| ReplayError::Stopping)?;
-            let reading = tokio::task::spawn_blocking(move || self.read().map(|()| self));
-            self = reading.await.map_err(|_| ReplayError::Stopping)??;
-            drop(turn);
-            if self.next >= self.end {
-                return Ok(self.state);
-            }
-            let _changed_or_not = tokio::time::timeout(WAIT_MAX, watcher.marked()).await;
-            let _marks = watcher.take();
-        }
-    }
+/// The result of one read.
+#[derive(PartialEq, Eq)]
+enum Step {
+    Advanced,
+    NeedsHighWatermark,
+    NeedsDisk,
+}
 
-    /// Reads as far as the high watermark allows. Blocks the thread.
-    fn read(&mut self) -> Result<(), ReplayError> {
-        while self.next < self.end {
-            let request = ReadRequest {
-                offset: self.next,
-                max_bytes: READ_BYTES_MAX,
-                at_least_one: true,
-                current_leader_epoch: self.epoch,
-                read_committed: false,
-                any_replica: false,
-                follower: None,
-            };
-            self.next = match self.partition.read(&request) {
-                Ok(outcome) if outcome.chunk.bytes.is_empty() => break,
-                Ok(outcome) => self.take(&outcome.chunk.bytes)?,
-                Err(PartitionError::OutOfRange { start, .. }) if start > self.next => start,
-                Err(PartitionError::Damaged { from, to, alone: true }) if to > self.next => {
-                    tracing::error!(
-                        %from, %to, partition = ?self.partition,
-                        "a coordinator skips damaged records, because no replica has intact copies"
-                    );
-                    to
-                }
-                // The high watermark is still below `next`.
-                Err(PartitionError::OffsetNotAvailable | PartitionError::OutOfRange { .. }) => break,
-                Err(error) => return Err(error.into()),
-            };
+impl<S: Replayed> Replay<S> {
+    /// Reads as far as the high watermark allows. Blocks the thread. Compaction had removed tombstones and markers up
+    /// to `removed_end` when the replay began.
+    fn read_to(&mut self, end: Offset, removed_end: Offset) -> Result<(), ReplayError> {
+        while self.next < end {
+            let from = self.next;
+            if self.step(Reach::Disk)? != Step::Advanced {
+                break;
+            }
+            if self.partition.removed_tombstones_end() > removed_end.max(from) {
+                return Err(ReplayError::Overtaken);
+            }
         }
         Ok(())
+    }
+
+    fn step(&mut self, reach: Reach) -> Result<Step, ReplayError> {
+        let request = ReadRequest {
+            offset: self.next,
+            max_bytes: READ_BYTES_MAX,
+            at_least_one: true,
+            current_leader_epoch: self.epoch,
+            read_committed: false,
+            any_replica: false,
+            follower: None,
+        };
+        self.next = match self.partition.read_within(reach, &request).map(|outcome| outcome.chunk) {
+            Ok(chunk) if !chunk.bytes.is_empty() => self.take(&chunk.bytes)?,
+            Ok(chunk) if chunk.rest == Remaining::OnDisk => return Ok(Step::NeedsDisk),
+            Err(PartitionError::OutOfRange { start, .. }) if start > self.next => {
+                self.state.skip_to(start);
+                start
+            }
+            Err(PartitionError::Damaged { from, to, alone: true }) if to > self.next => {
+                tracing::error!(
+                    %from, %to, partition = ?self.partition,
+                    "a coordinator skips damaged records, because no replica has intact copies"
+                );
+                self.state.skip_to(to);
+                to
+            }
+            Ok(_) | Err(PartitionError::OffsetNotAvailable | PartitionError::OutOfRange { .. }) => {
+                return Ok(Step::NeedsHighWatermark);
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Step::Advanced)
     }
 
     fn take(&mut self, chunk: &[u8]) -> Result<Offset, ReplayError> {
@@ -109,5 +155,31 @@ impl<S: Replayed> Replay<S> {
             return Err(ReplayError::Unreadable(self.next));
         };
         Ok(after)
+    }
+}
+
+/// Watches the high watermark and the leader of a partition until it is dropped.
+struct Changes<'a> {
+    partition: &'a Partition,
+    watcher: Arc<Watcher>,
+}
+
+impl Changes<'_> {
+    fn of(partition: &Partition) -> Changes<'_> {
+        let watcher = Watcher::of_consumer();
+        partition.watch(&watcher, 0);
+        Changes { partition, watcher }
+    }
+
+    /// Waits until the partition changes. The time limit only guards against a change that marks no watcher.
+    async fn wait(&self) {
+        let _changed_or_not = tokio::time::timeout(WAIT_MAX, self.watcher.marked()).await;
+        let _marks = self.watcher.take();
+    }
+}
+
+impl Drop for Changes<'_> {
+    fn drop(&mut self) {
+        self.partition.unwatch(&self.watcher);
     }
 }

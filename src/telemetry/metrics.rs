@@ -285,7 +285,7 @@ pub static PROCESS_CPU: Metric =
     counter("highwater_process_cpu_seconds_total", "seconds", "CPU time of the process, in whole seconds.");
 
 /// All metrics, in the order of `docs/metrics.md`.
-pub static ALL: [&Metric; 57] = [
+pub static ALL: [&Metric; 58] = [
     &PARTITIONS_LED,
     &PARTITIONS_UNDER_REPLICATED,
     &PARTITIONS_UNDER_MIN_ISR,

@@ -41,8 +41,13 @@ pub struct LoadedOffsets {
 }
 
 impl LoadedOffsets {
-    /// Applies the batches that were read at `self.end`. Returns the offset after the last one.
-    pub fn apply_chunk(&mut self, chunk: &[u8], names: &Names) -> Result<Option<Offset>, OffsetRecordError> {
+    /// Applies the batches that were read at `from`. Returns the offset after the last one.
+    pub fn apply_chunk(
+        &mut self,
+        from: Offset,
+        chunk: &[u8],
+        names: &Names,
+    ) -> Result<Option<Offset>, OffsetRecordError> {
         let skipped = |at: Offset, error| tracing::warn!(%at, %error, "skipping an unreadable offset record");
         // Most records are for the same topic as the record before.
         let mut topic: Arc<str> = Arc::default();
@@ -50,7 +55,7 @@ impl LoadedOffsets {
             let (at, KeyRead { group, topic: name, partition }, value, producer) = match entry {
                 Entry::Marker(end) => return self.end_transaction(&end),
                 // The batch that contains the log start may begin before it.
-                Entry::Offset { at, .. } if at < self.end => return,
+                Entry::Offset { at, .. } if at < from => return,
                 Entry::Offset { at, key, value, producer } => (at, key, value, producer),
             };
             let offsets = match self.groups.get_mut(group) {

@@ -7,3 +7,4 @@ pub mod find_coordinator;
 pub mod offset_delete;
 pub mod offset_requests;
 pub mod offsets;
+pub mod txn_offset_commit;

@@ -87,7 +87,10 @@ async fn verify_and_commit(
             };
             let verified = services.transactions.verify(verification).await.pop();
             let verified = verified.ok_or_else(|| code(GroupError::NotAvailable))?;
-            verified.map_err(|error| codes::for_offset_commit(&error, version).code())?;
+            verified.map_err(|error| match error.is_temporary() {
+                true => code(GroupError::Loading),
+                false => codes::for_offset_commit(&error, version).code(),
+            })?;
         }
         match services.groups.commit_offsets_in(place, commit).await {
             Err(GroupError::TransactionEnded) => {}
