@@ -6,6 +6,7 @@
 use super::committed::Offsets;
 use super::records::OffsetRecord;
 use crate::ids::{Offset, ProducerId};
+use crate::platform::bugs::{self, Bug};
 use crate::records::control::Outcome;
 use std::slice;
 
@@ -33,6 +34,7 @@ impl Offsets {
             for (at, record) in records.drain(..decided) {
                 match outcome {
                     Outcome::Commit => self.finish(at, vec![record]),
+                    Outcome::Abort if bugs::is(Bug::AbortedOffsets) => self.finish(at, vec![record]),
                     Outcome::Abort => self.cancel(at, &[record]),
                 }
             }
