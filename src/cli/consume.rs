@@ -91,7 +91,7 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
                 Format::Table => output::line(text(record, consume.key_separator.as_deref()))?,
             }
         }
-        if consume.until_end && fetched.next >= fetched.high_watermark {
+        if consume.until_end && fetched.next >= fetched.last_stable {
             unfinished.remove(&fetched.partition);
         }
     }

@@ -9,8 +9,11 @@ use crate::records::validate::ValidBatches;
 use bytes::Bytes;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use kafka_protocol::protocol::StrBytes;
+use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -18,6 +21,7 @@ use tokio::time::sleep;
 /// The last version that names topics; later ones identify them by id.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 7;
+const READ_COMMITTED: i8 = 1;
 const WAIT_MAX: Duration = Duration::from_millis(500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(20);
@@ -47,7 +51,8 @@ pub struct Fetched {
     pub records: Vec<ReceivedRecord>,
     /// The next offset to fetch.
     pub next: i64,
-    pub high_watermark: i64,
+    /// Where the records end that may be read now.
+    pub last_stable: i64,
 }
 
 /// Asks the leader for the offset to start at; retries until `deadline`.
@@ -65,7 +70,7 @@ pub async fn start_offset(
     let mut leader = Leader::new(metadata.clone(), partition);
     let wanted = ListOffsetsPartition::default().with_partition_index(index(partition)).with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default().with_name(name(metadata)).with_partitions(vec![wanted]);
-    let request = ListOffsetsRequest::default().with_topics(vec![topic]);
+    let request = ListOffsetsRequest::default().with_isolation_level(READ_COMMITTED).with_topics(vec![topic]);
     let began = clock::now();
     loop {
         let answer = leader.call(LIST_OFFSETS_VERSION, &request, CALL_TIMEOUT).await;
@@ -128,10 +133,10 @@ pub async fn read_partition(
         }
         let Some(data) = data else { continue };
         let bytes = data.records.unwrap_or_default();
-        let (found, next) = read(bytes, position)
+        let (found, next) = read(bytes, position, data.aborted_transactions.unwrap_or_default())
             .map_err(|error| error.context(format!("cannot read the records of partition {partition}")))?;
         position = next;
-        let fetched = Fetched { partition, records: found, next, high_watermark: data.high_watermark };
+        let fetched = Fetched { partition, records: found, next, last_stable: data.last_stable_offset };
         if out.send(fetched).await.is_err() {
             break;
         }
@@ -158,7 +163,7 @@ fn request(leader: &Leader, position: i64) -> FetchRequest {
         .with_max_wait_ms(i32::try_from(WAIT_MAX.as_millis()).expect("half a second"))
         .with_min_bytes(1)
         .with_max_bytes(FETCH_BYTES_MAX)
-        .with_isolation_level(1)
+        .with_isolation_level(READ_COMMITTED)
         .with_session_id(0)
         .with_session_epoch(-1)
         .with_topics(vec![topic])
@@ -166,16 +171,29 @@ fn request(leader: &Leader, position: i64) -> FetchRequest {
 
 /// Returns the records at or after `position`, and the next offset to fetch, which follows the last whole batch. A
 /// batch may begin before `position`, and may hold no records any more. If the last batch is cut off, the next fetch
-/// returns it again.
-fn read(bytes: Bytes, position: i64) -> anyhow::Result<(Vec<ReceivedRecord>, i64)> {
+/// returns it again. Records of aborted transactions are left out.
+fn read(
+    bytes: Bytes,
+    position: i64,
+    mut aborted: Vec<AbortedTransaction>,
+) -> anyhow::Result<(Vec<ReceivedRecord>, i64)> {
     let mut found = Vec::new();
     let mut next = position;
     if bytes.is_empty() {
         return Ok((found, next));
     }
+    aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
+    let mut skipped_producers = HashSet::new();
     for (batch, bytes) in ValidBatches::from_leader(bytes)?.each() {
         next = next.max(batch.header.end_offset().0);
+        while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset < batch.header.end_offset().0) {
+            skipped_producers.insert(begun.producer_id.0);
+        }
         if batch.header.is_control() {
+            skipped_producers.remove(&batch.header.producer_id.0);
+            continue;
+        }
+        if skipped_producers.contains(&batch.header.producer_id.0) {
             continue;
         }
         let owned = |part: Option<&[u8]>| part.map(Bytes::copy_from_slice);
@@ -197,7 +215,7 @@ fn read(bytes: Bytes, position: i64) -> anyhow::Result<(Vec<ReceivedRecord>, i64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Offset;
+    use crate::ids::{Offset, ProducerEpoch, ProducerId};
     use crate::records::builder::BatchBuilder;
 
     fn batch(base: i64, values: &[&str]) -> Vec<u8> {
@@ -213,16 +231,34 @@ mod tests {
         let mut bytes = batch(10, &["a", "b", "c"]);
         let second = batch(13, &["d"]);
         bytes.extend(&second[..second.len() - 1]);
-        let (found, next) = read(Bytes::from(bytes), 11).unwrap();
+        let (found, next) = read(Bytes::from(bytes), 11, Vec::new()).unwrap();
         let offsets: Vec<i64> = found.iter().map(|record| record.offset).collect();
         assert_eq!((offsets, next), (vec![11, 12], 13));
-        assert_eq!(read(Bytes::new(), 5).unwrap().1, 5);
+        assert_eq!(read(Bytes::new(), 5, Vec::new()).unwrap().1, 5);
+    }
+
+    #[test]
+    fn aborted_records_are_left_out_up_to_their_marker() {
+        let of = |producer, offset| {
+            BatchBuilder::new()
+                .base_offset(Offset(offset))
+                .producer(ProducerId(producer), ProducerEpoch(0), 0)
+                .transactional()
+        };
+        let batches =
+            [of(7, 0), of(7, 1).control(), of(7, 2), of(8, 3), of(7, 4).control(), of(7, 5)].map(|mut builder| {
+                builder.append(1_000, None, None, &[]);
+                builder.build().unwrap().to_vec()
+            });
+        let aborted = AbortedTransaction::default().with_producer_id(7.into()).with_first_offset(2);
+        let (found, _) = read(Bytes::from(batches.concat()), 0, vec![aborted]).unwrap();
+        assert_eq!(found.iter().map(|record| record.offset).collect::<Vec<_>>(), [0, 3, 5]);
     }
 
     #[test]
     fn damaged_batches_are_an_error() {
         let mut bytes = batch(0, &["a"]);
         *bytes.last_mut().unwrap() ^= 1;
-        assert!(read(Bytes::from(bytes), 0).is_err());
+        assert!(read(Bytes::from(bytes), 0, Vec::new()).is_err());
     }
 }

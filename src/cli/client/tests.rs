@@ -88,6 +88,7 @@ impl Script {
                 let partition = PartitionData::default()
                     .with_error_code(self.code(me))
                     .with_high_watermark(self.end)
+                    .with_last_stable_offset(self.end)
                     .with_records(Some(records));
                 let topic = FetchableTopicResponse::default().with_partitions(vec![partition]);
                 encode(codec::encode_response(id, key, version, &FetchResponse::default().with_responses(vec![topic])))
@@ -215,7 +216,7 @@ async fn records_survive_a_change_of_leader_and_a_lost_answer_once_and_in_order(
     let mut values = Vec::new();
     while values.len() < 2_500 {
         let fetched = tokio::time::timeout(DEADLINE, fetched.recv()).await.unwrap().unwrap();
-        assert_eq!(fetched.high_watermark, 2_500);
+        assert_eq!(fetched.last_stable, 2_500);
         values.extend(fetched.records.into_iter().map(|record| (record.offset, record.value.unwrap())));
     }
     for (number, (offset, value)) in values.iter().enumerate() {
