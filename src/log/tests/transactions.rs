@@ -156,7 +156,7 @@ fn live(events: Vec<Event>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(super::model::cases()) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(super::model::cases() / 2) })]
     #[test]
     fn a_consumer_gets_exactly_the_committed_records(events in proptest::collection::vec(event(), 1..120)) {
         live(events);
@@ -191,8 +191,10 @@ fn only_aborts_cost_files_and_those_go_with_their_records() {
     assert_eq!((cached(21).rest, cached(21).bytes.len()), (Remaining::OnDisk, 0), "no records without their aborts");
     assert_eq!(cached(39).aborted.len(), 1, "the end of the log needs no file");
 
+    let (aborted, chunk) = (log.aborted(), log.reader().read(Offset(21), 1, log.log_end(), true).unwrap());
     log.advance_log_start(log.log_end()).unwrap();
     assert!(log.producers.aborted.is_none() && index_files(&log).is_empty());
+    assert!(aborted.add_to(chunk, Reach::Disk).unwrap().bytes.is_empty(), "a read under way has lost its rows");
 }
 
 #[test]

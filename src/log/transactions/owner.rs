@@ -26,6 +26,7 @@ impl PartitionLog {
             index: self.producers.aborted.clone(),
             folder: self.folder.clone(),
             published: self.published.clone(),
+            view: Arc::downgrade(&self.published.view()),
         }
     }
 

@@ -8,13 +8,13 @@ use crate::log::error::ReadError;
 use crate::log::producer_snapshot::rebuild_producers;
 use crate::log::producers::Producers;
 use crate::log::reader::{Chunk, Remaining};
-use crate::log::view::Published;
+use crate::log::view::{Published, View};
 use crate::platform::disk::Reach;
 use crate::records::batch;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The aborted transactions of a log at one moment. It is complete below the last stable offset of that moment.
 #[derive(Clone)]
@@ -22,11 +22,13 @@ pub struct AbortedReader {
     pub(super) index: Option<Arc<AbortedIndex>>,
     pub(super) folder: Arc<Path>,
     pub(super) published: Arc<Published>,
+    /// The segments of that moment.
+    pub(super) view: Weak<View>,
 }
 
 impl AbortedReader {
-    /// Adds the aborted transactions to a chunk. If they are in a file and `reach` does not allow to wait for the disk,
-    /// the chunk's records are dropped, and it says [`Remaining::OnDisk`].
+    /// Adds the aborted transactions to a chunk that was read after this reader was made. If they are in a file and
+    /// `reach` forbids the disk, the chunk's records are dropped, and it says [`Remaining::OnDisk`].
     ///
     /// Only transactions with a batch in the chunk are listed. Compaction may have removed all of another one. A
     /// consumer would wait for its marker in vain, and skip the producer's later transactions.
@@ -42,10 +44,16 @@ impl AbortedReader {
         let offsets = batches.iter().map(|(_, offset)| *offset);
         let Some((first, last)) = offsets.clone().min().zip(offsets.max()) else { return Ok(chunk) };
         let range = first..Offset(last.0.saturating_add(1));
-        if reach == Reach::PageCache && self.blocks(range.clone()).next().is_some() {
+        let needs_files = self.blocks(range.clone()).next().is_some();
+        if reach == Reach::PageCache && needs_files {
             return Ok(Chunk { rest: Remaining::OnDisk, ..Chunk::default() });
         }
         let mut aborted = self.overlapping(range)?;
+        if needs_files && self.view.as_ptr() != Arc::as_ptr(&self.published.view()) {
+            // Retention or compaction may have removed the chunk's records, and their rows with them. The consumer gets
+            // an empty answer at once, and asks again.
+            return Ok(Chunk { rest: Remaining::AboveLimit, ..Chunk::default() });
+        }
         aborted.retain(|row| {
             let next = batches.range((row.producer, row.first_offset)..).next();
             next.is_some_and(|next| *next <= (row.producer, row.marker_offset))
