@@ -64,15 +64,8 @@ impl Settings {
 
 /// Returns the brokers that cannot copy a compacted log. They still wait for their upgrade.
 pub(super) fn old_brokers(image: &Image) -> Vec<BrokerId> {
-    let is_old = |version: &str| release(version) < Some(KNOWS_GAPS);
-    let old = image.brokers.iter().filter(|(_, broker)| is_old(&broker.registration.version));
+    let old = image.brokers.iter().filter(|(_, broker)| broker.release() < Some(KNOWS_GAPS));
     old.map(|(id, _)| *id).collect()
-}
-
-/// Returns the first two numbers of a version.
-fn release(version: &str) -> Option<(u64, u64)> {
-    let mut numbers = version.split('.').map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
 }
 
 /// Limits how fast all passes together read and write.

@@ -23,7 +23,6 @@ pub fn for_produce(error: &TransactionError, version: i16) -> Code {
 }
 
 /// Returns the code for a TxnOffsetCommit that was not verified.
-#[allow(dead_code)]
 pub fn for_offset_commit(error: &TransactionError, version: i16) -> Code {
     match error {
         // The client retries without looking for its group's coordinator again.
