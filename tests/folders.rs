@@ -168,6 +168,7 @@ fn the_only_replica_keeps_its_records_over_power_cuts_while_it_moves() {
             }
             (!powered.is_running(1)).then_some(())
         });
+        assert_eq!(powered.wait_end(1).code(), None, "the node ended by itself");
     }
     powered.cut(1, Policy::DropAll);
     powered.start(1, Under::Shim);
@@ -231,7 +232,7 @@ fn an_empty_replica_never_leads_in_the_place_of_a_lost_one() {
     fs::remove_dir_all(&folder).and_then(|()| fs::rename(&aside, &folder)).expect("put back");
     powered.start(1, Under::Nothing);
     wait_ready(&powered);
-    powered.cluster.cli(1, &["topic", "elect", "t", "--unclean"]).assert_ok("an unclean election");
+    powered.cluster.cli(1, &["topic", "elect", "t", "--unclean", "--yes"]).assert_ok("an unclean election");
     powered.wait_in_sync("t");
     assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 2));
 

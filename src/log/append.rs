@@ -142,7 +142,7 @@ impl PartitionLog {
         for (batch, header) in records.batches.iter().zip(headers).filter(|(batch, _)| batch.size <= BATCH_BYTES_MAX) {
             let prefix = header.prefix_with(header.base_offset, header.leader_epoch);
             let bytes = [&prefix[..], &batch.of(&records.bytes)[PREFIX_BYTES..]].concat();
-            self.context.recent.keep(version, header.base_offset..header.end_offset(), bytes.into(), now_ms);
+            self.published.recent.keep(version, header.base_offset..header.end_offset(), bytes.into(), now_ms);
         }
     }
 

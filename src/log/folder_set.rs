@@ -202,7 +202,14 @@ impl FolderSet {
     pub fn load_high_watermarks(&self) -> Result<BTreeMap<TopicPartition, Offset>, FolderError> {
         let mut marks = BTreeMap::new();
         for (number, folder) in self.numbered() {
-            for (id, mark) in folder.load_high_watermarks()? {
+            let loaded = match folder.load_high_watermarks() {
+                Err(error) if self.members.len() > 1 => {
+                    tracing::warn!(%error, "the high watermarks of one log folder could not be read; check its disk");
+                    continue;
+                }
+                loaded => loaded?,
+            };
+            for (id, mark) in loaded {
                 if self.number_of(id) == Some(number) {
                     marks.insert(id, mark);
                 } else if !folder.may_have_lost_writes() {

@@ -218,8 +218,8 @@ impl Compactable {
     /// of the log yet, so a sync that fails for want of space loses nothing.
     fn written<T>(&self, result: io::Result<T>) -> Result<T, CompactionError> {
         result.map_err(|error| {
-            if self.file.strong_count() == 0 {
-                // The folder of a closed log may be gone already.
+            if self.file.strong_count() == 0 || error.kind() == io::ErrorKind::NotFound {
+                // The folder of a closed or moved log may be gone already.
                 return CompactionError::Outdated;
             }
             if !disk::is_transient(&error) && !disk::is_open_failure(&error) {

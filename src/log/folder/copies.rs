@@ -1,6 +1,7 @@
 //! Unfinished copies of replicas that are moving into this folder. A copy is named `<partition's folder>.future`, and
 //! is never opened under that name.
 
+use super::open_logs::OpenLogGuard;
 use super::{COPY_SUFFIX, LogFolder, PartitionFolder, folder_name, parse_name};
 use crate::ids::*;
 use crate::log::error::FolderError;
@@ -25,6 +26,11 @@ impl LogFolder {
         // Noted after an error too, because the new name may exist and must then be deleted.
         self.inner.names.lock().insert(id, name);
         renamed.and_then(|()| disk::sync_dir(self.path())).map_err(|source| FolderError::Io { path, source })
+    }
+
+    /// Marks a log as open again, because its move has failed.
+    pub(in crate::log) fn mark_open(&self, id: TopicPartition) -> Option<OpenLogGuard> {
+        self.inner.open.begin(id)
     }
 
     pub(in crate::log) fn discard_copy(&self, path: &Path) {

@@ -238,6 +238,26 @@ fn a_log_stays_and_serves_if_its_target_fails_or_is_full() {
 }
 
 #[test]
+fn a_passing_error_in_a_switch_takes_no_folder_offline() {
+    for (operation, below) in
+        [(Operation::Open, "a"), (Operation::Open, "b"), (Operation::Create, ""), (Operation::Write, "")]
+    {
+        let node = Node::with_records();
+        let set = node.start();
+        let (mut log, mut copy) = (open(&set, 0), node.begin_move(&set));
+        write(&mut log, 3);
+        let path = if below == "a" { log.folder().to_path_buf() } else { node.path(below) };
+        let armed = arm(&path, Fault { operation, ..Fault::full_after(0) });
+        assert!(set.switch(&mut log, &mut copy).is_err());
+        drop(armed);
+        assert_eq!(set.online().count(), 2, "{operation:?} below {below:?}");
+        write(&mut log, 20);
+        drop((log, copy, set));
+        assert_eq!(records_of(&open(&node.start(), 0)).len(), 35);
+    }
+}
+
+#[test]
 fn a_log_moves_off_a_disk_without_a_free_byte() {
     let node = Node::with_records();
     let set = node.start();

@@ -23,7 +23,7 @@ const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
 impl Flushable for Partition {
     fn begin_journaled_flush(&self) -> Option<FlushTask> {
         let mut state = self.state.try_lock_for(LOCK_WAIT_MAX)?;
-        if state.durability != Durability::Sync || state.flushing.is_under_way() {
+        if state.durability != Durability::Sync || state.flushing.is_under_way() || state.flushing.is_paused() {
             return None;
         }
         let task = state.log.as_mut()?.begin_journaled_flush()?;

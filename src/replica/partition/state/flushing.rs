@@ -30,6 +30,10 @@ impl Flushing {
         self.is_paused = is_paused;
     }
 
+    pub fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
     pub fn wait(&mut self, waiter: Waiter) {
         self.waiting.push(waiter);
     }
