@@ -1,9 +1,11 @@
 """Runs transactions with kafka-python. tests/transactions/story.rs describes the arguments and the commands."""
+import logging
 import sys
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.errors import KafkaError, ProducerFencedError
 
+logging.basicConfig()
 bootstrap, name, _ = sys.argv[1:]
 PARTITIONS = range(3)
 client = {"bootstrap_servers": bootstrap, "reconnect_backoff_max_ms": 300}

@@ -28,12 +28,13 @@ fn a_schema_registry_keeps_its_schemas_through_compaction_and_restarts() {
     assert_eq!(registry.ask("register drafts bytes"), "2");
     assert_eq!(registry.ask("register orders long"), "3");
     registry.perform(&["compatibility orders NONE", "compatibility orders FULL", "delete drafts"]);
-    registry.kill();
-    // The log then ends with offsets that have no record.
     wait_for("the tombstones are gone", Duration::from_secs(120), || {
+        // A new record makes the log due for another pass.
+        registry.perform(&["compatibility orders FULL"]);
         (wait_compacted(&cluster, TOPIC, 1).len() == 3).then_some(())
     });
 
+    registry.kill();
     cluster.kill_and_start_all();
     let mut registry = start();
     let expected = json!({

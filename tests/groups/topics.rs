@@ -10,12 +10,8 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Configs for a cluster that compacts each record within seconds. Its groups also start soon.
-pub const EAGER_COMPACTION: &[&str] = &[
-    "log.cleaner.backoff.ms=200",
-    "log.retention.check.interval.ms=500",
-    "log.cleaner.max.compaction.lag.ms=1000",
-    "group.initial.rebalance.delay.ms=500",
-];
+pub const EAGER_COMPACTION: &[&str] =
+    &["log.cleaner.backoff.ms=200", "log.cleaner.max.compaction.lag.ms=1000", "group.initial.rebalance.delay.ms=500"];
 
 /// Waits until the topic has one record for each key, and checks that it had more. Returns keys and values.
 pub fn wait_compacted(cluster: &Cluster, topic: &str, partitions: i32) -> BTreeMap<String, String> {

@@ -18,6 +18,7 @@ use rdkafka::topic_partition_list::Offset;
 use std::process::Command;
 
 const PARTITIONS: i32 = 3;
+const KAFKA_PYTHON: &str = "python";
 const CONFIGS: &[&str] =
     &["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"];
 
@@ -46,12 +47,8 @@ fn play(name: &str, protocol: &str, program: impl Fn() -> Option<Command>) {
     assert_output(COMMITTED, "kept");
 
     // An open transaction outlives its coordinator.
-    let victim = transaction_coordinator(&cluster, name);
-    cluster.kill(victim);
-    first.perform(&["commit"]);
+    commit_after_kill(&cluster, transaction_coordinator(&cluster, name), name, &mut first);
     assert_output(COMMITTED, "kept open");
-    cluster.start_node(victim);
-    wait_in_sync(&cluster, "out");
 
     // A second producer with the same id aborts the transaction of the first.
     first.perform(&["begin", "send zombie"]);
@@ -67,14 +64,28 @@ fn play(name: &str, protocol: &str, program: impl Fn() -> Option<Command>) {
 
     // The offsets of an open transaction outlive the group's coordinator.
     third.perform(&["begin", "copy 3"]);
-    ["__consumer_offsets", "__transaction_state"].iter().for_each(|topic| wait_in_sync(&cluster, topic));
-    cluster.kill(coordinator(&cluster, name));
-    third.perform(&["commit"]);
+    commit_after_kill(&cluster, coordinator(&cluster, name), name, &mut third);
     assert_eq!(stable_offset(&bootstrap, name, "in"), Offset::Offset(5));
 
     assert_eq!(third.ask("read E"), "kept open A B C D E");
     assert_output(COMMITTED, "kept open A B C D E");
     assert_output(UNCOMMITTED, "kept aborted open zombie A B C C D C D E");
+}
+
+/// Kills a node, lets the program commit, and starts the node again.
+fn commit_after_kill(cluster: &Cluster, node: u16, name: &str, program: &mut Process) {
+    for topic in ["out", "__consumer_offsets", "__transaction_state"] {
+        wait_in_sync(cluster, topic);
+    }
+    cluster.kill(node);
+    // kafka-python 3.0.13 drops its request if the coordinator refuses the connection, and then waits for ever.
+    if name == KAFKA_PYTHON {
+        cluster.start_node(node);
+        program.perform(&["commit"]);
+    } else {
+        program.perform(&["commit"]);
+        cluster.start_node(node);
+    }
 }
 
 #[test]
@@ -99,7 +110,7 @@ fn librdkafka_with_the_consumer_protocol() {
 
 #[test]
 fn kafka_python() {
-    play("python", "classic", || programs::python("transactor_kafka_python.py", "kafka"));
+    play(KAFKA_PYTHON, "classic", || programs::python("transactor_kafka_python.py", "kafka"));
 }
 
 #[test]
