@@ -24,6 +24,10 @@ pub trait Flushable: Send + Sync + 'static {
     }
     fn begin_flush(&self) -> Option<FlushTask>;
     fn end_flush(&self, task: FlushTask, result: io::Result<()>);
+    /// Whether `end_flush` would have to wait long, as it does during a truncation.
+    fn is_busy(&self) -> bool {
+        false
+    }
 }
 
 /// The queue of dirty logs of one disk and the threads that flush them. A log already queued is not queued twice
@@ -36,21 +40,19 @@ pub struct Flusher {
 #[derive(Default)]
 struct Shared {
     /// Every log comes here first. One thread serves this queue.
-    for_journal: Queue,
-    /// Logs whose flush does not go through the journal.
-    for_files: Queue,
+    for_journal: Queue<Arc<dyn Flushable>>,
+    /// Logs whose flush does not go through the journal, and busy logs with their begun flush.
+    for_files: Queue<(Arc<dyn Flushable>, Option<FlushTask>)>,
 }
 
-#[derive(Default)]
-struct Queue {
-    waiting: Mutex<Waiting>,
+struct Queue<T> {
+    waiting: Mutex<Waiting<T>>,
     filled: Condvar,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-#[derive(Default)]
-struct Waiting {
-    logs: VecDeque<Arc<dyn Flushable>>,
+struct Waiting<T> {
+    logs: VecDeque<T>,
     stopped: bool,
 }
 
@@ -95,20 +97,24 @@ impl Shared {
                 match log.begin_journaled_flush() {
                     Some(task) => staged.push((log, task)),
                     // That queue stops only after this thread has ended.
-                    None => _ = self.for_files.push([log]),
+                    None => _ = self.for_files.push([(log, None)]),
                 }
             }
             // The first of these syncs commits the entries of all logs.
             for (log, task) in staged {
                 let result = task.sync();
-                log.end_flush(task, result);
+                match log.is_busy() {
+                    // A second commit of an entry only repeats the result.
+                    true => _ = self.for_files.push([(log, Some(task))]),
+                    false => log.end_flush(task, result),
+                }
             }
         }
     }
 
     fn sync_files(&self) {
-        while let Some(log) = self.for_files.take(1).and_then(|mut logs| logs.pop()) {
-            if let Some(task) = log.begin_flush() {
+        while let Some((log, begun)) = self.for_files.take(1).and_then(|mut logs| logs.pop()) {
+            if let Some(task) = begun.or_else(|| log.begin_flush()) {
                 let result = task.sync();
                 log.end_flush(task, result);
             }
@@ -116,8 +122,15 @@ impl Shared {
     }
 }
 
-impl Queue {
-    fn push(&self, logs: impl IntoIterator<Item = Arc<dyn Flushable>>) -> bool {
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        let waiting = Mutex::new(Waiting { logs: VecDeque::new(), stopped: false });
+        Queue { waiting, filled: Condvar::new(), threads: Mutex::default() }
+    }
+}
+
+impl<T> Queue<T> {
+    fn push(&self, logs: impl IntoIterator<Item = T>) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.stopped {
             return false;
@@ -129,7 +142,7 @@ impl Queue {
     }
 
     /// Waits for logs and returns the first ones. Returns `None` once the queue is stopped and empty.
-    fn take(&self, count_max: usize) -> Option<Vec<Arc<dyn Flushable>>> {
+    fn take(&self, count_max: usize) -> Option<Vec<T>> {
         let mut waiting = self.waiting.lock();
         self.filled.wait_while(&mut waiting, |waiting| waiting.logs.is_empty() && !waiting.stopped);
         let count = waiting.logs.len().min(count_max);

@@ -196,7 +196,7 @@ impl LogFolder {
         let Some(open_guard) = self.inner.open.begin(id) else {
             return Err(FolderError::AlreadyOpen { path: folder.to_path_buf() });
         };
-        self.release_from_journal(id)?;
+        self.release_from_journal(&[id])?;
 
         let failed = |source| FolderError::Io { path: folder.to_path_buf(), source };
         if known.is_none() {
@@ -228,6 +228,8 @@ impl LogFolder {
     /// As [`LogFolder::delete`] for many partitions, with one sync for all. Goes on after an error, and returns the
     /// first.
     pub fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+        let closed: Vec<_> = ids.iter().copied().filter(|id| !self.inner.open.contains(*id)).collect();
+        self.release_from_journal(&closed)?;
         let renamed: Vec<_> = ids.iter().filter(|id| self.holds(**id)).map(|id| self.rename_deleted(*id)).collect();
         if !renamed.is_empty() {
             disk::sync_dir(self.path()).map_err(|source| FolderError::Io { path: self.path().into(), source })?;
@@ -294,7 +296,7 @@ impl LogFolder {
         if self.inner.open.contains(id) {
             return Err(FolderError::AlreadyOpen { path });
         }
-        self.release_from_journal(id)?;
+        self.release_from_journal(&[id])?;
         Ok(Some((name, path)))
     }
 

@@ -58,9 +58,9 @@ impl LogFolder {
         self.offline_if_failed(self.inner.context.journal.remove_files())
     }
 
-    /// Voids the entries of a log that is not open, before its folder is recovered or given up.
-    pub(super) fn release_from_journal(&self, id: TopicPartition) -> Result<(), FolderError> {
-        self.offline_if_failed(self.inner.context.journal.release(id))
+    /// Voids the entries of logs that are not open, before their folders are recovered or given up.
+    pub(super) fn release_from_journal(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+        self.offline_if_failed(self.inner.context.journal.release_all(ids))
     }
 
     fn offline_if_failed(&self, result: io::Result<()>) -> Result<(), FolderError> {

@@ -36,8 +36,9 @@ impl Replay<'_> {
             }
         }
         let mut laps: Vec<_> = found.iter().map(|(path, bytes)| (path.clone(), file::parse(bytes))).collect();
+        // A file without frames goes first: its header may be unsynced, and a power cut would bring back its older lap.
         // A damaged file goes last, so that the other one is never found without it.
-        laps.sort_by_key(|(_, lap)| lap.as_ref().map_or(u64::MAX, |lap| lap.number));
+        laps.sort_by_key(|(_, lap)| lap.as_ref().map_or((true, u64::MAX), |lap| (!lap.frames.is_empty(), lap.number)));
         let (files, laps) = laps.into_iter().unzip();
         Ok(Replay { folder, files, runs: runs_of(laps) })
     }

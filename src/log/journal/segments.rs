@@ -5,7 +5,7 @@ use crate::ids::{Offset, TopicPartition};
 use crate::platform::disk::{self, File};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The most segments that are synced one by one. For more of them the whole file system is synced.
@@ -19,7 +19,6 @@ pub struct JournaledSegments {
 
 #[derive(Clone)]
 pub struct JournaledSegment {
-    path: Arc<Path>,
     /// A descriptor of the journal's own. The kernel reports a failed write-back once to each descriptor, so a sync
     /// through the log's descriptor would hide the error from the log.
     file: Option<Arc<File>>,
@@ -28,14 +27,19 @@ pub struct JournaledSegment {
 }
 
 impl JournaledSegments {
-    pub fn note(&mut self, name: SegmentName, path: impl FnOnce() -> PathBuf, entry: u64) {
+    /// Notes a segment's newest entry. Returns false, and notes nothing, if a later sync could miss a failed write-back.
+    pub fn note(&mut self, name: SegmentName, path: impl FnOnce() -> PathBuf, entry: u64) -> bool {
+        if let Some(segment) = self.segments.get_mut(&name) {
+            segment.last_entry = entry;
+            return true;
+        }
         let may_open = self.segments.len() < SYNCED_SINGLY_MAX;
-        let segment = self.segments.entry(name).or_insert_with(|| {
-            let path = path();
-            let file = may_open.then(|| File::open(&path).ok()).flatten().map(Arc::new);
-            JournaledSegment { path: path.into(), file, last_entry: entry }
-        });
-        segment.last_entry = entry;
+        let file = may_open.then(|| File::open(&path()).ok()).flatten().map(Arc::new);
+        let is_safe = file.is_some() || disk::file_system_sync_reports_errors();
+        if is_safe {
+            self.segments.insert(name, JournaledSegment { file, last_entry: entry });
+        }
+        is_safe
     }
 
     pub fn is_empty(&self) -> bool {
@@ -61,22 +65,11 @@ impl JournaledSegments {
     }
 }
 
-impl JournaledSegment {
-    pub fn sync(&self, folder: &File) -> io::Result<()> {
-        match self.file.clone().map_or_else(|| File::open(&self.path).map(Arc::new), Ok) {
-            Ok(file) => file.sync_data(),
-            // Retention has removed the segment.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(_) => disk::sync_file_system(folder),
-        }
-    }
-}
-
 /// Syncs the segments, which lie below `folder`. For a file that nobody kept open, only the sync of the file system is
 /// sure to report a failed write-back.
 pub fn sync_all(segments: &[JournaledSegment], folder: &File) -> io::Result<()> {
     match segments.iter().all(|segment| segment.file.is_some()) {
-        true => segments.iter().try_for_each(|segment| segment.sync(folder)),
+        true => segments.iter().flat_map(|segment| &segment.file).try_for_each(|file| file.sync_data()),
         false => disk::sync_file_system(folder),
     }
 }

@@ -104,8 +104,11 @@ impl Journal {
             }
             return None;
         }
-        let number = staging.push(Entry::Append { segment, position, bytes });
-        staging.segments.note(segment, path, number);
+        let number = staging.newest + 1;
+        if !staging.segments.note(segment, path, number) {
+            return None;
+        }
+        staging.push(Entry::Append { segment, position, bytes });
         Some(StagedEntry { journal: self.clone(), number })
     }
 
@@ -144,15 +147,21 @@ impl Journal {
 
     /// Makes a log independent of the journal, durably. The log must stage nothing meanwhile.
     pub fn release(&self, log: TopicPartition) -> io::Result<()> {
-        let segments = self.staging.lock().segments.of(log);
-        if segments.is_empty() {
+        self.release_all(&[log])
+    }
+
+    /// As [`Journal::release`], with one commit for all logs.
+    pub fn release_all(&self, logs: &[TopicPartition]) -> io::Result<()> {
+        let (names, segments): (Vec<_>, Vec<_>) =
+            logs.iter().flat_map(|log| self.staging.lock().segments.of(*log)).unzip();
+        if names.is_empty() {
             return Ok(());
         }
-        self.unless_failed(|| segments.iter().try_for_each(|(_, segment)| segment.sync(&self.folder)))?;
-        let number = self.staging.lock().push(Entry::Release(log));
-        self.commit(number)?;
+        self.unless_failed(|| segments::sync_all(&segments, &self.folder))?;
+        let newest = names.iter().map(|name| self.staging.lock().push(Entry::Release(name.log))).max();
+        self.commit(newest.unwrap_or_default())?;
         let mut staging = self.staging.lock();
-        segments.iter().for_each(|(name, _)| staging.segments.forget(name));
+        names.iter().for_each(|name| staging.segments.forget(name));
         Ok(())
     }
 

@@ -172,6 +172,25 @@ fn frames_of_an_earlier_lap_are_not_replayed() {
 }
 
 #[test]
+fn a_replay_removes_a_file_whose_header_may_be_unsynced_before_the_one_with_its_releases() {
+    let mut stage = Stage::new();
+    stage.journal("diverged").unwrap();
+    let (older, on_disk) = (stage.journal_file(), disk::read_file(&stage.journal_file()).unwrap().unwrap());
+    stage.append("diverged too").unwrap();
+    let late = stage.log.begin_journaled_flush().unwrap();
+    stage.checkpoint().unwrap();
+    stage.log.end_flush(&late, &late.sync());
+    stage.log.truncate_to(Offset(1)).unwrap();
+    let data = stage.kill();
+    let crash = end_after(data.path().join("partitions/.journal-1").as_path(), 0);
+    assert!(LogFolder::open(data.path(), false).is_err());
+    drop(crash);
+    // The power cut takes back the header that the checkpoint wrote.
+    File::open(&older).unwrap().write_at(&on_disk, 0).unwrap();
+    assert_eq!(values(&data), ["first"]);
+}
+
+#[test]
 fn a_torn_last_frame_is_left_out_and_damage_before_it_is_reported() {
     let damaged = |value| {
         let mut stage = Stage::new();

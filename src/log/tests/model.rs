@@ -15,6 +15,7 @@ enum Event {
     Append { records: i32, producer: i64, bytes: usize },
     NewEpoch,
     Flush,
+    JournalCheckpoint,
     Truncate(prop::sample::Index),
     AdvanceStart(prop::sample::Index),
     Crash,
@@ -26,7 +27,8 @@ fn event() -> impl Strategy<Value = Event> {
         12 => (1i32..4, -1i64..3, 0usize..200)
             .prop_map(|(records, producer, bytes)| Event::Append { records, producer, bytes }),
         2 => Just(Event::NewEpoch),
-        2 => Just(Event::Flush),
+        6 => Just(Event::Flush),
+        2 => Just(Event::JournalCheckpoint),
         2 => any::<prop::sample::Index>().prop_map(Event::Truncate),
         1 => any::<prop::sample::Index>().prop_map(Event::AdvanceStart),
         1 => Just(Event::Crash),
@@ -113,11 +115,12 @@ fn live(events: Vec<Event>) {
                 assert_eq!(log.end_of_epoch(LeaderEpoch(epoch)), Some((LeaderEpoch(epoch), log.log_end())));
             }
             Event::Flush => {
-                if let Some(task) = log.begin_flush() {
+                if let Some(task) = log.begin_journaled_flush().or_else(|| log.begin_flush()) {
                     let result = task.sync();
                     assert_eq!(log.end_flush(&task, &result), log.log_end());
                 }
             }
+            Event::JournalCheckpoint => assert!(folder.context().journal.checkpoint().unwrap()),
             Event::Truncate(at) => {
                 let to = model.start + at.index((model.end() - model.start + 1) as usize) as i64;
                 model.batches.retain(|(h, _)| h.base_offset.0 + i64::from(h.last_offset_delta) < to);

@@ -34,6 +34,10 @@ impl Flushable for Partition {
         Some(task)
     }
 
+    fn is_busy(&self) -> bool {
+        self.state.try_lock_for(LOCK_WAIT_MAX).is_none()
+    }
+
     fn begin_flush(&self) -> Option<FlushTask> {
         // Cleared first, so that an append from here on queues another flush.
         self.queued_for_flush.store(false, Ordering::Release);
