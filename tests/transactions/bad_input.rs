@@ -183,7 +183,7 @@ fn a_late_write_opens_no_transaction(producer: RawProducer<'_>) {
     assert_stored(producer, "next", "aborted next");
 }
 
-/// KAFKA-17754. In the old protocol the late request equals a timely one, byte for byte.
+/// KAFKA-17754. The old protocol needs another defence, which tests/transaction_requests.rs covers.
 fn a_late_end_does_not_decide_the_next_transaction(first: RawProducer<'_>) {
     first.write(0, "first");
     let second = first.commit().expect("committed");

@@ -12,7 +12,7 @@ import faust
 bootstrap, folder = sys.argv[1:]
 app = faust.App(
     "tally", broker=["kafka://" + address for address in bootstrap.split(",")], datadir=folder, store="memory://",
-    web_enabled=False, worker_redirect_stdouts=False, topic_partitions=1, topic_replication_factor=3,
+    web_enabled=False, topic_partitions=1, topic_replication_factor=3,
     broker_session_timeout=6, broker_heartbeat_interval=0.5, broker_commit_interval=0.2, stream_recovery_delay=0)
 events = app.topic("events", key_serializer="raw", value_serializer="raw")
 counts = app.Table("counts", default=int)
@@ -27,7 +27,8 @@ async def count(stream):
         elif action == b"delete":
             del counts[key]
         else:
-            print("table", key, json.dumps(dict(counts)), flush=True)
+            # Faust sends sys.stdout to its log, and writes terminal codes without a line end.
+            print(f"\ntable {key} {json.dumps(dict(counts))}", file=sys.__stdout__, flush=True)
 
 
 sys.argv[1:] = ["--quiet", "worker", "--loglevel", "warn"]
