@@ -8,7 +8,7 @@
 //! which is cheaper than making four files and reading them again.
 
 use super::folder::context::Context;
-use super::folder::shared_sync::SharedSync;
+use super::folder::shared_sync::{SMALL_SEGMENT_BYTES, SharedSync};
 use super::partition_log::PartitionLog;
 use crate::platform::disk;
 use parking_lot::Mutex;
@@ -18,8 +18,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Threads that close the logs of one folder.
 const CLOSING_THREADS: usize = 8;
-/// The largest file of an active segment that is left for the next start to check.
-pub(super) const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
 
 /// Closes the logs, and returns whether all of them closed cleanly. No flush of them may be under way.
 pub fn close_all(logs: &mut [PartitionLog]) -> bool {

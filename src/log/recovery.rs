@@ -16,6 +16,7 @@ use super::epochs::Epochs;
 use super::error::ReadError;
 use super::folder::context::Context;
 use super::folder::remover::DELETED_SUFFIX;
+use super::folder::shared_sync::SMALL_SEGMENT_BYTES;
 use super::partition_log::Opened;
 use super::producer_snapshot::{self, load_producers, load_snapshot, rebuild_producers};
 use super::producers::Producers;
@@ -401,12 +402,27 @@ impl Recovery<'_> {
         if let Some(lost) = &lost {
             // Store the note before the cut, or a crash in between would forget the damage.
             self.offline_if_failed(lost.store(self.folder))?;
+            if self.is_durable && length <= SMALL_SEGMENT_BYTES {
+                self.keep_copy(base, &file.read_vec_at(length as usize, 0)?)?;
+            }
         }
         if was_cut {
             self.offline_if_failed(file.set_len(end.position))?;
         }
         segment.publish_size(end.position);
         Ok(CheckedSegment { segment, end: at, length: if was_cut { end.position } else { length }, was_cut, lost })
+    }
+
+    /// Keeps a small damaged segment as it was. Such a segment is cut even after a clean stop (see `close_many`), and
+    /// no other replica may have the good batches behind the damage.
+    fn keep_copy(&self, base: Offset, bytes: &[u8]) -> io::Result<()> {
+        let path = self.folder.join(file_name(base, &format!("{}.uncut", self.now_ms)));
+        self.offline_if_failed(disk::write_atomic(&path, bytes))?;
+        tracing::warn!(
+            path = %path.display(),
+            "kept a copy of the damaged segment; remove it once the replica has its records again"
+        );
+        Ok(())
     }
 
     /// Takes the folder offline if a write or sync of this recovery failed. There is no second try, because it would

@@ -12,6 +12,8 @@ use std::sync::OnceLock;
 
 /// The least number of logs in a folder that share their syncs.
 pub const SHARING_LOGS_MIN: usize = 256;
+/// The largest file of an active segment that a shared close leaves for the next start to check.
+pub const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
 
 pub struct SharedSync {
     /// Open since the start, so that a sync through it reports every write-back that has failed since.

@@ -1,9 +1,9 @@
 //! A folder with so many logs that they share their syncs at the start and at the stop.
 
 use crate::ids::*;
-use crate::log::close_many::{SMALL_SEGMENT_BYTES, close_all};
+use crate::log::close_many::close_all;
 use crate::log::folder::LogFolder;
-use crate::log::folder::shared_sync::SHARING_LOGS_MIN;
+use crate::log::folder::shared_sync::{SHARING_LOGS_MIN, SMALL_SEGMENT_BYTES};
 use crate::log::partition_log::PartitionLog;
 use crate::log::segment::file_name;
 use crate::log::testing::{Batch, config, valid};
@@ -98,6 +98,22 @@ fn a_torn_write_is_cut_off_with_a_sync_of_its_own() {
     assert_eq!(disk::len(&path(10)).unwrap(), size);
     let _broken = arm(&path(11), Fault::broken(Operation::Sync));
     assert!(folder.log(id(11), "t", config()).is_err());
+}
+
+#[test]
+fn a_small_segment_that_is_cut_after_a_clean_stop_leaves_a_copy() {
+    let root = root();
+    let mut logs = open_all(&LogFolder::open(root.path(), false).unwrap());
+    (0..2).for_each(|turn| append(&mut logs, turn));
+    assert!(close_all(&mut logs));
+    let path = logs[9].active().log.path();
+    drop(logs);
+    File::open(&path).unwrap().write_at(b"x", 70).unwrap();
+    let damaged = disk::read_file(&path).unwrap();
+    let log = LogFolder::open(root.path(), true).unwrap().log(id(9), "t", config()).unwrap();
+    assert!(log.damage().is_some());
+    let copy = disk::list(log.folder()).unwrap().into_iter().find(|entry| entry.name.ends_with(".uncut")).unwrap();
+    assert_eq!(disk::read_file(&log.folder().join(copy.name)).unwrap(), damaged);
 }
 
 #[test]
