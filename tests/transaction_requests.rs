@@ -3,10 +3,13 @@
 
 mod support;
 
-use highwater::wire::client::{ClientError, Connection};
+use highwater::ids::LeaderEpoch;
+use highwater::wire::client::{ClientError, Connection, call_once};
 use highwater::wire::error_code::ErrorCode;
+use highwater::wire::markers::set_leader_epochs;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::time::Duration;
@@ -208,4 +211,24 @@ fn an_abandoned_transaction_times_out_and_its_id_expires() {
     wait_for("the id's expiry", DEADLINE, expired);
     assert!(cluster.log(1).contains("aborting a transaction that timed out"));
     assert_eq!(client.end(5, producer, true), ErrorCode::InvalidProducerIdMapping);
+}
+
+#[test]
+fn a_marker_from_before_the_leaders_return_is_refused() {
+    let cluster = start("txn-late-marker", &[]);
+    let mut topic = WritableTxnMarkerTopic::default().with_name(text("t")).with_partition_indexes(vec![0]);
+    set_leader_epochs(&mut topic, &[LeaderEpoch(0)]);
+    let marker = WritableTxnMarker::default().with_producer_id(ProducerId(1)).with_topics(vec![topic]);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+    let (runtime, replica_port) = (Runtime::new().unwrap(), format!("127.0.0.1:{}", cluster.kafka_port(1) + 3));
+    let await_answer = |expected: ErrorCode| {
+        wait_for(expected.name(), DEADLINE, || {
+            let answer = runtime.block_on(call_once(&replica_port, "test", 1, &request, DEADLINE)).ok()?;
+            (answer.markers[0].topics[0].partitions[0].error_code == expected.code()).then_some(())
+        })
+    };
+    await_answer(ErrorCode::None);
+    cluster.kill(1);
+    cluster.start_node(1);
+    await_answer(ErrorCode::FencedLeaderEpoch);
 }

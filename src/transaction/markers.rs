@@ -8,7 +8,7 @@ use super::settings::retry_pause;
 use super::types::{PartitionName, State, by_topic};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
 use crate::wire::error_code::ErrorCode;
-use crate::wire::markers::MarkerFacts;
+use crate::wire::markers::{MarkerFacts, set_leader_epochs};
 use futures::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -67,6 +67,15 @@ impl MarkerSender {
         by_leader
     }
 
+    fn topic(&self, name: &str, numbers: Vec<i32>) -> WritableTxnMarkerTopic {
+        let image = self.peers.image();
+        let partitions = numbers.iter().map(|number| image.partition_by_name(name, *number));
+        let epochs: Vec<_> = partitions.map(|found| found.map_or(LeaderEpoch(0), |it| it.leader_epoch)).collect();
+        let mut topic = WritableTxnMarkerTopic::default().with_name(text(name).into()).with_partition_indexes(numbers);
+        set_leader_epochs(&mut topic, &epochs);
+        topic
+    }
+
     /// Asks one leader. Returns the partitions that still lack the marker, and the number of their next attempt.
     async fn attempt(
         &self,
@@ -76,10 +85,7 @@ impl MarkerSender {
         attempt: u32,
     ) -> (Vec<PartitionName>, u32) {
         let producer_id = marker.fields.producer_id.0;
-        let topic = |(name, numbers)| {
-            WritableTxnMarkerTopic::default().with_name(text(name).into()).with_partition_indexes(numbers)
-        };
-        marker.fields.topics = by_topic(&partitions).map(topic).collect();
+        marker.fields.topics = by_topic(&partitions).map(|(name, numbers)| self.topic(name, numbers)).collect();
         let answer = match leader {
             Some(leader) => self.batcher.ask(leader, attempt > 0, marker).await,
             None => None,

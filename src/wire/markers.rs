@@ -1,11 +1,11 @@
-//! The facts that a transaction coordinator adds to each marker of WriteTxnMarkers, in a tagged field of our own.
+//! The facts that a transaction coordinator adds to each marker of WriteTxnMarkers, in tagged fields of our own.
 //!
 //! A coordinator sends a marker again when it gets no answer. The first copy may still arrive, after the producer has
 //! begun its next transaction. These facts let the partition's leader recognise such a copy.
 
-use crate::ids::Offset;
+use crate::ids::{LeaderEpoch, Offset};
 use bytes::{Buf, BufMut, BytesMut};
-use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 
 /// The tag lies far above any tag in Kafka's schemas.
 const TAG: i32 = 10_010;
@@ -34,4 +34,16 @@ impl MarkerFacts {
             decision: Offset(bytes.try_get_i64().ok()?),
         })
     }
+}
+
+/// Binds a marker to one leader epoch for each partition of `topic`. A broker that has lost and regained a partition
+/// does not know the decisions that other leaders wrote meanwhile, so it must refuse a copy from before.
+pub fn set_leader_epochs(topic: &mut WritableTxnMarkerTopic, epochs: &[LeaderEpoch]) {
+    topic.unknown_tagged_fields.insert(TAG, epochs.iter().flat_map(|epoch| epoch.0.to_be_bytes()).collect());
+}
+
+/// Returns the leader epoch for the partition at this place in `topic`; −1 if no coordinator sent the marker.
+pub fn leader_epoch(topic: &WritableTxnMarkerTopic, place: usize) -> LeaderEpoch {
+    let bytes = topic.unknown_tagged_fields.get(&TAG).and_then(|bytes| bytes.as_chunks::<4>().0.get(place));
+    bytes.map_or(LeaderEpoch::NONE, |bytes| LeaderEpoch(i32::from_be_bytes(*bytes)))
 }

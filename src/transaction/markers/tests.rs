@@ -5,6 +5,7 @@ use crate::replica::testing::image_at;
 use crate::transaction::machine::{self, Given, Step};
 use crate::wire::codec;
 use crate::wire::frame::{FrameLimits, FrameReader};
+use crate::wire::markers::leader_epoch;
 use futures::future::join_all;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::write_txn_markers_response::*;
@@ -35,7 +36,9 @@ async fn serve(stream: TcpStream, leader: Arc<Mutex<Leader>>) {
     while let Ok(Some(mut frame)) = frames.next().await {
         let codec::Header { api_key, version, correlation_id, .. } = codec::decode_header(&mut frame).unwrap();
         let reply = if api_key == MARKERS {
-            let count = codec::decode_request::<WriteTxnMarkersRequest>(api_key, version, frame).unwrap().markers.len();
+            let asked = codec::decode_request::<WriteTxnMarkersRequest>(api_key, version, frame).unwrap().markers;
+            assert_eq!(leader_epoch(&asked[0].topics[0], 0), LeaderEpoch(7));
+            let count = asked.len();
             leader.lock().requests.push((version, count));
             let code = leader.lock().codes.pop_front().map_or(0, ErrorCode::code);
             let partition = WritableTxnMarkerPartitionResult::default().with_error_code(code);
@@ -61,7 +64,7 @@ async fn serve(stream: TcpStream, leader: Arc<Mutex<Leader>>) {
 /// Completes `count` transactions in partition 0 of a topic, all at once.
 async fn complete(leader: Leader, topic: &str, count: usize) -> Leader {
     let listener = network::listen("127.0.0.1:0").await.unwrap();
-    let image = Arc::new(image_at(listener.local_addr().unwrap().port(), 1, &[1], 0, 0, None));
+    let image = Arc::new(image_at(listener.local_addr().unwrap().port(), 1, &[1], 7, 0, None));
     let leader = Arc::new(Mutex::new(leader));
     let served = leader.clone();
     tokio::spawn(async move {

@@ -8,7 +8,7 @@ use crate::log::transactions::types::TransactionMarker;
 use crate::records::control::Outcome;
 use crate::replica::request::HighWatermarkWait;
 use crate::transaction::messages::image_index;
-use crate::wire::markers::MarkerFacts;
+use crate::wire::markers::{MarkerFacts, leader_epoch};
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -37,7 +37,9 @@ pub async fn write(context: &RequestContext, request: WriteTxnMarkersRequest) ->
         let mut result = WritableTxnMarkerResult::default().with_producer_id(given.producer_id);
         for topic in given.topics {
             let indexes = topic.partition_indexes.iter();
-            written.extend(indexes.clone().map(|index| append(context, &marker, &topic.name, *index)));
+            for (place, index) in indexes.clone().enumerate() {
+                written.push(append(context, &marker, &topic.name, *index, leader_epoch(&topic, place)));
+            }
             let rows = indexes.map(|index| WritableTxnMarkerPartitionResult::default().with_partition_index(*index));
             result
                 .topics
@@ -68,14 +70,20 @@ fn marker_of(given: &WritableTxnMarker) -> TransactionMarker {
     }
 }
 
-fn append(context: &RequestContext, marker: &TransactionMarker, topic: &str, index: i32) -> Written {
+fn append(
+    context: &RequestContext,
+    marker: &TransactionMarker,
+    topic: &str,
+    index: i32,
+    epoch: LeaderEpoch,
+) -> Written {
     if !context.is_replica_listener {
         return Err(Code::ClusterAuthorizationFailed);
     }
     if marker.producer.0 < 0 || marker.producer_epoch.0 < 0 {
         return Err(Code::InvalidRequest);
     }
-    let appended = hosted(context, topic, index)?.append_marker(marker, LeaderEpoch::NONE);
+    let appended = hosted(context, topic, index)?.append_marker(marker, epoch);
     appended.map(|outcome| outcome.wait).map_err(|error| errors::partition(&error))
 }
 
