@@ -190,11 +190,20 @@ pub(super) fn load_snapshot(folder: &Path, offset: Offset) -> Option<Producers> 
 }
 
 /// The newest good snapshot at or below `below`, and its offset; the empty state of offset 0 if there is none.
-pub(super) fn load_producers(folder: &Path, snapshots: &BTreeSet<Offset>, below: Offset) -> (Offset, Producers) {
+///
+/// Compaction may have removed markers below `removed_markers_end`. A snapshot there is not used if it has an open
+/// transaction, because that one might never end.
+pub(super) fn load_producers(
+    folder: &Path,
+    snapshots: &BTreeSet<Offset>,
+    below: Offset,
+    removed_markers_end: Offset,
+) -> (Offset, Producers) {
     snapshots
         .range(..=below)
         .rev()
-        .find_map(|offset| load_snapshot(folder, *offset).map(|producers| (*offset, producers)))
+        .filter_map(|offset| load_snapshot(folder, *offset).map(|producers| (*offset, producers)))
+        .find(|(offset, producers)| *offset >= removed_markers_end || producers.unstable.open.is_empty())
         .unwrap_or_default()
 }
 
@@ -293,6 +302,18 @@ mod tests {
         for producers in [Producers::default(), sample()] {
             assert_eq!(decode(&encode(&producers)).unwrap(), producers);
         }
+    }
+
+    #[test]
+    fn a_snapshot_whose_markers_may_be_compacted_away_is_passed_over() {
+        let folder = tempfile::tempdir().unwrap();
+        for (offset, producers) in [(10, Producers::default()), (30, sample())] {
+            disk::write_atomic(&folder.path().join(file_name(Offset(offset), "snapshot")), &encode(&producers))
+                .unwrap();
+        }
+        let snapshots = BTreeSet::from([Offset(10), Offset(30)]);
+        let used = |removed_end| load_producers(folder.path(), &snapshots, Offset(50), Offset(removed_end)).0;
+        assert_eq!([30, 31].map(used), [Offset(30), Offset(10)]);
     }
 
     proptest! {

@@ -242,7 +242,8 @@ impl Recovery<'_> {
         for base in &bases[..start] {
             segments.push(self.existing(files, *base)?);
         }
-        let (from, mut producers) = load_producers(self.folder, &snapshots, bases[start]);
+        let (from, mut producers) =
+            load_producers(self.folder, &snapshots, bases[start], self.compaction.removed_tombstones_end);
         rebuild_producers(&mut producers, &segments, None, from, bases[start], self.now_ms)?;
 
         let (mut next, mut damage) = (bases[start], None);

@@ -85,7 +85,8 @@ impl PartitionLog {
     ) -> Result<TruncationPlan, ReadError> {
         let newest = self.segments[kept - 1].newest_below(position, end)?;
         // Start from the last snapshot at or below the cut, and take in the batches after it.
-        let (from, mut producers) = load_producers(&self.folder, &self.snapshots, end);
+        let (from, mut producers) =
+            load_producers(&self.folder, &self.snapshots, end, self.compaction().removed_tombstones_end);
         rebuild_producers(&mut producers, &self.segments[..kept], Some(position), from, end, clock::wall_ms())?;
         Ok(TruncationPlan { kept, position, end, newest, producers })
     }
@@ -93,7 +94,8 @@ impl PartitionLog {
     /// Returns the offset from which headers cannot be followed any more, among those that a cut at `offset` reads.
     /// Returns `offset` if all of them can.
     fn first_lost_header(&self, offset: Offset) -> io::Result<Offset> {
-        let (from, mut producers) = load_producers(&self.folder, &self.snapshots, offset);
+        let (from, mut producers) =
+            load_producers(&self.folder, &self.snapshots, offset, self.compaction().removed_tombstones_end);
         let first = self.segments.partition_point(|s| s.base <= from).saturating_sub(1);
         for segment in self.segments[first..].iter().take_while(|s| s.base <= offset && s.size() > 0) {
             let (file, mut next) = (segment.log.get()?, segment.base);
