@@ -125,10 +125,15 @@ fn the_offsets_topic_is_compacted_and_loaded_again() {
 }
 
 #[tokio::test]
-async fn a_damaged_replica_is_repaired_from_a_compacted_one_before_it_is_compacted() {
+async fn replicas_repair_damage_before_they_compact_and_all_remove_a_quiet_logs_tombstone() {
     let cluster = Cluster::start("compacted-damage", 3, &[OFTEN]);
     configure(&cluster, ResourceSpecifier::Broker(3), &["log.cleaner.enable=false"]).await;
-    cluster.create_topic("t", 1, 3, &[COMPACTED_SOON[0], COMPACTED_SOON[1], "segment.bytes=1024"]);
+    cluster.create_topic(
+        "t",
+        1,
+        3,
+        &[COMPACTED_SOON[0], COMPACTED_SOON[1], "segment.bytes=1024", "delete.retention.ms=500"],
+    );
     produce(&cluster, 0..400, 385);
     let wait_for_records = |node, count| {
         let what = format!("node {node} has {count} records");
@@ -148,4 +153,8 @@ async fn a_damaged_replica_is_repaired_from_a_compacted_one_before_it_is_compact
     wait_for_metric(&cluster, 3, "highwater_compaction_failures_total", |failures| failures >= 1.0);
     wait_for_records(3, 385);
     wait_for_values(&cluster, "no value is lost", 15..400);
+
+    let producer: FutureProducer = client(&cluster).create().expect("a producer");
+    producer.send(FutureRecord::<_, ()>::to("t").key("15"), DEADLINE).await.expect("a tombstone");
+    (1..=3).for_each(|node| wait_for_records(node, 384));
 }

@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, broadcast};
+
+/// Finished passes that a fetcher may lag behind. Beyond that it looks at all its partitions.
+const COMPACTED_MAX: usize = 1_024;
 
 pub(super) struct ReplicaContext {
     pub broker: BrokerId,
@@ -40,6 +43,8 @@ pub(super) struct ReplicaContext {
     pub ready_released: Notify,
     /// Notified when a topic's policy gains `delete`, so that retention does not wait for its next check.
     pub retention_due: Notify,
+    /// Tells the fetchers of each finished pass of compaction, because a quiet partition's leader must hear of it too.
+    pub compacted: broadcast::Sender<TopicPartition>,
 }
 
 impl ReplicaContext {
@@ -64,6 +69,7 @@ impl ReplicaContext {
             holding_ready: AtomicUsize::new(0),
             ready_released: Notify::new(),
             retention_due: Notify::new(),
+            compacted: broadcast::Sender::new(COMPACTED_MAX),
         })
     }
 

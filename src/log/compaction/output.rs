@@ -103,7 +103,7 @@ impl SegmentWriter {
     pub fn add(&mut self, batch: &[u8]) -> io::Result<()> {
         let header = BatchHeader::parse(batch).map_err(io::Error::other)?;
         let Destination { context, index_interval_bytes, .. } = &self.files.destination;
-        context.free_space.ask(batch.len() as u64)?;
+        context.free_space.ask_most_of_reserve(batch.len() as u64)?;
         self.segment.note(&header, self.size(), &mut self.since_index, *index_interval_bytes)?;
         self.segment.spill_if_many()?;
         self.end = header.end_offset();

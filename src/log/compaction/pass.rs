@@ -103,8 +103,17 @@ impl Compactable {
         Ok(dirtiness)
     }
 
+    /// Tells whether a pass over the clean part would remove tombstones now.
+    pub fn has_expired_tombstones(&self, now_ms: i64, needed_from: Offset) -> Result<bool, CompactionError> {
+        let CompactionState { clean_end, waiting, .. } = self.file()?.state();
+        let are_expired =
+            waiting.is_some_and(|one| now_ms >= one.horizon_ms && one.first_end <= needed_from.min(clean_end));
+        Ok(are_expired && self.old_enough(now_ms)?.last().is_some_and(|last| last.end >= clean_end))
+    }
+
     /// Begins a pass: reads the keys of the dirty part, as many as fit into `map_bytes_max`. The next pass covers the
-    /// rest. Returns `None` if nothing is dirty.
+    /// rest. A pass for expired tombstones leaves the dirty part alone until that is due. Returns `None` if there is
+    /// nothing to do.
     ///
     /// `tombstones_needed_from`: below this offset, all replicas have removed what tombstones delete.
     pub fn begin_pass(
@@ -117,11 +126,16 @@ impl Compactable {
         let CompactionState { clean_end, gaps_end, .. } = self.file()?.state();
         let mut segments = self.old_enough(now_ms)?;
         let dirty = segments.partition_point(|segment| segment.end <= clean_end);
-        let Some(last) = segments.last().filter(|_| dirty < segments.len()) else { return Ok(None) };
-        let offsets = last.end - clean_end.max(segments[dirty].base);
+        let is_for_tombstones = self.has_expired_tombstones(now_ms, tombstones_needed_from)?
+            && !self.dirtiness(now_ms)?.is_due(&self.config);
+        let (mut covered_end, unread) = match segments[dirty..].last() {
+            _ if is_for_tombstones => (clean_end, &[][..]),
+            Some(last) => (last.end, &segments[dirty..]),
+            None => return Ok(None),
+        };
+        let offsets = unread.first().map_or(0, |first| covered_end - clean_end.max(first.base));
         let mut newest = KeyMap::new(map_bytes_max, offsets.unsigned_abs());
-        let mut covered_end = last.end;
-        for (index, segment) in segments.iter().enumerate().skip(dirty) {
+        for (index, segment) in (dirty..).zip(unread) {
             if self.is_removed(segment.base) {
                 continue;
             }
@@ -205,7 +219,7 @@ impl Compactable {
     fn must_stay(&self, header: &BatchHeader, end: Offset) -> bool {
         let is_last_of_producer = header.has_producer() && self.last_of_producers.contains(&header.last_offset());
         let begins_epoch = self.view.epochs.starts_in(header.base_offset..header.end_offset());
-        header.end_offset() == end || is_last_of_producer || begins_epoch || self.is_epoch_marker(header)
+        self.is_epoch_marker(header) || header.end_offset() == end || is_last_of_producer || begins_epoch
     }
 
     fn is_epoch_marker(&self, header: &BatchHeader) -> bool {
@@ -275,7 +289,7 @@ impl Pass {
         let covered_end = self.survivors.covered_end();
         // A deletion below this offset has taken effect now, or this log did not have the record either.
         let done = CompactionState { clean_end: covered_end, deletions_end: covered_end, ..CompactionState::default() };
-        self.raise(done)?;
+        self.raise(CompactionState { waiting: self.survivors.waiting, ..done })?;
         Ok(None)
     }
 

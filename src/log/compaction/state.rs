@@ -28,12 +28,25 @@ pub struct CompactionState {
     pub deletions_end: Offset,
     /// Tombstones below this offset may have been removed. A replica with deleted values there must start anew.
     pub removed_tombstones_end: Offset,
+    /// The tombstones that the last pass left in the clean part.
+    pub waiting: Option<WaitingTombstones>,
+}
+
+/// Tells when a log without new records needs a pass for its tombstones alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitingTombstones {
+    /// The end of the first batch with a tombstone. The pass is of use once all replicas are compacted up to it.
+    pub first_end: Offset,
+    /// The latest of their delete horizons, so that one pass is enough.
+    pub horizon_ms: i64,
 }
 
 impl CompactionState {
     fn encode(self) -> String {
         let lines = self.fields().map(|(name, offset)| format!("{name} {offset}\n"));
-        format!("0\n{}", lines.concat())
+        let waiting =
+            self.waiting.map_or_else(|| "none".to_string(), |one| format!("{} {}", one.first_end, one.horizon_ms));
+        format!("0\nwaiting_tombstones {waiting}\n{}", lines.concat())
     }
 
     /// Returns the offsets under the names that they have in the file.
@@ -52,6 +65,12 @@ impl CompactionState {
         if lines.next()? != "0" {
             return None;
         }
+        let waiting = match lines.next()?.strip_prefix("waiting_tombstones ")?.split_once(' ') {
+            Some((end, ms)) => {
+                Some(WaitingTombstones { first_end: Offset(end.parse().ok()?), horizon_ms: ms.parse().ok()? })
+            }
+            None => None,
+        };
         let mut field = |name: &str| {
             let number = lines.next()?.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()?;
             Some(Offset(number)).filter(|offset| *offset >= Offset::ZERO)
@@ -63,6 +82,7 @@ impl CompactionState {
             clean_end: clean_end?,
             deletions_end: deletions_end?,
             removed_tombstones_end: removed_tombstones_end?,
+            waiting,
         })
     }
 
@@ -79,6 +99,7 @@ impl CompactionState {
                 clean_end: Offset::ZERO,
                 deletions_end: ANYWHERE,
                 removed_tombstones_end: ANYWHERE,
+                waiting: None,
             }
         }))
     }
@@ -95,6 +116,7 @@ impl CompactionState {
             clean_end: self.clean_end.min(log_end),
             deletions_end: known(self.deletions_end),
             removed_tombstones_end: known(self.removed_tombstones_end),
+            ..self
         }
     }
 }
@@ -131,6 +153,8 @@ impl CompactionFile {
             clean_end: state.clean_end.max(to.clean_end),
             deletions_end: state.deletions_end.max(to.deletions_end),
             removed_tombstones_end: state.removed_tombstones_end.max(to.removed_tombstones_end),
+            // Only a finished pass names a clean end, and only it has seen all tombstones.
+            waiting: if to.clean_end > Offset::ZERO { to.waiting } else { state.waiting },
         };
         self.write(raised)?;
         Ok(true)
@@ -147,12 +171,13 @@ impl CompactionFile {
     /// Forgets everything above `end`, durably. The log is about to give these offsets to new records.
     pub fn forget_above(&self, end: Offset) -> io::Result<()> {
         let _current = self.generation.lock();
-        let CompactionState { gaps_end, clean_end, deletions_end, removed_tombstones_end } = self.state();
+        let CompactionState { gaps_end, clean_end, deletions_end, removed_tombstones_end, waiting } = self.state();
         self.write(CompactionState {
             gaps_end: gaps_end.min(end),
             clean_end: clean_end.min(end),
             deletions_end: deletions_end.min(end),
             removed_tombstones_end: removed_tombstones_end.min(end),
+            waiting,
         })
     }
 

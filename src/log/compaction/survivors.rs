@@ -2,6 +2,7 @@
 
 use super::aborted::AbortedBatches;
 use super::key_map::KeyMap;
+use super::state::WaitingTombstones;
 use crate::ids::{Offset, ProducerId};
 use crate::records::batch::BatchHeader;
 use crate::records::record::Record;
@@ -45,6 +46,8 @@ pub struct Survivors {
     /// An older batch cannot be read, and may hold a value that some tombstone deletes. Without the tombstone the value
     /// would come back.
     keeps_tombstones: bool,
+    /// The tombstones that a later pass can remove.
+    pub waiting: Option<WaitingTombstones>,
     /// Producers with records since their last marker. A caller that judges batches twice restores this in between.
     pub awaiting_marker: HashSet<ProducerId>,
 }
@@ -56,6 +59,7 @@ impl Survivors {
             rules,
             removed_tombstones_end: Offset::ZERO,
             keeps_tombstones: false,
+            waiting: None,
             awaiting_marker: HashSet::new(),
         }
     }
@@ -117,14 +121,24 @@ impl Survivors {
         let is_over = header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
         let is_needed = self.keeps_tombstones || header.end_offset() > tombstones_needed_from;
         let removes_tombstones = is_over && !is_needed;
-        let mut has_removed_tombstone = false;
+        let (mut has_removed_tombstone, mut has_tombstone) = (false, false);
         let retained = retain(batch, DECOMPRESSED_BYTES_MAX, horizon_ms, |record| {
             let survives = self.survives(record, removes_tombstones);
             has_removed_tombstone |= removes_tombstones && !survives && record.value.is_none();
+            has_tombstone |= survives && record.value.is_none();
             survives
         });
         if has_removed_tombstone {
             self.removed_tombstones_end = self.removed_tombstones_end.max(header.end_offset());
+        }
+        if let Some(new_ms) = horizon_ms
+            && has_tombstone
+            && retained.is_ok()
+            && !self.keeps_tombstones
+        {
+            let horizon_ms = header.delete_horizon_ms().unwrap_or(new_ms);
+            let waiting = self.waiting.get_or_insert(WaitingTombstones { first_end: header.end_offset(), horizon_ms });
+            waiting.horizon_ms = waiting.horizon_ms.max(horizon_ms);
         }
         match retained {
             Ok(Retained::Unchanged) => Fate::Stays,

@@ -139,7 +139,6 @@ fn a_tombstone_deletes_its_key_and_goes_after_its_time() {
     log.roll().unwrap();
     append(&mut log, &[("a", None)]);
     let pass = |log: &mut PartitionLog, now_ms| {
-        // Without a dirty record there is no pass.
         append(log, &[("b", Some("2"))]);
         log.roll().unwrap();
         flush(log);
@@ -150,6 +149,24 @@ fn a_tombstone_deletes_its_key_and_goes_after_its_time() {
     assert_eq!(pass(&mut log, DAY_MS), std::slice::from_ref(&tombstone));
     assert_eq!(pass(&mut log, 2 * DAY_MS - 1), [tombstone], "consumers have a day to read it");
     assert_eq!(pass(&mut log, 2 * DAY_MS), []);
+}
+
+#[test]
+fn a_quiet_log_gets_one_more_pass_for_its_tombstones_even_after_a_restart() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open(data.path(), true).unwrap();
+    let mut log = open(&folder, compacted());
+    append(&mut log, &[("a", Some("1")), ("b", Some("1")), ("a", None)]);
+    log.roll().unwrap();
+    flush(&mut log);
+    compact(&mut log, 0, KEYS).unwrap();
+    drop(log);
+    let mut log = open(&folder, compacted());
+    assert_eq!(compact(&mut log, DAY_MS - 1, KEYS).unwrap(), None);
+    assert!(!log.compactable(ALL).unwrap().has_expired_tombstones(DAY_MS, Offset(2)).unwrap(), "a replica lags");
+    assert_eq!(compact(&mut log, DAY_MS, KEYS).unwrap(), Some(1));
+    assert_eq!(records_of(&log), [(1, "b".into(), Some("1".into()))]);
+    assert_eq!(compact(&mut log, 9 * DAY_MS, KEYS).unwrap(), None, "then it is idle");
 }
 
 #[test]

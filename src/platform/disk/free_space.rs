@@ -99,6 +99,11 @@ impl FreeSpace {
         self.ask_leaving(bytes, i64::try_from(self.reserve.load(Ordering::Relaxed)).unwrap_or(i64::MAX))
     }
 
+    /// As [`ask`](FreeSpace::ask), for large writes. Leaves an eighth of the reserve to small ones, such as markers.
+    pub fn ask_most_of_reserve(&self, bytes: u64) -> io::Result<()> {
+        self.ask_leaving(bytes, i64::try_from(self.reserve.load(Ordering::Relaxed) / 8).unwrap_or(i64::MAX))
+    }
+
     pub fn set_reserve(&self, bytes: u64) {
         self.reserve.store(bytes, Ordering::Relaxed);
     }

@@ -28,6 +28,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::broadcast::{self, error::TryRecvError};
 
 #[cfg(test)]
 mod tests;
@@ -72,6 +73,7 @@ pub struct Fetcher {
     /// Whether the topics are synced. A fetch then waits for the flush of the records that the previous one brought.
     synced: bool,
     mailbox: Arc<Mailbox>,
+    compacted: broadcast::Receiver<TopicPartition>,
     followed: BTreeMap<TopicPartition, Followed>,
     /// Partitions to mention in the next fetch.
     changed: BTreeSet<TopicPartition>,
@@ -86,6 +88,7 @@ impl Fetcher {
     pub fn new(node: Arc<ReplicaContext>, leader: BrokerId, synced: bool, mailbox: Arc<Mailbox>) -> Fetcher {
         let answer_bytes_max = node.config.fetch_bytes_max;
         Fetcher {
+            compacted: node.compacted.subscribe(),
             answer_bytes_max,
             node,
             leader,
@@ -142,6 +145,7 @@ impl Fetcher {
                 self.changed = self.followed.keys().copied().collect();
             }
             self.resume_postponed();
+            self.mention_compacted();
             let positions = self.positions(session).await;
             let wait = self.wait();
             if positions.is_empty() && session.is_empty() {
@@ -227,6 +231,17 @@ impl Fetcher {
         if !self.followed.is_empty() {
             // In both cases the loop looks at orders and postponed partitions.
             let _waited_or_ordered = tokio::time::timeout(wait, self.interruption()).await;
+        }
+    }
+
+    /// Has the next fetch tell how far logs are compacted now.
+    fn mention_compacted(&mut self) {
+        loop {
+            match self.compacted.try_recv() {
+                Ok(id) => self.changed.extend(self.followed.contains_key(&id).then_some(id)),
+                Err(TryRecvError::Lagged(_)) => self.changed.extend(self.followed.keys()),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return,
+            }
         }
     }
 

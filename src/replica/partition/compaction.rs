@@ -21,14 +21,15 @@ impl Partition {
         if must_roll {
             self.apply_retention(now_ms)?;
         }
-        let (compactable, config) = {
+        let (compactable, config, needed_from) = {
             let state = self.state.lock();
             let Some(log) = state.log.as_ref().filter(|log| log.config().compact) else { return Ok(None) };
             let Some(compactable) = log.compactable(state.high_watermark) else { return Ok(None) };
-            (compactable, log.config().clone())
+            (compactable, log.config().clone(), tombstones_needed_from(&state, log))
         };
         let dirtiness = compactable.dirtiness(now_ms)?;
-        Ok(Some(dirtiness).filter(|dirtiness| dirtiness.is_due(&config)))
+        let is_due = dirtiness.is_due(&config) || compactable.has_expired_tombstones(now_ms, needed_from)?;
+        Ok(is_due.then_some(dirtiness))
     }
 
     /// Runs one pass over the log. `map_bytes_max` is the memory for its keys. Waits for the disk. At most one pass of a
@@ -65,10 +66,15 @@ impl Partition {
                 return Err(CompactionError::Outdated);
             }
         }
-        // The index lags one pass behind, because a read that is under way may hold records that this pass removed.
-        if let Some(log) = self.state.lock().log.as_mut() {
-            log.forget_aborted_below(clean_end.min(log.compaction().clean_end));
-        }
+        self.update(|state, actions| {
+            // The index lags one pass behind, because a read under way may hold records that this pass removed.
+            if let Some(log) = state.log.as_mut() {
+                log.forget_aborted_below(clean_end.min(log.compaction().clean_end));
+            }
+            // Parked fetches of followers look at the partition again, and learn which tombstones may go now.
+            actions.high_watermark = true;
+        });
+        let _no_fetcher = self.node.compacted.send(self.id);
         Ok(())
     }
 }

@@ -173,8 +173,11 @@ impl Partition {
             let peers = NodePeers { node: &self.node, image: &image };
             let counts = is_progress && leader.counts(&fetch, start, now);
             let effects = if counts { leader.on_follower_fetch(fetch, now, &peers) } else { Effects::default() };
-            state.tombstones_needed_from = state.tombstones_needed_from.max(leader.compacted_everywhere(own.clean_end));
+            let compacted_end = leader.compacted_everywhere(own.clean_end);
             state.apply_effects(effects, actions);
+            // The other followers hear of this as they hear of a new high watermark.
+            actions.high_watermark |= compacted_end > state.tombstones_needed_from;
+            state.tombstones_needed_from = state.tombstones_needed_from.max(compacted_end);
             let log = state.log.as_ref().ok_or(PartitionError::NotHosted)?;
             let compaction = LeaderCompaction {
                 deletions_end: own.deletions_end,

@@ -210,6 +210,7 @@ fn sent(outcome: &ReadOutcome) -> SentOffsets {
         high_watermark: outcome.high_watermark,
         last_stable: outcome.last_stable,
         log_start: outcome.log_start,
+        tombstones_needed_from: outcome.compaction.tombstones_needed_from,
     }
 }
 

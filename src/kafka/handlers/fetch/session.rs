@@ -48,6 +48,8 @@ pub struct SentOffsets {
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub log_start: Offset,
+    /// Only followers are told of it.
+    pub tombstones_needed_from: Offset,
 }
 
 /// A read from the disk that a fetch waits for. It may outlast the fetch; the session's next fetch then takes its
