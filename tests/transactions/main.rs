@@ -10,6 +10,7 @@
 
 mod bad_input;
 mod librdkafka;
+mod offset_versions;
 mod raw_producer;
 mod readers;
 mod story;
