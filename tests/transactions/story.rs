@@ -10,10 +10,10 @@
 //! | `copy COUNT` | reads records of `in` in its group, sends them in capitals, and adds their offsets |
 //! | `read LAST` | answers the committed values of out-0, up to this one |
 
-use super::librdkafka::{COMMITTED, UNCOMMITTED, assert_reads, plain_producer, send, stable_offset};
-use super::support::leaders::{coordinator, transaction_coordinator, wait_in_sync};
+use super::librdkafka::{COMMITTED, DEADLINE, UNCOMMITTED, assert_reads, plain_producer, send, stable_offset};
+use super::support::leaders::{coordinator, partitions, transaction_coordinator, wait_in_sync};
 use super::support::process::Process;
-use super::support::{Cluster, programs};
+use super::support::{Cluster, programs, wait_for};
 use rdkafka::topic_partition_list::Offset;
 use std::process::Command;
 
@@ -78,7 +78,7 @@ fn commit_after_kill(cluster: &Cluster, node: u16, name: &str, program: &mut Pro
         wait_in_sync(cluster, topic);
     }
     cluster.kill(node);
-    // kafka-python 3.0.13 drops its request if the coordinator refuses the connection, and then waits for ever.
+    // kafka-python 3.0.13 drops its request if its known coordinator stays down, and then waits for ever.
     if name == KAFKA_PYTHON {
         cluster.start_node(node);
         program.perform(&["commit"]);
@@ -121,4 +121,34 @@ fn franz_go() {
 #[test]
 fn sarama() {
     play("sarama", "classic", || programs::go("sarama"));
+}
+
+/// The client repeats its request at another node. The paused node finds the first copy during the next transaction.
+#[test]
+fn requests_that_waited_in_a_paused_node_do_not_touch_the_next_transaction() {
+    let Some(mut command) = programs::java("Transactor") else { return };
+    let cluster = Cluster::start("transactions-paused", 3, CONFIGS);
+    cluster.create_topic("out", PARTITIONS, 3, &[]);
+    command.args([&cluster.bootstrap(), "paused", "classic"]);
+    let mut program = Process::start("java", command, cluster.dir.join("java.log"));
+    let wait_healthy = || ["out", "__transaction_state"].iter().for_each(|topic| wait_in_sync(&cluster, topic));
+    let while_paused = |node: u16, program: &mut Process, commands: &[&str]| {
+        wait_healthy();
+        cluster.dev(&["pause", &node.to_string()]).assert_ok("dev pause");
+        program.perform(commands);
+        cluster.dev(&["resume", &node.to_string()]).assert_ok("dev resume");
+        wait_healthy();
+    };
+
+    program.perform(&["init", "begin", "send first"]);
+    while_paused(transaction_coordinator(&cluster, "paused"), &mut program, &["commit", "begin", "send second"]);
+    program.perform(&["abort", "begin"]);
+    let leader =
+        wait_for("out-0 has a leader", DEADLINE, || u16::try_from(partitions(&cluster, "out")?.first()?.0).ok());
+    while_paused(leader, &mut program, &["send third", "abort", "begin", "send fourth"]);
+    program.perform(&["commit"]);
+    for partition in 0..PARTITIONS {
+        assert_reads(&cluster.bootstrap(), ("out", partition), COMMITTED, "first fourth");
+        assert_reads(&cluster.bootstrap(), ("out", partition), UNCOMMITTED, "first second third fourth");
+    }
 }

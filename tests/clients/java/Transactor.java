@@ -23,7 +23,9 @@ public final class Transactor {
     private final KafkaProducer<String, String> producer;
 
     private Transactor(String bootstrap, String name, String protocol) {
-        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "transactional.id", name);
+        Map<String, Object> config = Map.of(
+            "bootstrap.servers", bootstrap, "transactional.id", name, "transaction.timeout.ms", 600_000,
+            "request.timeout.ms", 3000);
         producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
         consumerConfig.putAll(Map.of(
             "bootstrap.servers", bootstrap, "group.id", name, "group.protocol", protocol,
