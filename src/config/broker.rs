@@ -174,6 +174,13 @@ const WORKING: &[Definition] = &[
         "Partitions, and groups, whose lag /metrics lists: those that are furthest behind; the rest is counted.",
     ),
     int(
+        "highwater.catch.up.min.bytes.per.second",
+        "8388608",
+        1,
+        i64::MAX,
+        "The rate that each consumer of old records keeps when it is slowed for the sake of producers.",
+    ),
+    int(
         "highwater.scrub.bytes.per.second",
         "4194304",
         0,

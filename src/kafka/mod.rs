@@ -8,10 +8,12 @@
 //! - `dispatch` decodes a request and calls its handler. `versions` lists the APIs and versions that are served.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
 //! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
+//! - `catch_up` slows consumers of old records while they make producers wait.
 //! - `errors` translates the errors of all rooms into Kafka's codes.
 
 mod body_reader;
 mod budget;
+mod catch_up;
 mod connection;
 pub mod context;
 mod disk_reads;

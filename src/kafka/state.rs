@@ -1,11 +1,13 @@
 //! The state that this room keeps between requests. Clients can make it grow, so it has limits.
 
 use super::budget::Budget;
+use super::catch_up::CatchUpPace;
 use super::disk_reads::DiskReads;
 use super::handlers::fetch::session_cache::SessionCache;
 use super::handlers::produce::topic_rules::TopicRules;
 use super::log_limit::LogLimit;
 use crate::config::node::NodeConfig;
+use crate::platform::clock;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::thread;
@@ -25,6 +27,7 @@ pub struct KafkaState {
     pub request_bytes: Arc<Budget>,
     pub reply_bytes: Arc<Budget>,
     pub disk_reads: DiskReads,
+    pub catch_up: CatchUpPace,
     pub client_sessions: Arc<SessionCache>,
     /// Followers' sessions have a cache of their own, so that clients can never evict them.
     pub replica_sessions: Arc<SessionCache>,
@@ -43,6 +46,7 @@ impl KafkaState {
             request_bytes: Budget::new(REQUEST_BYTES_MAX),
             reply_bytes: Budget::new(REPLY_BYTES_MAX),
             disk_reads: DiskReads::default(),
+            catch_up: CatchUpPace::new(config.kafka.int("highwater.catch.up.min.bytes.per.second"), clock::now()),
             client_sessions: SessionCache::of_clients(slots, CLIENT_SESSION_PARTITIONS_MAX),
             replica_sessions: SessionCache::of_replicas(REPLICA_SESSIONS_MAX, REPLICA_SESSION_PARTITIONS_MAX),
             topic_rules: TopicRules::default(),

@@ -17,6 +17,7 @@ use crate::kafka::errors::{self, Code};
 use crate::log::reader::{Chunk, Remaining};
 use crate::metadata::image::Image;
 use crate::metadata::image::topics::Topic;
+use crate::platform::clock;
 use crate::platform::disk::Reach;
 use crate::replica::error::PartitionError;
 use crate::replica::partition::Partition;
@@ -127,6 +128,12 @@ impl Gathering<'_> {
             }
             looks += 1;
             self.read_marked(&mut round, session, watcher).await;
+        }
+        let behind = if self.rules.is_follower { 0 } else { round.bytes_behind() };
+        if behind > 0
+            && let Some(pause) = self.context.services.state.catch_up.pause(behind, clock::now())
+        {
+            sleep_until(begun + pause).await;
         }
         (round, held)
     }
@@ -268,6 +275,9 @@ impl Gathering<'_> {
         }
         let reply_bytes = self.context.services.state.reply_bytes.clone();
         let reader = if self.rules.is_follower { ReaderKind::Follower } else { ReaderKind::Consumer };
+        if reader == ReaderKind::Consumer {
+            self.context.services.state.catch_up.note_disk_read(clock::now());
+        }
         let read = self.context.services.state.disk_reads.begin(reader, move || -> DiskReadOutcome {
             let max_bytes = request.max_bytes.min(allowance(&reply_bytes)).min(DISK_READ_BYTES_MAX);
             let mut held = reply_bytes.lease(max_bytes);

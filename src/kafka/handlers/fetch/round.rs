@@ -139,6 +139,12 @@ impl FetchRound {
         waiting.filter_map(|(token, _)| Some((session.place(*token)?, *token))).min().map(|(_, token)| token)
     }
 
+    /// Returns the bytes of the partitions that have more records than this answer takes.
+    pub fn bytes_behind(&self) -> usize {
+        let chunks = self.results.values().filter_map(|(outcome, _)| Some(&outcome.as_ref().ok()?.chunk));
+        chunks.filter(|chunk| chunk.rest != Remaining::Nothing).map(|chunk| chunk.bytes.len()).sum()
+    }
+
     /// Returns the earliest time at which records that are held back may go.
     pub fn held_until(&self) -> Option<Instant> {
         self.results.values().filter_map(|(outcome, _)| outcome.as_ref().ok()?.held_until).min()

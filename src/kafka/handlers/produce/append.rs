@@ -156,7 +156,9 @@ pub fn start(
     let mut places = 0..;
     let image = context.services.quorum.image();
     let acks = request.acks;
-    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let records = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
+    let (bytes, begun) = (records.map(|records| records.len()).sum(), Instant::now());
+    let deadline = begun + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let refused = || match acks {
         -1..=1 => None,
         _ => Some(Failure::Acks),
@@ -193,6 +195,8 @@ pub fn start(
     Started::Later(Box::pin(async move {
         let mut rows = rows;
         rows.wait(deadline).await;
+        let now = Instant::now();
+        context.services.state.catch_up.note_ack(bytes, now - begun, now.into_std());
         // The leader may have moved meanwhile, so hints come from the newest image.
         rows.answer(&context, &context.services.quorum.image(), &header)
     }))
