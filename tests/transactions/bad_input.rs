@@ -102,9 +102,9 @@ fn forged_ids_and_epochs(producer: RawProducer<'_>) {
 }
 
 fn writes_outside_the_transaction(producer: RawProducer<'_>) {
-    assert_refused(producer.produce(0, 0, "early"), InvalidTxnState);
+    assert_refused(producer.produce(0, 0, "early"), TransactionAbortable);
     producer.write(0, "good");
-    assert_refused(producer.produce(1, 0, "outside"), InvalidTxnState);
+    assert_refused(producer.produce(1, 0, "outside"), TransactionAbortable);
     assert_refused(producer.commit_offset(7), TransactionAbortable);
     assert_refused(producer.add_partition(2), UnknownTopicOrPartition);
     producer.commit().expect("committed");
@@ -176,7 +176,7 @@ fn a_late_write_opens_no_transaction(producer: RawProducer<'_>) {
     let next = producer.abort().expect("aborted");
     // The repeated request is answered when the markers are written.
     producer.abort().expect("an abort may be repeated");
-    assert_refused(producer.produce(0, 1, "late"), producer.by_protocol(InvalidTxnState, InvalidProducerEpoch));
+    assert_refused(producer.produce(0, 1, "late"), producer.by_protocol(TransactionAbortable, InvalidProducerEpoch));
     assert_refused(producer.commit_offset(7), producer.by_protocol(TransactionAbortable, InvalidProducerEpoch));
     next.write(next.by_protocol(1, 0), "next");
     next.commit().expect("committed");

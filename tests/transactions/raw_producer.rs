@@ -107,7 +107,7 @@ impl<'a> RawProducer<'a> {
             .with_timeout_ms(30_000)
             .with_topic_data(vec![topic.with_partition_data(vec![data.with_records(Some(batch.freeze()))])]);
         let code = |answer: &ProduceResponse| answer.responses[0].partition_responses[0].error_code;
-        self.wire.call(Recipient::Leader { partition }, self.by_protocol(9, 12), &request, code).map(drop)
+        self.wire.call(Recipient::Leader { partition }, self.by_protocol(11, 12), &request, code).map(drop)
     }
 
     /// Sends TxnOffsetCommit for partition 0, without AddOffsetsToTxn before it.
