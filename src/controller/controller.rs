@@ -7,7 +7,7 @@ use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
 use super::voters::VoterChanges;
-use super::{configs, groups, isr_change, moves, producer_ids, topics, unclean};
+use super::{configs, groups, isr_change, moves, producer_ids, releases, topics, unclean};
 use crate::config::node::NodeConfig;
 use crate::ids::*;
 use crate::metadata::command::*;
@@ -152,6 +152,7 @@ impl Controller {
 
     /// Commits a registration. The answer carries the new broker epoch.
     pub async fn register(&self, registration: BrokerRegistration) -> Result<(RaftIndex, Answer), ControllerError> {
+        releases::check(&self.quorum.image(), &registration)?;
         self.propose(Command::RegisterBroker(registration)).await
     }
 

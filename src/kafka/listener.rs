@@ -102,7 +102,7 @@ impl Acceptor {
             listener: self.listener.clone(),
             is_replica_listener: self.is_replica,
             peer,
-            connection: self.services.state.accepted.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1,
+            connection: self.services.transactions.number_connection(),
             client_id: String::new(),
             version: 0,
             is_producers: Arc::default(),

@@ -55,7 +55,7 @@ pub enum CloseReason {
     UnknownVersion { key: i16, version: i16 },
     #[error("a produce with acks=0 failed, and only a closed connection tells its producer: {0}")]
     Unacknowledged(String),
-    #[error("an EndTxn came after its producer had moved to a newer connection, and was ignored")]
+    #[error("an EndTxn on this old connection may be a delayed one; a waiting producer sends it again")]
     LateEndTxn,
 }
 
@@ -69,6 +69,7 @@ impl CloseReason {
         match self {
             CloseReason::Frame(FrameError::Idle(_) | FrameError::Truncated(_)) | CloseReason::Unacknowledged(_) => true,
             CloseReason::Frame(FrameError::Io(error)) | CloseReason::Write(error) => gone(error),
+            CloseReason::LateEndTxn => true,
             _ => false,
         }
     }

@@ -9,7 +9,6 @@ use super::log_limit::LogLimit;
 use crate::config::node::NodeConfig;
 use crate::platform::clock;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::thread;
 use tokio::sync::Semaphore;
 
@@ -35,8 +34,6 @@ pub struct KafkaState {
     /// One permit for each thread that may decompress producers' batches at a time.
     pub record_threads: Arc<Semaphore>,
     pub log_limit: LogLimit,
-    /// Counts the connections that were accepted.
-    pub accepted: AtomicU64,
 }
 
 impl KafkaState {
@@ -52,7 +49,6 @@ impl KafkaState {
             topic_rules: TopicRules::default(),
             record_threads: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, usize::from))),
             log_limit: LogLimit::default(),
-            accepted: AtomicU64::new(0),
         }
     }
 }

@@ -64,7 +64,7 @@ impl Settings {
 
 /// Returns the brokers that cannot copy a compacted log. They still wait for their upgrade.
 pub(super) fn old_brokers(image: &Image) -> Vec<BrokerId> {
-    let old = image.brokers.iter().filter(|(_, broker)| broker.release() < Some(KNOWS_GAPS));
+    let old = image.brokers.iter().filter(|(_, broker)| broker.registration.release() < Some(KNOWS_GAPS));
     old.map(|(id, _)| *id).collect()
 }
 

@@ -7,9 +7,7 @@ use super::markers::MarkerSender;
 use super::messages::result_of;
 use super::peers::Peers;
 use super::producer_ids::ProducerIdSource;
-use super::settings::{
-    BATCHED_COMPLETION_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT, retry_pause,
-};
+use super::settings::{BATCHED_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT, retry_pause};
 use super::state_partition::StatePartition;
 use super::types::{ConnectionNumber, End, PartitionName, Producer, Verification};
 use crate::config::node::NodeConfig;
@@ -21,19 +19,11 @@ use crate::metadata::internal_topic::TopicCreator;
 use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
-
-/// The first release whose brokers write markers and hide open transactions.
-const KNOWS_TRANSACTIONS: (u64, u64) = (0, 2);
 
 /// One result for each partition of a request, in the same order.
 pub type PartitionResults = Vec<Result<(), TransactionError>>;
-
-/// Whether transactions are served. Fenced brokers count too, because they may come back and lead.
-pub fn is_enabled(image: &Image) -> bool {
-    image.brokers.values().all(|broker| broker.release() >= Some(KNOWS_TRANSACTIONS))
-}
 
 /// The other parts of the broker that the coordinator needs.
 pub struct CoordinatorParts {
@@ -67,11 +57,17 @@ impl Coordinator {
             producer_ids: ProducerIdSource::new(broker, parts.broker_epoch, parts.controller.clone()),
             markers: MarkerSender::new(peers.clone()),
             totals: Default::default(),
+            next_connection: AtomicU64::new(1),
         });
         let led = Arc::new(LedPartitions::new(shared.clone()));
         parts.local_partitions.add_listener(led.clone());
         let verifications = Arc::new(Batcher::new(peers.clone()));
         Coordinator { broker, shared, led, peers, verifications, topic_creator: TopicCreator::new(parts.controller) }
+    }
+
+    /// Returns the number for a connection that was just accepted.
+    pub fn number_connection(&self) -> ConnectionNumber {
+        self.shared.next_connection.fetch_add(1, Ordering::Relaxed)
     }
 
     pub fn peers(&self) -> &Peers {
@@ -87,7 +83,7 @@ impl Coordinator {
     pub async fn locate(&self, id: &str) -> Result<BrokerId, TransactionError> {
         let image = self.peers.image();
         if image.topic_by_name(TRANSACTIONS_TOPIC).is_none() {
-            if !is_enabled(&image) {
+            if !image.serves_transactions() {
                 return Err(TransactionError::OldBrokers);
             }
             self.topic_creator.create(&self.shared.settings.topic, &image).await;
@@ -106,7 +102,7 @@ impl Coordinator {
             return Err(TransactionError::InvalidTimeout);
         }
         let image = self.peers.image();
-        if !is_enabled(&image) {
+        if !image.serves_transactions() {
             return Err(TransactionError::OldBrokers);
         }
         self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await
@@ -114,7 +110,7 @@ impl Coordinator {
 
     /// Adds partitions at the request of the producer itself.
     pub async fn add(&self, request: &Verification, connection: ConnectionNumber) -> PartitionResults {
-        self.answer(request, connection, COMPLETION_WAIT).await
+        self.answer(request, connection).await
     }
 
     /// Commits or aborts. Resolves once the decision is committed; the markers follow.
@@ -143,13 +139,14 @@ impl Coordinator {
 
     /// Answers the verification that another broker has sent.
     pub async fn answer_leader(&self, request: &Verification) -> PartitionResults {
-        self.answer(request, 0, BATCHED_COMPLETION_WAIT).await
+        let answer = tokio::time::timeout(BATCHED_WAIT, self.answer(request, 0)).await;
+        answer.unwrap_or_else(|_| all_failed(request, TransactionError::Concurrent))
     }
 
     async fn verify_once(&self, request: &Verification, is_retry: bool) -> PartitionResults {
         match self.coordinator_of(&request.transactional_id) {
             Err(error) => all_failed(request, error),
-            Ok(broker) if broker == self.broker => self.answer(request, 0, COMPLETION_WAIT).await,
+            Ok(broker) if broker == self.broker => self.answer(request, 0).await,
             Ok(broker) => match self.verifications.ask(broker, is_retry, request.clone()).await {
                 Some(codes) if codes.len() == request.partitions.len() => codes.into_iter().map(result_of).collect(),
                 _ => all_failed(request, TransactionError::NotAvailable),
@@ -157,7 +154,7 @@ impl Coordinator {
         }
     }
 
-    async fn answer(&self, request: &Verification, connection: ConnectionNumber, wait: Duration) -> PartitionResults {
+    async fn answer(&self, request: &Verification, connection: ConnectionNumber) -> PartitionResults {
         let Verification { transactional_id: id, producer, partitions, adds } = request;
         // One image shows both this leadership and the partitions. So a later coordinator that does not find one of
         // them knows that it was deleted.
@@ -177,7 +174,7 @@ impl Coordinator {
                 |name| if exists(name) { TransactionError::NotAttempted } else { TransactionError::UnknownPartition };
             return partitions.iter().map(reason).map(Err).collect();
         }
-        vec![state.add(id, *producer, partitions, connection, wait).await; partitions.len()]
+        vec![state.add(id, *producer, partitions, connection, COMPLETION_WAIT).await; partitions.len()]
     }
 
     pub(super) fn coordinator_of(&self, id: &str) -> Result<BrokerId, TransactionError> {

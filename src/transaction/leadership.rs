@@ -11,7 +11,7 @@ use super::producer_ids::ProducerIdSource;
 use super::settings::{Settings, retry_pause};
 use super::state_partition::{Environment, StatePartition};
 use super::table::Table;
-use super::types::{Counts, State};
+use super::types::{ConnectionNumber, Counts, State};
 use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
 use crate::metadata::quorum::Quorum;
@@ -25,6 +25,7 @@ use crate::replica::watcher::Watcher;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -38,6 +39,7 @@ pub struct SharedParts {
     pub markers: MarkerSender,
     /// Only the counts of ended transactions are kept here.
     pub totals: Mutex<Counts>,
+    pub next_connection: AtomicU64,
 }
 
 /// The state partitions that this broker leads.
@@ -167,6 +169,10 @@ impl Leader {
 impl Environment for Leader {
     fn now_ms(&self) -> i64 {
         clock::wall_ms()
+    }
+
+    fn next_connection(&self) -> ConnectionNumber {
+        self.shared.next_connection.load(Ordering::Relaxed)
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {

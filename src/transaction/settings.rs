@@ -16,8 +16,8 @@ pub const EXPIRED_AT_ONCE: usize = 25;
 pub const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client's request waits for the previous transaction to complete.
 pub const COMPLETION_WAIT: Duration = Duration::from_secs(2);
-/// The same for another broker's request. It is short, because the other transactions of that request wait too.
-pub const BATCHED_COMPLETION_WAIT: Duration = Duration::from_millis(100);
+/// How long another broker's verification waits in all. It is short, because the others in its request wait too.
+pub const BATCHED_WAIT: Duration = Duration::from_millis(100);
 /// How long a leader tries to get a verification.
 pub const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
 /// How long another broker may take to answer.

@@ -22,6 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// The clock, the log and the network. Golden scripts have their own.
 pub trait Environment: Send + Sync + 'static {
     fn now_ms(&self) -> i64;
+    /// Returns the number that the next accepted connection gets.
+    fn next_connection(&self) -> ConnectionNumber;
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
@@ -34,6 +36,8 @@ pub struct StatePartition {
     table: Mutex<Table>,
     /// New ids are refused above this size of the table. Known ids may add partitions up to twice the size.
     bytes_max: usize,
+    /// Connections below this number were accepted before the load. They may hold requests from an earlier leadership.
+    first_connection: ConnectionNumber,
     high_watermark: watch::Sender<Offset>,
     /// True once this broker no longer leads in this epoch.
     is_retired: watch::Sender<bool>,
@@ -45,6 +49,7 @@ impl StatePartition {
     /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
     pub fn start(environment: Arc<dyn Environment>, table: Table, bytes_max: usize) -> Arc<StatePartition> {
         let partition = Arc::new(StatePartition {
+            first_connection: environment.next_connection(),
             environment,
             high_watermark: watch::Sender::new(table.end),
             table: Mutex::new(table),
@@ -104,10 +109,11 @@ impl StatePartition {
     pub async fn end(self: &Arc<Self>, id: &str, end: End, wait: Duration) -> Result<Producer, TransactionError> {
         let decide = |table: &mut Table, given| {
             let entry = known(table, id)?;
+            let oldest_trusted = if entry.connection == 0 { self.first_connection } else { entry.connection };
             match entry.transaction.end(end, given)? {
                 // An older client has one epoch for many transactions. Only the connection shows that its request
                 // was meant for an earlier one (KAFKA-17754).
-                Step::Write(_) if !end.raises_epoch && end.connection < entry.connection => {
+                Step::Write(_) if !end.raises_epoch && end.connection < oldest_trusted => {
                     Err(TransactionError::OldConnection)
                 }
                 step => Ok(step),

@@ -24,14 +24,21 @@ impl Broker {
         !self.fenced && !self.shutting_down
     }
 
-    /// Returns the first two numbers of the broker's version.
-    pub fn release(&self) -> Option<(u64, u64)> {
-        let mut numbers = self.registration.version.split('.').map(|number| number.parse().ok());
-        Some((numbers.next()??, numbers.next()??))
-    }
-
     /// Whether new replicas may be placed on the broker.
     pub fn takes_replicas(&self) -> bool {
         self.is_active() && !self.draining
+    }
+}
+
+impl BrokerRegistration {
+    /// Returns the first two numbers of the broker's version.
+    pub fn release(&self) -> Option<(u64, u64)> {
+        let mut numbers = self.version.split('.').map(|number| number.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
+    }
+
+    /// Whether the broker writes markers and hides open transactions.
+    pub fn knows_transactions(&self) -> bool {
+        self.release() >= Some((0, 2))
     }
 }

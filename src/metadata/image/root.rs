@@ -46,6 +46,11 @@ impl Image {
         self.topics.get(&id)
     }
 
+    /// Whether all brokers know transactions. Fenced brokers count too, because they may come back and lead.
+    pub fn serves_transactions(&self) -> bool {
+        self.brokers.values().all(|broker| broker.registration.knows_transactions())
+    }
+
     pub fn partition_by_name(&self, topic: &str, partition: i32) -> Option<&Partition> {
         self.partition(TopicPartition::new(self.topic_by_name(topic)?.id, partition))
     }

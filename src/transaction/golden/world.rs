@@ -9,6 +9,7 @@
 //! | `die`, `die keeping` | another coordinator takes over, without or with the records that were not committed |
 //! | `wait MS` | advances the clock; idle ids expire after 10000 ms |
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
+//! | `accepted N` | the broker has accepted so many connections |
 //! | `given P` | begins with this producer |
 
 use crate::ids::{Offset, ProducerId};
@@ -35,6 +36,7 @@ const WAIT: Duration = Duration::from_secs(60);
 pub struct Outside {
     now_ms: i64,
     last_id: i64,
+    next_connection: u64,
     held: BTreeSet<String>,
     /// Each batch, with the offset after it.
     log: Vec<(Offset, Vec<u8>)>,
@@ -65,6 +67,10 @@ impl Outside {
 impl Environment for Mutex<Outside> {
     fn now_ms(&self) -> i64 {
         self.lock().now_ms
+    }
+
+    fn next_connection(&self) -> u64 {
+        self.lock().next_connection
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {
@@ -123,6 +129,7 @@ impl World {
             ["hold", kind] => assert!(self.outside.lock().held.insert(kind.to_string())),
             ["release", kind] => assert!(self.outside.lock().held.remove(kind)),
             ["id", id] => self.id = id.to_string(),
+            ["accepted", count] => self.outside.lock().next_connection = count.parse::<u64>().unwrap() + 1,
             ["die"] => self.take_over(false).await,
             ["die", "keeping"] => self.take_over(true).await,
             ["given", given] => {
@@ -178,6 +185,7 @@ impl World {
         for (end, batch) in &outside.log {
             assert_eq!(table.take(Offset::ZERO, batch), Some(*end));
         }
+        drop(outside);
         self.state = StatePartition::start(self.outside.clone(), table, BYTES_MAX);
     }
 }

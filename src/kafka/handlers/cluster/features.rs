@@ -5,7 +5,6 @@
 //! level, which every node of this release serves, so no level can be raised or lowered.
 
 use crate::metadata::image::Image;
-use crate::transaction::coordinator;
 
 const TRANSACTIONS: &str = "transaction.version";
 
@@ -37,7 +36,7 @@ pub const SUPPORTED: &[Feature] = &[
 
 /// Lists the features in force. Transactions wait until every broker knows them.
 pub fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
-    SUPPORTED.iter().filter(|feature| feature.name != TRANSACTIONS || coordinator::is_enabled(image))
+    SUPPORTED.iter().filter(|feature| feature.name != TRANSACTIONS || image.serves_transactions())
 }
 
 /// The reason why a feature keeps its level. The message is for the client's user.
