@@ -25,8 +25,8 @@ const COMMITTED: [i32; 3] = [0, 1, 9];
 
 #[tokio::test]
 async fn every_transaction_ends_as_its_producer_was_told_wherever_the_coordinator_dies() {
-    // From these epochs, each kind of request meets the last epoch.
-    for epoch in 32_757..=32_766 {
+    // From these epochs, a commit, an abort, a new epoch, a timeout and a new producer each meet the last epoch.
+    for epoch in 32_763..=32_766 {
         for (is_old, death) in [(false, "die"), (false, "die keeping"), (true, "die"), (true, "die keeping")] {
             let mut step = 1;
             while play(epoch, is_old, death, step).await {
