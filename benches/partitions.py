@@ -129,6 +129,7 @@ def create(client, partitions):
 
 def produce(client, partitions, value):
     producer, errors = Producer({**client, "enable.idempotence": True}), []
+    producer.list_topics(partitions[0][0], PATIENCE_SECONDS)
     for topic, number in partitions:
         producer.produce(topic, value, partition=number, callback=lambda error, _: error and errors.append(error))
     left = producer.flush(PATIENCE_SECONDS)
@@ -170,7 +171,9 @@ def measure(options, nodes):
         create(client, partitions)
         wait_until_in_sync(nodes, count)
     with timed("a record in each acknowledged"):
-        produce(client, partitions, bytes(options.record_bytes))
+        # Each topic has its own producer, because librdkafka looks at all its partitions for each request.
+        for first in range(0, count, PARTITIONS_PER_TOPIC):
+            produce(client, partitions[first:first + PARTITIONS_PER_TOPIC], bytes(options.record_bytes))
     # The high watermarks are stored within five seconds.
     time.sleep(5)
     show_idle(nodes, options.idle_seconds)
