@@ -25,6 +25,8 @@ const MEASURE_EVERY: Duration = Duration::from_millis(5);
 /// How long a measurement that shows no free space is used. If there were no such time, each refusal would measure
 /// again.
 const MEASURE_EVERY_FULL: Duration = Duration::from_millis(1);
+/// The most of the reserve that is left to small writes. A large reserve must not stop compaction, which frees space.
+const SMALL_WRITES_BYTES_MAX: u64 = 16 << 20;
 
 type Measure = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 
@@ -99,9 +101,10 @@ impl FreeSpace {
         self.ask_leaving(bytes, i64::try_from(self.reserve.load(Ordering::Relaxed)).unwrap_or(i64::MAX))
     }
 
-    /// As [`ask`](FreeSpace::ask), for large writes. Leaves an eighth of the reserve to small ones, such as markers.
+    /// As [`ask`](FreeSpace::ask), for large writes. Leaves a part of the reserve to small ones, such as markers.
     pub fn ask_most_of_reserve(&self, bytes: u64) -> io::Result<()> {
-        self.ask_leaving(bytes, i64::try_from(self.reserve.load(Ordering::Relaxed) / 8).unwrap_or(i64::MAX))
+        let left = (self.reserve.load(Ordering::Relaxed) / 8).min(SMALL_WRITES_BYTES_MAX);
+        self.ask_leaving(bytes, i64::try_from(left).unwrap_or(i64::MAX))
     }
 
     pub fn set_reserve(&self, bytes: u64) {
