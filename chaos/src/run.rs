@@ -223,6 +223,7 @@ fn form_cluster(cluster: &mut TestedCluster) -> anyhow::Result<()> {
 fn make_faults(driver: &mut Driver, args: &Args, options: &FaultOptions, chance: &mut Random) -> anyhow::Result<()> {
     // Something must be written before the first fault.
     driver.wait_writable("the beginning")?;
+    driver.wait_for_commits()?;
     if args.short {
         return every_fault_once(driver, options, chance);
     }

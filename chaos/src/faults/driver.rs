@@ -8,6 +8,7 @@ use crate::checker::{Anomaly, Kind};
 use crate::clock::{Clock, seconds};
 use crate::status::Status;
 use crate::workload::progress::Progress;
+use crate::workload::topics::TXN;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +23,8 @@ const WRITABLE_GIVEN_UP_MS: u32 = 40_000;
 /// The longest wait in a run with a deliberate bug. The awaited state may never come, and by then the data shows the
 /// bug.
 const BUG_WAITS_MAX: Duration = Duration::from_secs(10);
+const COMMITS_BETWEEN_ROUNDS: u64 = 3;
+const COMMITS_WAIT_MAX: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(20);
 /// A node that ended is restarted after this time, as a supervisor would do.
 const RESTART_AFTER_MS: u32 = 1_000;
@@ -101,7 +104,18 @@ impl Driver {
         if let Some(complaint) = self.cluster.undo_operator() {
             self.report(Anomaly::new(Kind::TooSlow, complaint));
         }
-        self.wait_writable(&round.to_string())
+        self.wait_writable(&round.to_string())?;
+        self.wait_for_commits()
+    }
+
+    /// Lets transactions get going again, so that the next fault meets some. They recover later than plain writes.
+    pub fn wait_for_commits(&mut self) -> anyhow::Result<()> {
+        if self.cluster.places.of_topic(TXN.name).is_empty() {
+            return Ok(());
+        }
+        let progress = self.progress.clone();
+        let wanted = progress.commits.load(Ordering::Relaxed) + COMMITS_BETWEEN_ROUNDS;
+        self.wait(COMMITS_WAIT_MAX, |_| progress.commits.load(Ordering::Relaxed) >= wanted).map(drop)
     }
 
     fn begin(&mut self, fault: &Fault) -> anyhow::Result<bool> {

@@ -16,8 +16,8 @@ use rdkafka::producer::Producer;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Some faults last longer than this, so that coordinators abort transactions whose producers are alive.
-const TIMEOUT_MS: &str = "6000";
+/// Some outages last longer than this, so that coordinators abort transactions whose producers are alive.
+const TIMEOUT_MS: &str = "8000";
 /// The quitter's transactions hold up the `read_committed` readers for this long.
 const QUITTER_TIMEOUT_MS: &str = "1500";
 const QUIT_EVERY_MS: u32 = 10_000;
