@@ -117,6 +117,11 @@ pub fn differences(replicas: &[(u16, PathBuf)], high_watermark: i64) -> anyhow::
     Ok(found)
 }
 
+/// Compares a replica that is out of sync with a whole one. It may lack batches, but must not have other ones.
+pub fn divergence(whole: (u16, &Path), behind: (u16, &Path)) -> anyhow::Result<Option<String>> {
+    Ok(difference(whole.0, &replica(whole.1)?, behind.0, &replica(behind.1)?))
+}
+
 /// Returns the breaks in the sequences of idempotent producers, in one replica. A batch that is there twice or that is
 /// missing shows here, even if the clients noticed nothing.
 pub fn broken_sequences(partition: &Path) -> anyhow::Result<Vec<String>> {
@@ -247,7 +252,10 @@ mod tests {
         assert!(found.len() == 1 && found[0].starts_with("the batch at offset 4 differs"), "{found:?}");
         let found = differences(&both, 6).unwrap();
         assert!(found[0].contains("node 1 ends at 5"), "{found:?}");
-        for folder in [a, b] {
+        let behind = write("behind", &[&[batch(0, 2, 7)]]);
+        assert_eq!(divergence((1, &a), (3, &behind)).unwrap(), None);
+        assert!(divergence((1, &a), (2, &b)).unwrap().is_some());
+        for folder in [a, b, behind] {
             std::fs::remove_dir_all(folder).unwrap();
         }
     }

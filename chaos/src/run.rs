@@ -229,10 +229,21 @@ fn make_faults(driver: &mut Driver, args: &Args, options: &FaultOptions, chance:
     }
     let until = Instant::now() + args.time;
     while Instant::now() < until && !driver.is_interrupted() {
-        let aimed = if args.bug.is_some() && args.faults.is_empty() { aim::round(chance, options) } else { None };
-        driver.round(&aimed.unwrap_or_else(|| plan::round(chance, options)))?;
+        let bug = args.bug.as_deref().filter(|_| args.faults.is_empty());
+        let aimed = bug.and_then(|_| aim::round(chance, options, busiest_leader(&driver.cluster)?));
+        driver.round(&aimed.clone().unwrap_or_else(|| plan::round(chance, options)))?;
+        if aimed.is_some() && bug.is_some_and(aim::shows_on_disk) {
+            break;
+        }
     }
     Ok(())
+}
+
+/// Gives the replicas a moment to get in sync, and returns the node that leads the most partitions.
+fn busiest_leader(cluster: &TestedCluster) -> Option<NodeId> {
+    cluster.in_sync_within(ASK);
+    let nodes = cluster.admin.describe(1, false, ASK)?.nodes;
+    NodeId::try_from(nodes.iter().max_by_key(|node| node.leaders)?.id).ok()
 }
 
 /// Makes every fault once. Faults that were left out, because the cluster was busy with something else, are tried

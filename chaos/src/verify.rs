@@ -25,10 +25,12 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 const READ_WITHIN: Duration = Duration::from_secs(30);
 
 /// The ends of all places, as their leaders tell them.
+#[derive(Default)]
 struct Ends {
     high_watermarks: BTreeMap<Place, i64>,
     /// The in-sync replicas. If some replica is missing here, there is a complaint already.
     in_sync: BTreeMap<Place, Vec<NodeId>>,
+    out_of_sync: BTreeMap<Place, Vec<NodeId>>,
     /// Complaints about places whose high watermark is below the log's end, or whose replicas are being moved.
     unsettled: Vec<String>,
 }
@@ -111,7 +113,7 @@ pub fn finish(driver: &mut Driver, mut load: Load, history: &mut History) -> any
 
 /// Returns `None` until every leader has told its offsets.
 fn ask_ends(cluster: &TestedCluster) -> Option<Ends> {
-    let mut ends = Ends { high_watermarks: BTreeMap::new(), in_sync: BTreeMap::new(), unsettled: Vec::new() };
+    let mut ends = Ends::default();
     for topic in &cluster.places.topics {
         let first = cluster.places.number(topic.name, 0)?;
         if !cluster.is_used(first) {
@@ -134,6 +136,8 @@ fn ask_ends(cluster: &TestedCluster) -> Option<Ends> {
             ends.high_watermarks.insert(place, offsets.high_watermark);
             let in_sync = partition.isr.iter().filter_map(|node| NodeId::try_from(*node).ok()).collect();
             ends.in_sync.insert(place, in_sync);
+            let others = partition.replicas.iter().filter(|node| !partition.isr.contains(node));
+            ends.out_of_sync.insert(place, others.filter_map(|node| NodeId::try_from(*node).ok()).collect());
         }
     }
     Some(ends)
@@ -202,6 +206,12 @@ fn compare_replicas(driver: &mut Driver, history: &History, ends: &Ends) -> anyh
             continue;
         }
         if let Some((node, path)) = replicas.first() {
+            // Long after the last healing, even a replica that is out of sync must have dropped its diverged batches.
+            for other in &ends.out_of_sync[place] {
+                let Some(behind) = folders.get(&(*other, name.clone())) else { continue };
+                let found = logs::divergence((*node, path), (*other, behind))?;
+                driver.anomalies.extend(found.map(|why| Anomaly::new(Kind::ReplicasDiffer, format!("{name}: {why}"))));
+            }
             for broken in logs::broken_sequences(path)? {
                 let evidence = format!("{name} on node {node}: {broken}");
                 driver.anomalies.push(Anomaly::new(Kind::BrokenSequence, evidence));

@@ -17,18 +17,23 @@ pub fn kinds(bug: &str) -> &'static [Kind] {
     }
 }
 
-/// Returns the most telling round of these kinds, or `None` if any round will do.
-pub fn round(chance: &mut Random, options: &FaultOptions) -> Option<Round> {
-    let nodes = chance.some(&(1..=options.nodes).collect::<Vec<NodeId>>(), 2);
+/// Whether clients rarely see the bug. The run then compares the replicas after its first round.
+pub fn shows_on_disk(bug: &str) -> bool {
+    bug == "no-truncation"
+}
+
+/// Returns the most telling round of these kinds, or `None` if any round will do. `leader` leads the most partitions.
+pub fn round(chance: &mut Random, options: &FaultOptions, leader: NodeId) -> Option<Round> {
+    let follower = *chance.choose(&(1..=options.nodes).filter(|node| *node != leader).collect::<Vec<_>>());
     let step = |fault, begin_ms, hold_ms| Step { fault, begin_ms, hold_ms };
     let steps = match options.kinds[..] {
         // A leader without followers goes on taking records, until another node leads in its place.
         [Kind::Kill, Kind::Isolate] => {
-            vec![step(Fault::Cut(Kind::Isolate, split(options.nodes, &nodes[..1], false)), 500, 6_000)]
+            vec![step(Fault::Cut(Kind::Isolate, split(options.nodes, &[leader], false)), 500, 6_000)]
         }
         // A paused follower holds back the acks of copied batches. The leader dies, and producers send them again.
         [Kind::Kill, Kind::Pause] => {
-            vec![step(Fault::Pause(nodes[0]), 1_000, 600), step(Fault::Kill(nodes[1]), 1_400, 1_000)]
+            vec![step(Fault::Pause(follower), 500, 1_000), step(Fault::Kill(leader), 1_200, 1_000)]
         }
         [Kind::PowerCutAll] => vec![step(Fault::PowerCutAll, 2_000, 200)],
         // The member first needs partitions, and wakes soon after it has lost them.

@@ -201,7 +201,8 @@ pub fn start(
         let mut committed = Instant::now();
         recorder.seen().last_poll_ms = clock.ms();
         while !progress.stop_reading.load(Ordering::Relaxed) {
-            let is_meant = may_hang && progress.hung.load(Ordering::Relaxed);
+            // The member needs offsets to commit when it wakes.
+            let is_meant = may_hang && progress.hung.load(Ordering::Relaxed) && !recorder.seen().pending.is_empty();
             if is_meant {
                 hang(&progress);
                 recorder.commit(&consumer);
