@@ -41,10 +41,12 @@ def produce(args, topic):
         note(waits, record.value())
 
     for n in range(args.rate * (WARM_UP_SECONDS + args.seconds)):
-        while producer.poll(0) or time.monotonic() < begun + n / args.rate:
-            time.sleep(0.00005)
+        # A loop that polls without sleeping would take one core from the nodes.
+        time.sleep(max(0, begun + n / args.rate - time.monotonic()))
         value = STAMP.pack(n >= args.rate * WARM_UP_SECONDS, time.monotonic()) + filling
         producer.produce(topic, value, partition=n % args.partitions, on_delivery=delivered)
+        # An acknowledgement is seen only here, which adds up to the time between two records.
+        producer.poll(0)
     producer.flush(30)
     report("acknowledged", waits)
 

@@ -165,6 +165,19 @@ impl FetchRound {
             })
     }
 
+    /// Whether a follower would learn nothing from this answer but newer high watermarks.
+    pub fn has_only_high_watermarks(&self, session: &Session) -> bool {
+        let is_quiet = |token: u32, outcome: &ReadOutcome| {
+            let told = session.entry(token).and_then(|entry| entry.sent);
+            told.is_some_and(|told| told.log_start == outcome.log_start)
+                && outcome.diverging.is_none()
+                && outcome.chunk.rest == Remaining::Nothing
+        };
+        self.rules.is_follower
+            && self.bytes == 0
+            && self.results.iter().all(|(token, (outcome, _))| outcome.as_ref().is_ok_and(|one| is_quiet(*token, one)))
+    }
+
     /// Returns the answer. The session notes the offsets that its fetcher now knows, and idle partitions become cold.
     pub fn finish(self, session: &mut Session) -> Vec<PartitionAnswer> {
         let rules = self.rules;
