@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares ways to make appends to many files durable, without a broker: syncs.py FOLDER [SECONDS].
 
-Records of 1 KiB are due at 2,000 a second, for one file after another. Each round appends the records that are due and
+Records of 1 KiB are due at 6,000 a second, for one file after another. Each round appends the records that are due and
 makes them durable. The table has the median and the 99th percentile of the time from due to durable, in milliseconds.
 """
 import ctypes
@@ -11,7 +11,7 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-RATE, RECORD = 2000, os.urandom(1024)
+RATE, RECORD = 6000, os.urandom(1024)
 SYNC_FILE_RANGE_WRITE = 2
 libc = ctypes.CDLL(None, use_errno=True)
 pool = ThreadPoolExecutor(8)
