@@ -45,7 +45,7 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 type Check = fn(&Reader, &str);
 
 /// The blocks of `docs/operations.md` after the start of the cluster, in their order.
-const OPERATIONS: [(&str, Check); 10] = [
+const OPERATIONS: [(&str, Check); 11] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
     }),
