@@ -55,8 +55,9 @@ fn metrics_show_a_killed_node_and_its_return() {
         assert!(after["highwater_leader_elections_total{reason=\"fenced\"}"] >= 1.0);
         assert_eq!(after["highwater_isr_shrinks_total"], 6.0);
         assert_eq!(
-            after.keys().collect::<Vec<_>>(),
-            before.keys().collect::<Vec<_>>(),
+            // The label of a log folder has the node's own path.
+            after.keys().map(|name| name.replace("/node-2/", "/node-1/")).collect::<Vec<_>>(),
+            before.keys().cloned().collect::<Vec<_>>(),
             "the page always has the same metrics"
         );
     }

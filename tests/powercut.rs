@@ -248,7 +248,7 @@ fn a_node_that_loses_its_power_while_it_starts_has_everything_when_it_starts_aga
 }
 
 /// Compaction runs all the time here, so the power is cut at many moments of it: while new segments are written, while
-/// they take the place of the old ones, and after that.
+/// they take the place of the old ones, and after that. `POWERCUT_STRIDE=1` leaves out no moment.
 #[test]
 fn a_compacted_log_keeps_the_latest_value_of_each_key_over_power_cuts() {
     const KEYS: u64 = 40;
@@ -261,10 +261,10 @@ fn a_compacted_log_keeps_the_latest_value_of_each_key_over_power_cuts() {
     let mut load = Load::start_with_keys(&powered.cluster.bootstrap(), "t", KEYS);
     load.wait_acked(2_000, DEADLINE);
     powered.kill(1);
-    for round in 0..12 {
+    for (round, moment) in (0..).zip((300..648).step_by(number("POWERCUT_STRIDE", 29).max(1) as usize)) {
         powered.cut(1, policy(round));
         // A start has fewer moments than that, so the node is at work.
-        powered.start(1, Under::EndingShim(300 + 29 * round));
+        powered.start(1, Under::EndingShim(moment));
         wait_cut(&mut powered);
     }
     powered.cut(1, Policy::DropAll);

@@ -185,6 +185,8 @@ fn a_replay_removes_a_file_whose_header_may_be_unsynced_before_the_one_with_its_
     let crash = end_after(data.path().join("partitions/.journal-1").as_path(), 0);
     assert!(LogFolder::open(data.path(), false).is_err());
     drop(crash);
+    // A real crash would not have been noted as a disk error.
+    disk::remove_file(&data.path().join("partitions/.lossy")).unwrap();
     // The power cut takes back the header that the checkpoint wrote.
     File::open(&older).unwrap().write_at(&on_disk, 0).unwrap();
     assert_eq!(values(&data), ["first"]);
