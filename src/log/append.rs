@@ -92,7 +92,7 @@ impl PartitionLog {
     }
 
     /// Appends batches as a follower. They keep the leader's offsets and epochs, and must start at the log's end. Where
-    /// the leader's log was compacted, they may leave out offsets: see [`expect_gaps`](PartitionLog::expect_gaps).
+    /// the leader's log was compacted, they may leave out offsets: see [`PartitionLog::expect_compacted`].
     pub fn append_as_follower(&mut self, records: &ValidBatches, now_ms: i64) -> Result<Appended, AppendError> {
         self.check_online()?;
         let (first, last) = first_and_last(records)?;
