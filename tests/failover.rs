@@ -233,6 +233,8 @@ fn a_wiped_node_is_refilled_and_nothing_is_lost() {
         let voters: Vec<_> = status["quorum"].as_array()?.iter().filter(|m| m["voter"] == true).collect();
         (voters.len() == 3 && voters.iter().any(|m| m["directory_id"] == directory)).then_some(())
     });
+    // A node shows the new voters before they are committed. A later command is committed only after them.
+    cluster.create_topic("after", 1, 3, &[]);
     // Kill another replica, so that reads depend on the records that node 3 has copied.
     cluster.kill(1);
     load.wait_acked(500, DEADLINE);
