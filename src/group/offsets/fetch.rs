@@ -1,11 +1,36 @@
 //! Handles OffsetFetch.
 
+use super::records::{OffsetKey, OffsetRecord};
 use super::requests::{FetchedOffsets, WantedOffsets};
 use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
+use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
+use crate::platform::clock;
 use std::collections::BTreeMap;
 
 impl Coordinator {
+    /// Waits until the group's offsets may be fetched.
+    pub async fn wait_for_current_offsets(&self, group: &str, require_stable: bool) -> Result<(), GroupError> {
+        // Without transactions an old offset only repeats records, which consumers must expect anyway.
+        if require_stable && self.runtime.image().topic_by_name(TRANSACTIONS_TOPIC).is_some() {
+            self.confirm_leadership(group).await?;
+        }
+        self.wait_for_markers(group).await
+    }
+
+    /// Proves that no other broker has become the group's coordinator. A broker that is cut off does not hear of its
+    /// successor, and its old offsets would make a consumer process records twice.
+    ///
+    /// The proof is a write, because a deposed leader gets none replicated. It deletes a key that no offset has.
+    async fn confirm_leadership(&self, group: &str) -> Result<(), GroupError> {
+        let partition = self.runtime.partition_of(group)?;
+        let key = OffsetKey { group: "".into(), topic: "".into(), partition: 0 };
+        let written =
+            partition.log.append(partition.epoch, &[OffsetRecord { key, value: None }], None, clock::wall_ms())?;
+        let replicated = tokio::time::timeout(self.runtime.settings.commit_timeout, written.replicated).await;
+        replicated.unwrap_or(Err(GroupError::NotAvailable))
+    }
+
     /// Checks that this member may fetch offsets; `None` if the request names no member.
     pub fn check_offset_fetch(&self, group: &str, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         match self.find(group)? {

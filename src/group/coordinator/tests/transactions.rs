@@ -7,9 +7,11 @@ use crate::group::error::GroupError;
 use crate::group::offsets::expirer::Expirer;
 use crate::group::offsets::requests::OffsetCommit;
 use crate::ids::*;
+use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
 use crate::platform::clock;
 use crate::records::control::Outcome::{self, Abort, Commit};
 use crate::replica::testing::{Alone, alone, marker};
+use futures::FutureExt;
 use proptest::prelude::*;
 
 const UNSTABLE: Result<Option<i64>, GroupError> = Err(GroupError::UnstableOffset);
@@ -42,6 +44,21 @@ impl World {
         self.log.partition.append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
         self.stage.groups.wait_for_markers("g").await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_coordinator_that_is_cut_off_gives_no_stable_offsets() {
+    let stage = Stage::new().await;
+    stage.commit("", -1, 1).await.unwrap();
+    // Its followers may have turned to a successor, which has newer offsets.
+    stage.log.high_watermark.send_replace(1);
+    let wait = |require_stable| stage.groups.wait_for_current_offsets("g", require_stable);
+    assert_eq!(wait(true).now_or_never(), Some(Ok(())), "a cluster without transactions answers at once");
+    stage.cluster.name_topic(TRANSACTIONS_TOPIC, Some(9));
+    assert_eq!(wait(false).now_or_never(), Some(Ok(())));
+    assert_eq!(wait(true).now_or_never(), None);
+    stage.log.high_watermark.send_replace(usize::MAX);
+    assert_eq!(wait(true).await, Ok(()));
 }
 
 #[tokio::test]

@@ -165,8 +165,10 @@ async fn fetch_group(
     stable: bool,
 ) -> GroupOutcome {
     let groups = &context.services.groups;
-    if let Err(error) =
-        groups.wait_for_markers(group).await.and_then(|()| groups.check_offset_fetch(group, member, epoch))
+    if let Err(error) = groups
+        .wait_for_current_offsets(group, stable)
+        .await
+        .and_then(|()| groups.check_offset_fetch(group, member, epoch))
     {
         return Err((error, asked.unwrap_or_default()));
     }
