@@ -41,7 +41,8 @@ mkdir -p "$root/target/release"
 
 bootstrap=localhost:19092,localhost:29092,localhost:39092
 compose build --quiet
-compose up -d
+# An outgoing connection may have had port 39092, which stays taken for a minute after its end.
+until_true 90 "the containers start" compose up -d
 until_true 60 "three healthy nodes" sh -c '[ "$(docker ps --filter name=highwater-test --filter health=healthy -q | wc -l)" = 3 ]'
 echo "three nodes are healthy"
 test "$(docker inspect -f '{{.Config.User}}' "$(compose ps -q highwater-1)")" = highwater

@@ -75,7 +75,9 @@ const OPERATIONS: [(&str, Check); 11] = [
     ("transactions", |_, output| assert!(output.contains("transactional id  state"), "{output}")),
     ("check the files", |_, output| {
         let good = output.lines().filter(|line| line.starts_with("good  ")).count();
-        assert!(good > 1 && good == output.lines().count(), "all files of a running node are good:\n{output}");
+        // The shell repeats the command behind a plus.
+        let all = output.lines().filter(|line| !line.starts_with("+ ")).count();
+        assert!(good > 1 && good == all, "all files of a running node are good:\n{output}");
     }),
     ("print a log", |_, output| assert!(output.contains("baseOffset: 0 "), "{output}")),
     ("backup", |reader, _| {
