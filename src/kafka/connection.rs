@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use std::future::Future;
 use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -113,6 +113,7 @@ where
     };
     let mut write_deadline = Instant::now() + WRITE_DEADLINE;
     let mut stop_deadline = None;
+    let mut stopping = pin!(stopped(&mut stop));
     loop {
         state.advance();
         if state.is_over() {
@@ -135,7 +136,7 @@ where
                 outbox.advance(written.map_err(CloseReason::Write)?);
                 write_deadline = Instant::now() + WRITE_DEADLINE;
             }
-            () = wait_until_unmuted(muted_until) => state.unmute(),
+            () = wait_until(muted_until) => state.unmute(),
             frame = frames.next(), if may_read => match frame {
                 Ok(Some(frame)) => state.accept(frame),
                 Ok(None) => {
@@ -144,12 +145,12 @@ where
                 }
                 Err(error) => return Err(error.into()),
             },
-            () = sleep_until(write_deadline), if had_bytes => return Err(CloseReason::NotReading(WRITE_DEADLINE)),
-            () = stopped(&mut stop), if stop_deadline.is_none() => {
+            () = wait_until(had_bytes.then_some(write_deadline)) => return Err(CloseReason::NotReading(WRITE_DEADLINE)),
+            () = &mut stopping, if stop_deadline.is_none() => {
                 stop_deadline = Some(Instant::now() + STOP_GRACE);
                 state.end(Ok(()));
             }
-            () = sleep_until(stop_deadline.unwrap_or(write_deadline)), if stop_deadline.is_some() => return Ok(()),
+            () = wait_until(stop_deadline) => return Ok(()),
         }
     }
 }
@@ -206,9 +207,9 @@ async fn wait_until_ready(held_back: &mut Option<HeldBack>) {
     }
 }
 
-/// Never resolves for a connection that is not muted.
-async fn wait_until_unmuted(muted_until: Option<Instant>) {
-    match muted_until {
+/// Never resolves without a deadline, and makes no timer then.
+async fn wait_until(deadline: Option<Instant>) {
+    match deadline {
         Some(until) => sleep_until(until).await,
         None => std::future::pending().await,
     }

@@ -45,7 +45,8 @@ struct Marks {
 pub struct Watcher {
     audience: Audience,
     marks: Mutex<Marks>,
-    changed: Notify,
+    first_mark: Notify,
+    first_hard_mark: Notify,
 }
 
 impl Watcher {
@@ -79,7 +80,7 @@ impl Watcher {
     }
 
     fn put(&self, token: u32, hard: bool) {
-        let wake = {
+        let (is_first, is_first_hard) = {
             let mut marks = self.marks.lock();
             let first = marks.tokens.is_empty();
             let known = marks.tokens.entry(token).or_insert(false);
@@ -87,10 +88,13 @@ impl Watcher {
             *known |= hard;
             marks.hard += usize::from(hardens);
             // A task that waits saw no mark, or no hard one, so only these two changes concern it.
-            first || (hardens && marks.hard == 1)
+            (first, hardens && marks.hard == 1)
         };
-        if wake {
-            self.changed.notify_waiters();
+        if is_first {
+            self.first_mark.notify_waiters();
+        }
+        if is_first_hard {
+            self.first_hard_mark.notify_waiters();
         }
     }
 
@@ -103,17 +107,17 @@ impl Watcher {
 
     /// Waits until something is marked.
     pub async fn marked(&self) {
-        self.wait(|marks| !marks.tokens.is_empty()).await;
+        self.wait(&self.first_mark, |marks| !marks.tokens.is_empty()).await;
     }
 
     /// Waits until something is marked hard.
     pub async fn marked_hard(&self) {
-        self.wait(|marks| marks.hard > 0).await;
+        self.wait(&self.first_hard_mark, |marks| marks.hard > 0).await;
     }
 
-    async fn wait(&self, enough: impl Fn(&Marks) -> bool) {
+    async fn wait(&self, signal: &Notify, enough: impl Fn(&Marks) -> bool) {
         loop {
-            let changed = self.changed.notified();
+            let changed = signal.notified();
             tokio::pin!(changed);
             // Registered before the check, so that a mark in between wakes this task.
             changed.as_mut().enable();

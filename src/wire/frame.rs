@@ -7,9 +7,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use std::future::Future;
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// Buffer size of an idle connection. It takes many small requests at once, yet 10,000 connections cost only 80 MB.
 const IDLE_BYTES: usize = 8 * 1024;
@@ -60,11 +61,13 @@ pub struct FrameReader<R> {
     idle_since: Option<Instant>,
     /// The size of the last whole frame, up to [`EARNED_BYTES_MAX`].
     earned: usize,
+    /// Serves all deadlines, because moving a timer costs less than making one.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub fn new(reader: R, limits: FrameLimits) -> Self {
-        Self { reader, limits, buffer: BytesMut::new(), begun: None, idle_since: None, earned: 0 }
+        Self { reader, limits, buffer: BytesMut::new(), begun: None, idle_since: None, earned: 0, timer: None }
     }
 
     /// Returns the next frame without its length field, or `None` if the peer closed the connection between frames.
@@ -147,7 +150,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         };
         let mut target = (&mut self.buffer).limit(room);
         let read = self.reader.read_buf(&mut target);
-        let count = within(deadline, read).await??;
+        let count = within(&mut self.timer, deadline, read).await??;
         if self.begun.is_none() && count > 0 {
             self.begun = Some(Instant::now());
         }
@@ -173,10 +176,23 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-async fn within<F: Future>(deadline: Option<(Instant, FrameError)>, future: F) -> Result<F::Output, FrameError> {
-    match deadline {
-        Some((at, error)) => timeout_at(at, future).await.map_err(|_| error),
-        None => Ok(future.await),
+async fn within<F: Future>(
+    timer: &mut Option<Pin<Box<Sleep>>>,
+    deadline: Option<(Instant, FrameError)>,
+    future: F,
+) -> Result<F::Output, FrameError> {
+    let Some((at, error)) = deadline else { return Ok(future.await) };
+    let time_up = async {
+        let timer = timer.get_or_insert_with(|| Box::pin(sleep_until(at)));
+        if timer.deadline() != at {
+            timer.as_mut().reset(at);
+        }
+        timer.await;
+    };
+    tokio::select! {
+        biased;
+        output = future => Ok(output),
+        () = time_up => Err(error),
     }
 }
 

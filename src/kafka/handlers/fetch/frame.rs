@@ -16,7 +16,9 @@ const COPIED_BYTES_MAX: usize = 4096;
 
 /// Encodes a whole response frame, including its 4-byte length.
 pub fn encode(correlation_id: i32, version: i16, response: &FetchResponse) -> Result<VecDeque<Bytes>, CodecError> {
-    let mut frame = Frame { version, pieces: VecDeque::new(), tail: BytesMut::with_capacity(256) };
+    let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
+    let tail_bytes = 256 + records.map(Bytes::len).filter(|bytes| *bytes <= COPIED_BYTES_MAX).sum::<usize>();
+    let mut frame = Frame { version, pieces: VecDeque::new(), tail: BytesMut::with_capacity(tail_bytes) };
     frame.tail.put_i32(correlation_id);
     frame.no_tags();
     frame.response(response);

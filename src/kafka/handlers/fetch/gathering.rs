@@ -98,11 +98,11 @@ impl Gathering<'_> {
         }
         let tokens = session.hot();
         self.read(&mut round, session, &tokens, watcher.as_ref()).await;
-        // This fetch is an acknowledgement, and often has raised a high watermark itself. An answer with only that news
-        // would double the number of fetches.
+        // This fetch is an acknowledgement, so a high watermark has risen or will rise in a moment. An answer with only
+        // that news would double the number of fetches.
         if let Some(watcher) = &watcher
             && round.has_only_high_watermarks(session)
-            && round.is_enough(session)
+            && (round.is_enough(session) || (!tokens.is_empty() && round.held_until().is_none()))
         {
             let until = (Instant::now() + HIGH_WATERMARK_LINGER).min(self.deadline);
             let _records_or_time_up = timeout_at(until, watcher.marked_hard()).await;
