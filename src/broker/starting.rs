@@ -236,7 +236,8 @@ impl StartedParts {
         let folders = folder::retry_while_full(&self.health, opened).await?;
         folders.online().try_for_each(|folder| folder.start_journal())?;
         let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
-        let flusher = FlusherSet::start(&folders, threads);
+        let commit_interval_us = u64::try_from(self.config.kafka.int("highwater.journal.interval.us")).unwrap_or(0);
+        let flusher = FlusherSet::start(&folders, threads, commit_interval_us);
         self.flusher = Some(flusher.clone());
         let local_partitions = LocalPartitions::new(LocalPartitionsParts {
             broker: self.config.node_id,

@@ -14,6 +14,8 @@ use crate::records::error::RecordError;
 use crate::records::validate::ValidBatches;
 use std::io::{self, IoSlice};
 
+/// The most bytes of one log that are kept in memory for its next flush.
+const COPIED_BYTES_MAX: u64 = 4096;
 /// Disk blocks are reserved ahead of the writes: as many bytes again as the segment has, within these bounds. So an
 /// idle partition holds little, and a busy one rarely reserves. With `preallocate=true` a whole segment is reserved.
 const RESERVE_BYTES_MIN: u64 = 16 * 1024;
@@ -251,6 +253,11 @@ impl PartitionLog {
         };
         self.writer.first_ms.get_or_insert(now_ms);
         self.newest.since_ms.get_or_insert(now_ms);
+        let mut copy = self.writer.unflushed_copy.take().filter(|copy| copy.len() as u64 + length <= COPIED_BYTES_MAX);
+        if let Some(copy) = &mut copy {
+            copy.reserve_exact(length as usize);
+            slices.iter().for_each(|slice| copy.extend_from_slice(slice));
+        }
         let written = self.reserve(&file, position + length).and_then(|()| file.write_vectored_at(slices, position));
         if let Err(error) = written {
             // Cut off the bytes of the failed write. Otherwise a recovery could take whole batches among them for part
@@ -268,6 +275,7 @@ impl PartitionLog {
             })?;
             return Err(error);
         }
+        self.writer.unflushed_copy = copy;
         Ok(())
     }
 

@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub struct FlushTask {
     /// The log end when the flush began.
     pub end: Offset,
+    /// Number of records that this flush adds to the durable ones. Zero for a flush of only sealed segments.
+    pub(super) records: u64,
     /// The log's generation when the flush began. A flush begun before a truncation never raises the durable end.
     generation: u64,
     /// The base offset and the size of the active segment, if this flush covers it.
@@ -120,12 +122,16 @@ impl PartitionLog {
         if self.is_offline() || needs_more || !(1..=APPEND_BYTES_MAX).contains(&length) {
             return None;
         }
+        let file = self.writer.file.as_ref()?;
+        let copy = self.writer.unflushed_copy.take().filter(|copy| copy.len() as u64 == length);
         // These bytes were written a moment ago, so the page cache has them.
-        let bytes = self.writer.file.as_ref()?.read_vec_at(length as usize, position).ok();
+        let bytes = copy.or_else(|| file.read_vec_at(length as usize, position).ok());
         let bytes = bytes.filter(|bytes| bytes.len() as u64 == length)?;
         let segment = SegmentName { log: self.id, base: active.base };
         let staged = self.context.journal.stage(segment, || active.log.path(), position, &bytes)?;
-        Some(FlushTask { staged: Some(staged), ..self.begin_flush()? })
+        let task = self.begin_flush()?;
+        self.writer.unflushed_copy = Some(Vec::new());
+        Some(FlushTask { staged: Some(staged), ..task })
     }
 
     /// As [`PartitionLog::begin_flush`], but only for sealed segments and for damage that was filled in place. This is
@@ -143,6 +149,7 @@ impl PartitionLog {
     }
 
     fn flush_task(&mut self, with_active: bool) -> io::Result<FlushTask> {
+        self.writer.unflushed_copy = None;
         let mut files = Vec::with_capacity(1 + self.unsynced.len());
         files.extend(self.unsynced.iter().map(|rolled| rolled.file.get()));
         files.extend(self.patches.files.iter().cloned());
@@ -173,7 +180,8 @@ impl PartitionLog {
         });
         let (generation, names, patches) = (self.generation, self.names_made, self.patches.made);
         let active = with_active.then(|| (self.active().base, self.active().size()));
-        Ok(FlushTask { end, generation, active, staged: None, files, folders, names, patches, sealed })
+        let records = if with_active { u64::try_from(end - self.durable_end).unwrap_or(0) } else { 0 };
+        Ok(FlushTask { end, records, generation, active, staged: None, files, folders, names, patches, sealed })
     }
 
     /// Returns the files that must be durable with a sealed segment: its indexes, and the producer snapshot at its end.

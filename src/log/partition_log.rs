@@ -85,6 +85,9 @@ pub(super) struct Writer {
     pub reserved: u64,
     /// Position in the file below which all bytes are durable, in the file itself or in the journal.
     pub durable_bytes: u64,
+    /// A copy of all bytes appended since the last flush began, so that the journal need not read them. `None` if they
+    /// are too many, or if that flush did not go through the journal.
+    pub unflushed_copy: Option<Vec<u8>>,
     /// Bytes appended since the last index row.
     pub since_index: u64,
     /// When the segment got its first batch, in milliseconds by this node's clock.

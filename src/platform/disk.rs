@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "only this module may call it")]
 
+pub mod direct;
 mod error;
 #[cfg(test)]
 pub mod faults;

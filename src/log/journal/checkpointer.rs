@@ -1,6 +1,7 @@
 //! The thread that makes the journal's checkpoints, so that no flush waits for one.
 
 use super::writer::Journal;
+use crate::platform::clock;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -8,6 +9,8 @@ use std::time::Duration;
 
 /// The longest time between two checkpoints of a journal with entries. The kernel writes pages back as often.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// The longest time over which one checkpoint spreads its syncs.
+const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// The pause after the disk had no room for the journal.
 const PAUSE_WHEN_FULL: Duration = Duration::from_secs(1);
 
@@ -29,8 +32,12 @@ impl Checkpointer {
 
 fn run(journal: &Journal) -> io::Result<()> {
     let mut pause = Duration::ZERO;
+    let mut lap_began = clock::now();
     while journal.wait_until_due(pause, INTERVAL) {
-        pause = if journal.checkpoint()? { Duration::ZERO } else { PAUSE_WHEN_FULL };
+        // The next lap will take about as long as the last one, and the checkpoint must end before it.
+        let spread = (clock::now().saturating_duration_since(lap_began) * 3 / 4).min(SPREAD_MAX);
+        lap_began = clock::now();
+        pause = if journal.checkpoint(spread)? { Duration::ZERO } else { PAUSE_WHEN_FULL };
     }
     Ok(())
 }

@@ -10,10 +10,11 @@
 //! this lap.
 
 use crate::platform::disk::File;
+use crate::platform::disk::direct::BlockWriter;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::random;
 use bytes::{Buf, BufMut};
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Bounds of a file's size.
@@ -32,9 +33,8 @@ pub fn path_of(folder: &Path, lap: u64) -> PathBuf {
 }
 
 pub struct JournalFile {
-    file: File,
+    writer: BlockWriter,
     salt: u64,
-    position: u64,
     length: u64,
 }
 
@@ -55,12 +55,12 @@ impl JournalFile {
         let salt = random::between(1..u64::MAX);
         file.write_at(&header(lap, salt), 0)?;
         file.sync_data()?;
-        Ok(JournalFile { file, salt, position: FRAMES_AT as u64, length })
+        Ok(JournalFile { writer: BlockWriter::new(file, FRAMES_AT as u64), salt, length })
     }
 
     /// Bytes of entries that the next frame can have.
     pub fn free_bytes(&self) -> u64 {
-        self.length.saturating_sub(self.position + FRAME_HEADER_BYTES as u64)
+        self.length.saturating_sub(self.writer.position() + FRAME_HEADER_BYTES as u64)
     }
 
     pub fn is_nearly_full(&self) -> bool {
@@ -75,10 +75,8 @@ impl JournalFile {
         rest.put_u64(self.salt);
         rest.put_u32(length.ok_or(io::ErrorKind::StorageFull)?);
         rest.put_u32(crc32fast::hash(entries));
-        self.file.write_vectored_at(&mut [IoSlice::new(&head), IoSlice::new(entries)], self.position)?;
-        self.file.sync_data().map_err(io::Error::other)?;
-        self.position += (head.len() + entries.len()) as u64;
-        Ok(())
+        self.writer.write(&[&head, entries])?;
+        self.writer.sync_data().map_err(io::Error::other)
     }
 }
 

@@ -68,8 +68,16 @@ impl JournaledSegments {
 /// Syncs the segments, which lie below `folder`. For a file that nobody kept open, only the sync of the file system is
 /// sure to report a failed write-back.
 pub fn sync_all(segments: &[JournaledSegment], folder: &File) -> io::Result<()> {
+    sync_in_turn(segments, folder, || ())
+}
+
+/// As [`sync_all`], and calls `wait` before each sync of a single segment.
+pub fn sync_in_turn(segments: &[JournaledSegment], folder: &File, wait: impl Fn()) -> io::Result<()> {
     match segments.iter().all(|segment| segment.file.is_some()) {
-        true => segments.iter().flat_map(|segment| &segment.file).try_for_each(|file| file.sync_data()),
+        true => segments.iter().flat_map(|segment| &segment.file).try_for_each(|file| {
+            wait();
+            file.sync_data()
+        }),
         false => disk::sync_file_system(folder),
     }
 }

@@ -10,6 +10,7 @@ use super::segments::{self, JournaledSegments};
 use crate::ids::TopicPartition;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::disk::{self, File};
+use crate::platform::random;
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,8 @@ use std::time::Duration;
 pub const APPEND_BYTES_MAX: u64 = 64 << 10;
 /// The most bytes that wait for one commit.
 const STAGED_BYTES_MAX: u64 = 4 << 20;
+/// The buffer of a commit keeps this much memory for the next one.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The end of a file that takes no appends. It is left for headers and releases.
 const MARGIN_BYTES: u64 = 32 << 10;
 /// A file that fills up grows to this many bytes for each segment in it. Each sync of a checkpoint is then short, and
@@ -44,6 +47,8 @@ struct Active {
     lap: u64,
     /// All entries up to this number are durable.
     committed: u64,
+    /// Empty. It takes the place of the staged entries at the next commit.
+    buffer: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -56,6 +61,8 @@ struct Staging {
     bytes_max: u64,
     segments: JournaledSegments,
     wants_checkpoint: bool,
+    /// Calls of [`Journal::remove_files`] that wait for the end of a checkpoint.
+    waiting_removals: usize,
     is_stopped: bool,
     /// After a disk error nothing is synced again (replication.md, rule 19). The files stay for the next start.
     has_failed: bool,
@@ -125,9 +132,9 @@ impl Journal {
     /// Returns false, and leaves the entries staged, if the file has no room for them.
     fn commit_staged(&self, active: &mut Active) -> io::Result<bool> {
         let Some(file) = &mut active.file else { return Ok(false) };
-        let (entries, newest) = {
+        let (mut entries, newest) = {
             let mut staging = self.staging.lock();
-            let entries = std::mem::take(&mut staging.entries);
+            let entries = std::mem::replace(&mut staging.entries, std::mem::take(&mut active.buffer));
             staging.fit_into(file.free_bytes().saturating_sub(entries.len() as u64));
             (entries, staging.newest)
         };
@@ -139,6 +146,9 @@ impl Journal {
             other => other?,
         }
         active.committed = newest;
+        entries.clear();
+        entries.shrink_to(BUFFER_BYTES_MAX);
+        active.buffer = entries;
         if file.is_nearly_full() {
             self.want_checkpoint(&mut self.staging.lock());
         }
@@ -167,7 +177,9 @@ impl Journal {
 
     /// Begins a new lap in the other file, and frees the present one. Commits go on meanwhile. Returns false if the
     /// disk has no room for the journal.
-    pub fn checkpoint(&self) -> io::Result<bool> {
+    ///
+    /// The syncs of the segments are spread over `spread` at most, because commits would wait behind a burst of them.
+    pub fn checkpoint(&self, spread: Duration) -> io::Result<bool> {
         let mut spare = self.spare.lock();
         let lap = self.active.lock().lap + 1;
         if spare.is_none() {
@@ -182,11 +194,20 @@ impl Journal {
             let was_full = active.file.replace(next).is_some_and(|file| file.is_nearly_full());
             (was_full, active.committed, staging.segments.all())
         };
-        self.unless_failed(|| segments::sync_all(&segments, &self.folder))?;
+        let pause = || self.pause_checkpoint(spread.div_f64(segments.len() as f64));
+        self.unless_failed(|| segments::sync_in_turn(&segments, &self.folder, pause))?;
         let bytes = if was_full { segments.len() as u64 * BYTES_PER_SEGMENT } else { 0 };
         *spare = self.unless_failed(|| self.prepare(lap + 1, bytes.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)))?;
         self.staging.lock().segments.forget_through(committed);
         Ok(true)
+    }
+
+    /// Waits for up to `longest`, unless somebody needs the checkpoint to end. The time is random, because the journals
+    /// of all replicas fill up at the same moment.
+    fn pause_checkpoint(&self, longest: Duration) {
+        let pause = longest.mul_f64(random::between(0..1_000) as f64 / 1_000.0);
+        let may_wait = |staging: &mut Staging| staging.is_quiet() && staging.waiting_removals == 0;
+        self.checkpoint_wanted.wait_while_for(&mut self.staging.lock(), may_wait, pause);
     }
 
     /// Empties or makes the file of `lap`. If that is not possible for now, the file is removed.
@@ -202,9 +223,12 @@ impl Journal {
     /// Syncs all segments and removes the journal's files, which needs no free space. Staged entries count as
     /// committed afterwards.
     pub fn remove_files(&self) -> io::Result<()> {
+        self.staging.lock().waiting_removals += 1;
+        self.checkpoint_wanted.notify_one();
         let (mut spare, mut active) = (self.spare.lock(), self.active.lock());
         let (newest, segments) = {
             let mut staging = self.staging.lock();
+            staging.waiting_removals -= 1;
             staging.fit_into(0);
             staging.entries.clear();
             (staging.newest, staging.segments.all())
@@ -249,9 +273,8 @@ impl Journal {
         let mut staging = self.staging.lock();
         self.checkpoint_wanted.wait_while_for(&mut staging, |staging| !staging.is_stopped, pause);
         loop {
-            let is_quiet = |staging: &mut Staging| !staging.is_stopped && !staging.wants_checkpoint;
-            self.checkpoint_wanted.wait_while_for(&mut staging, is_quiet, interval);
-            if !is_quiet(&mut staging) || !staging.segments.is_empty() {
+            self.checkpoint_wanted.wait_while_for(&mut staging, |staging| staging.is_quiet(), interval);
+            if !staging.is_quiet() || !staging.segments.is_empty() {
                 return !staging.is_stopped;
             }
         }
@@ -264,6 +287,11 @@ impl Journal {
 }
 
 impl Staging {
+    /// Whether the thread for checkpoints may sleep.
+    fn is_quiet(&self) -> bool {
+        !self.is_stopped && !self.wants_checkpoint
+    }
+
     fn push(&mut self, entry: Entry<'_>) -> u64 {
         entry.encode(&mut self.entries);
         self.newest += 1;

@@ -10,6 +10,7 @@ use crate::platform::disk::{self, File, Reach};
 use crate::records::builder::BatchBuilder;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// A log with the value "first" in its segment, and an empty journal.
@@ -47,7 +48,7 @@ impl Stage {
     }
 
     fn checkpoint(&self) -> io::Result<bool> {
-        self.folder.context().journal.checkpoint()
+        self.folder.context().journal.checkpoint(Duration::ZERO)
     }
 
     /// The file of the first lap.

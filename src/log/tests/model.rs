@@ -120,7 +120,9 @@ fn live(events: Vec<Event>) {
                     assert_eq!(log.end_flush(&task, &result), log.log_end());
                 }
             }
-            Event::JournalCheckpoint => assert!(folder.context().journal.checkpoint().unwrap()),
+            Event::JournalCheckpoint => {
+                assert!(folder.context().journal.checkpoint(std::time::Duration::ZERO).unwrap())
+            }
             Event::Truncate(at) => {
                 let to = model.start + at.index((model.end() - model.start + 1) as usize) as i64;
                 model.batches.retain(|(h, _)| h.base_offset.0 + i64::from(h.last_offset_delta) < to);

@@ -80,6 +80,14 @@ impl File {
         Ok(rustix::fs::fadvise(&self.inner, 0, None, rustix::fs::Advice::DontNeed)?)
     }
 
+    /// Turns O_DIRECT on or off. Fails if the file system does not have it.
+    pub(super) fn set_direct(&self, is_direct: bool) -> io::Result<()> {
+        use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
+        let mut flags = fcntl_getfl(&self.inner)?;
+        flags.set(OFlags::DIRECT, is_direct);
+        Ok(fcntl_setfl(&self.inner, flags)?)
+    }
+
     /// Opens a file for reading and writing, creating it empty if it is not there. The name is durable only after
     /// [`sync_dir`](super::sync_dir) of its folder.
     pub fn open_or_create(path: &Path) -> io::Result<File> {

@@ -269,7 +269,7 @@ fn shrink(journal: &mut FileJournal, fd: RawFd, size: u64, to: u64) -> io::Resul
     journal.append(&cut)
 }
 
-/// Reads a file through its own descriptor, or through a new one if that may only write.
+/// Reads a file through its own descriptor, or through a new one if that may only write or has O_DIRECT.
 struct Reader {
     fd: RawFd,
     own: Option<Fd>,
@@ -291,7 +291,7 @@ impl Reader {
         let mut bytes = vec![0; (to - from) as usize];
         let fd = self.own.as_ref().map_or(self.fd, |own| own.0);
         let read = match sys::read_at(fd, &mut bytes, from) {
-            Err(e) if e.raw_os_error() == Some(libc::EBADF) => {
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EBADF | libc::EINVAL)) => {
                 let own = self.reopen()?;
                 sys::read_at(own, &mut bytes, from)?
             }
