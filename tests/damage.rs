@@ -1,14 +1,21 @@
-//! Flips bits on the disks of real nodes. No acked record may be lost, and the nodes must repair the damaged replicas.
+//! Flips bits and loses sectors on the disks of real nodes. No acked record may be lost, and the nodes must repair the
+//! damaged replicas.
 #![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
 mod support;
 
+use powercut::Fault;
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::message::Message;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use support::load::{Load, assert_exactly_once, read_all};
 use support::metrics::sum;
+use support::powered::{PowerCutCluster, Under};
 use support::{Cluster, HIGHWATER, wait_for};
 
 const PARTITIONS: i32 = 3;
@@ -117,4 +124,82 @@ fn bits_that_flipped_while_a_node_was_down_are_repaired_before_it_joins_an_isr()
     load.wait_acked(500, DEADLINE);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", PARTITIONS));
+}
+
+/// Starts nodes with one partition of topic `t`, and makes one page of its leader's log unreadable. `page_of` gets the
+/// size of that file.
+fn with_bad_sector(name: &str, nodes: u16, page_of: fn(u64) -> u64) -> (PowerCutCluster, Load, u16) {
+    let mut powered = PowerCutCluster::new(name, nodes);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 1);
+    let mut load = Load::start(&powered.cluster.bootstrap(), "t", 1);
+    // The first batch is large, because records gather while the producer starts.
+    load.wait_acked(1, DEADLINE);
+    load.wait_acked(10_000, DEADLINE);
+    load.finish();
+    // After a restart no node has the records in memory.
+    (1..=nodes).for_each(|node| powered.stop(node));
+    powered.start_all(Under::Shim);
+    powered.wait_in_sync("t");
+    let leader = wait_for("a leader", DEADLINE, || u16::try_from(powered.partitions("t")?.first()?.0).ok());
+    let folders = fs::read_dir(powered.data(leader).join("partitions")).expect("the node has partitions").flatten();
+    let folder = folders.into_iter().find(|folder| folder.file_name().to_string_lossy().starts_with("t-"));
+    let file = folder.expect("the partition's folder").path().join("00000000000000000000.log");
+    let bytes = fs::metadata(&file).expect("a segment").len();
+    assert!(bytes > 16 * 4096, "the log has only {bytes} bytes");
+    powered.set_faults(leader, &[Fault::BadPage { file, page: page_of(bytes) }]);
+    (powered, load, leader)
+}
+
+#[test]
+fn a_consumer_gets_past_a_bad_sector_and_the_replica_is_repaired_in_place() {
+    let (mut powered, load, victim) = with_bad_sector("bad-sector", 3, |bytes| bytes / 4096 - 12);
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 1));
+    wait_for("the repair", DEADLINE, || powered.log(victim).contains("were replaced with the leader's").then_some(()));
+    assert!(powered.log(victim).contains("the disk cannot read the batch"), "the node names the cause");
+    powered.wait_in_sync("t");
+    for other in (1..=3).filter(|node| *node != victim) {
+        powered.cluster.cli(victim, &["broker", "drain", &other.to_string()]).assert_ok("drain");
+    }
+    wait_for("the repaired replica leads again", DEADLINE, || {
+        (powered.partitions("t")?.first()?.0 == i32::from(victim)).then_some(())
+    });
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 1));
+    assert!(powered.is_running(victim));
+}
+
+/// A write of a part of the last page fails too, so the replica must cut its log.
+#[test]
+fn a_bad_sector_at_the_end_of_a_log_takes_no_folder_offline() {
+    let (mut powered, load, victim) = with_bad_sector("bad-sector-last", 3, |bytes| (bytes - 1) / 4096);
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 1));
+    wait_for("the repair", DEADLINE, || {
+        let log = powered.log(victim);
+        (log.contains("truncated where the damage begins") || log.contains("were replaced")).then_some(())
+    });
+    powered.wait_in_sync("t");
+    assert!(powered.is_running(victim));
+}
+
+#[test]
+fn the_only_replica_reports_a_bad_sector_and_serves_the_records_behind_it() {
+    let (mut powered, load, node) = with_bad_sector("bad-sector-alone", 1, |bytes| bytes / 4096 - 12);
+    let bootstrap = powered.cluster.bootstrap();
+    let consumer: BaseConsumer =
+        ClientConfig::new().set("bootstrap.servers", &bootstrap).set("group.id", "g").create().expect("a consumer");
+    let mut assignment = TopicPartitionList::new();
+    assignment.add_partition_offset("t", 0, Offset::Beginning).expect("an offset");
+    consumer.assign(&assignment).expect("assigned");
+    wait_for("the node reports the loss", DEADLINE, || {
+        consumer.poll(Duration::from_millis(10));
+        powered.log(node).contains("ACKNOWLEDGED RECORDS ARE DAMAGED").then_some(())
+    });
+    let last = i64::try_from(load.acks.count()).expect("few records") - 1;
+    assignment.set_partition_offset("t", 0, Offset::Offset(last)).expect("an offset");
+    consumer.assign(&assignment).expect("assigned");
+    wait_for("the last record is read", DEADLINE, || {
+        consumer.poll(Duration::from_millis(10))?.ok().filter(|record| record.offset() == last).map(drop)
+    });
+    Load::start(&bootstrap, "t", 1).wait_acked(100, DEADLINE);
+    assert!(powered.is_running(node));
 }

@@ -7,6 +7,8 @@ use std::io;
 use std::path::Path;
 
 pub(super) const DAMAGE_FILE: &str = "damage";
+/// Begins the reason of damage that is a bad sector.
+pub(super) const UNREADABLE: &str = "the disk cannot read";
 
 /// A range of offsets whose bytes differ from those that were appended. Invariant: `from` ≤ `to`. They are equal only
 /// where recovery has cut the log.
@@ -15,7 +17,8 @@ pub struct Damage {
     /// Where the damaged batch begins. Everything below is good, as far as it was checked.
     pub from: Offset,
     /// Where readable batches are known to begin again: at the next batch, or at the segment's end if the damaged
-    /// header is lost. In the second case good batches may lie before it.
+    /// header is lost. In the second case good batches may lie before it. A bad sector ends at a batch that the index
+    /// knows.
     pub to: Offset,
     pub reason: String,
 }
@@ -24,6 +27,11 @@ impl Damage {
     /// Whether recovery has cut the log there already. Then the records above are gone from this copy.
     pub fn is_cut(&self) -> bool {
         self.from == self.to
+    }
+
+    /// Whether the damage is a bad sector. A disk may take seconds to fail each read of it.
+    pub fn is_unreadable(&self) -> bool {
+        self.reason.starts_with(UNREADABLE)
     }
 
     /// Whether a read at `offset` would begin inside the damage.

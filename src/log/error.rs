@@ -46,6 +46,17 @@ pub enum ReadError {
     Damaged(String),
 }
 
+impl ReadError {
+    /// Whether the log's bytes may be damaged or lost, so that only another replica can help.
+    pub fn suggests_damage(&self) -> bool {
+        match self {
+            ReadError::Damaged(_) => true,
+            ReadError::Disk(error) => disk::is_unreadable(error),
+            ReadError::OutOfRange { .. } => false,
+        }
+    }
+}
+
 /// The reasons for which a log was not cut.
 #[derive(Debug, thiserror::Error)]
 pub enum TruncateError {

@@ -14,9 +14,10 @@ use super::damage::Damage;
 use super::error::ReadError;
 use super::partition_log::PartitionLog;
 use super::segment::Segment;
-use super::segment::batch_check::{FileWindow, check};
+use super::segment::batch_check::{FileWindow, check_for_repair};
 use super::segment::walk::Walk;
 use crate::ids::*;
+use crate::platform::disk::direct::BLOCK_BYTES;
 use crate::platform::disk::{self, File};
 use crate::records::batch::{BatchHeader, HEADER_BYTES};
 use crate::records::validate::ValidBatches;
@@ -68,7 +69,9 @@ impl PartitionLog {
         let Some(damage) = self.damage.clone() else { return Ok(PatchOutcome::AllRepaired(self.log_end)) };
         let plan = match self.plan_patch(&damage, batches) {
             Ok(plan) => plan,
-            Err(ReadError::Disk(error)) => return Err(self.offline_unless_open_failure(error)),
+            Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
+                return Err(self.offline_unless_open_failure(error));
+            }
             Err(error) => return Ok(PatchOutcome::DoesNotFit(error.to_string())),
         };
         if !plan.bytes.is_empty() {
@@ -87,10 +90,14 @@ impl PartitionLog {
     /// no damage is known any more. This is for a log that no other copy can help.
     pub fn repair_leader_epochs(&mut self) -> io::Result<bool> {
         self.check_writable()?;
-        let Some(damage) = self.damage.clone().filter(|damage| !damage.is_cut()) else { return Ok(false) };
+        let Some(damage) = self.damage.clone().filter(|damage| !damage.is_cut() && !damage.is_unreadable()) else {
+            return Ok(false);
+        };
         let (segment, wrong_epochs) = match self.plan_epoch_patches(&damage) {
             Ok(plan) => plan,
-            Err(ReadError::Disk(error)) => return Err(self.offline_unless_open_failure(error)),
+            Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
+                return Err(self.offline_unless_open_failure(error));
+            }
             Err(_) => return Ok(false),
         };
         let file = segment.log.get().map_err(|error| self.offline_unless_open_failure(error))?;
@@ -113,8 +120,7 @@ impl PartitionLog {
         let mut own = FileWindow::without_caching(&file, segment.size());
         let (mut position, mut next, mut wrong_epochs) = (first.position, first.header.base_offset, Vec::new());
         while next < damage.to && position < segment.size() {
-            let header =
-                check(&mut own, position, self.place_behind(next), LeaderEpoch::NONE)?.map_err(ReadError::Damaged)?;
+            let header = check_for_repair(&mut own, position, self.place_behind(next))?.map_err(ReadError::Damaged)?;
             let known = self.epochs.at(header.base_offset.max(self.log_start));
             if let Some(epoch) = known.filter(|epoch| *epoch != header.leader_epoch) {
                 wrong_epochs.push(EpochPatch { position: position + EPOCH_AT, epoch });
@@ -159,6 +165,7 @@ impl PartitionLog {
                 wrong_epochs.iter().try_for_each(|position| file.write_at(&newest.0.to_be_bytes(), *position));
             stamped.and_then(|()| file.sync_data()).map_err(|error| self.offline_after(error))?;
         }
+        self.writer.unflushed_copy = None;
         self.epochs = epochs;
         self.publish_view();
         self.published.restart_reads();
@@ -223,15 +230,16 @@ impl PartitionLog {
         let file = File::open_without_readahead(&segment.log.path())?;
         let mut own = FileWindow::without_caching(&file, segment.size());
         let (mut next, mut bytes) = (first.base_offset.max(damage.from), 0..0);
-        let mut is_over = self.is_good(&mut own, position, next)?;
+        // A bad sector is not read again and again to find its end, because the log is locked.
+        let may_end_early = !damage.is_unreadable();
+        let mut is_over = may_end_early && self.is_good(&mut own, position, next)?;
         for batch in &batches.batches {
             if is_over || next >= damage.to {
                 break;
             }
             let (header, epoch) = (&batch.header, self.epochs.at(next.max(self.log_start)));
             if next < self.gaps_end {
-                let own = own.get(position + bytes.len() as u64, HEADER_BYTES)?;
-                if BatchHeader::parse(own).ok() != Some(*header) {
+                if own.header_at(position + bytes.len() as u64)? != Some(*header) {
                     return unfit(format!("compaction may have kept other records at offset {next} in the other copy"));
                 }
             } else if header.base_offset != next || epoch != Some(header.leader_epoch) {
@@ -250,9 +258,14 @@ impl PartitionLog {
                 let Damage { from, to, .. } = damage;
                 return unfit(format!("the other copy's batches do not end where the damage {from}..{to} does"));
             }
-            is_over = next < damage.to && self.is_good(&mut own, end, next)?;
+            is_over = may_end_early && next < damage.to && self.is_good(&mut own, end, next)?;
         }
         let end = position + bytes.len() as u64;
+        if !bytes.is_empty() && !end.is_multiple_of(BLOCK_BYTES as u64) {
+            // The kernel must read the rest of a block that is written in part. If it cannot, the write would take the
+            // folder offline. An error here has the log cut instead.
+            file.read_vec_at(1, end - 1)?;
+        }
         if next == damage.to {
             if !self.goes_on(index, end, next)? {
                 return unfit(format!("no batch follows at offset {next}"));
@@ -278,7 +291,7 @@ impl PartitionLog {
 
     /// Whether this log's own batch of offset `next`, or the one behind a gap there, lies whole and good at `position`.
     fn is_good(&self, own: &mut FileWindow<'_>, position: u64, next: Offset) -> Result<bool, ReadError> {
-        let found = check(own, position, self.place_behind(next), LeaderEpoch::NONE)?;
+        let found = check_for_repair(own, position, self.place_behind(next))?;
         let epoch_of = |header: &BatchHeader| self.epochs.at(header.base_offset.max(self.log_start));
         Ok(found.is_ok_and(|header| Some(header.leader_epoch) == epoch_of(&header)))
     }

@@ -193,7 +193,7 @@ fn read_from(segment: &Segment, reach: Reach, first: &LocatedBatch, limits: Limi
     let length = (first_bytes.max(max_bytes) as u64).min(there) as usize;
     let file = segment.log.get_within(reach)?;
     let mut bytes = match reach {
-        Reach::Disk => file.read_vec_at(length, first.position)?,
+        Reach::Disk => file.read_ahead_at(first_bytes, length, first.position)?,
         Reach::PageCache => file.read_cached_at(length, first.position)?,
     };
     let is_cut = reach == Reach::PageCache && bytes.len() < length;

@@ -1,14 +1,16 @@
 //! The scrub looks for damage in bytes that were good once. It checks every batch's header, place and CRC, piece by
 //! piece, without the log's lock and without driving anything out of the page cache.
 
-use super::damage::Damage;
+use super::damage::{Damage, UNREADABLE};
 use super::error::ReadError;
 use super::reader::LogReader;
 use super::segment::Segment;
-use super::segment::batch_check::{FileWindow, Place, check};
+use super::segment::batch_check::{FileWindow, Place, check_for_repair};
 use super::view::View;
 use crate::ids::*;
-use crate::records::batch::{BatchHeader, HEADER_BYTES};
+
+/// The search for good batches behind a bad sector begins this far behind it.
+const FIRST_LEAP_BYTES: u64 = 8 << 10;
 
 /// The place from which a pass over a log goes on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -150,8 +152,7 @@ impl SegmentCheck<'_> {
         let file = self.segment.log.open_again()?;
         let mut window = FileWindow::without_caching(&file, size);
         while position < size && next < self.upper && self.bytes < self.bytes_max {
-            // The order of epochs is not checked here, because the epochs that the log knows say more.
-            let found = check(&mut window, position, self.place(next), LeaderEpoch::NONE)?;
+            let found = check_for_repair(&mut window, position, self.place(next))?;
             match found.and_then(|header| self.view.check_epoch(&header).map(|()| header)) {
                 Ok(header) => {
                     position += header.size() as u64;
@@ -159,7 +160,10 @@ impl SegmentCheck<'_> {
                     next = header.end_offset();
                 }
                 Err(reason) => {
-                    let (to, after) = self.readable_again(&mut window, position, next)?;
+                    let (mut to, mut after) = self.readable_again(&mut window, position, next)?;
+                    if after == size && reason.starts_with(UNREADABLE) {
+                        (to, after) = self.behind_bad_sector(&mut window, position, next)?.unwrap_or((to, after));
+                    }
                     return Ok(CheckEnd::Damage(Damage { from: next, to, reason }, after));
                 }
             }
@@ -192,13 +196,37 @@ impl SegmentCheck<'_> {
     ) -> Result<(Offset, u64), ReadError> {
         let size = self.segment.size();
         let lost = (self.end, size);
-        let Ok(header) = BatchHeader::parse(window.get(position, HEADER_BYTES)?) else { return Ok(lost) };
+        let Some(header) = window.header_at(position)? else { return Ok(lost) };
         let after = position + header.size() as u64;
         let to = header.end_offset();
         let follows = after == size && to == self.end
-            || after < size
-                && BatchHeader::parse(window.get(after, HEADER_BYTES)?)
-                    .is_ok_and(|next| self.place(to).admits(next.base_offset));
+            || after < size && window.header_at(after)?.is_some_and(|next| self.place(to).admits(next.base_offset));
         Ok(if self.place(from).admits(header.base_offset) && to > from && follows { (to, after) } else { lost })
+    }
+
+    /// Returns the offset and the position where a good batch behind the bad sector ends. The index knows that batch, so
+    /// readers reach the records behind it. The leaps double, because each read that fails is slow.
+    fn behind_bad_sector(
+        &self,
+        window: &mut FileWindow<'_>,
+        position: u64,
+        from: Offset,
+    ) -> Result<Option<(Offset, u64)>, ReadError> {
+        let (mut tried, mut leap) = (position, FIRST_LEAP_BYTES);
+        while position + leap / 2 < window.length() {
+            let row = self.segment.indexed_batch_up_to(position + leap)?;
+            if let Some((at, end)) =
+                row.filter(|(at, end)| (tried + 1..window.length()).contains(at) && (from + 1..=self.end).contains(end))
+            {
+                if let Some(header) = window.header_at(at)?.filter(|header| header.end_offset() == end)
+                    && check_for_repair(window, at, Place::at(header.base_offset))?.is_ok()
+                {
+                    return Ok(Some((end, at + header.size() as u64)));
+                }
+                tried = at;
+            }
+            leap *= 2;
+        }
+        Ok(None)
     }
 }

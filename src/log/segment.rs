@@ -142,6 +142,11 @@ impl Segment {
         Ok(())
     }
 
+    /// Returns the position and the end offset of the last batch that the index knows at or before `position`.
+    pub fn indexed_batch_up_to(&self, position: u64) -> io::Result<Option<(u64, Offset)>> {
+        Ok(self.offsets.last_up_to(position)?.map(|row| (u64::from(row.position), self.absolute(row.relative) + 1)))
+    }
+
     /// The size of the larger index in bytes.
     pub fn index_bytes(&self) -> u64 {
         self.offsets.bytes().max(self.times.bytes())

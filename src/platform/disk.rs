@@ -17,7 +17,7 @@ pub mod free_space;
 mod lock;
 pub mod private;
 
-pub use self::error::{is_full, is_open_failure, is_transient};
+pub use self::error::{is_full, is_open_failure, is_transient, is_unreadable};
 pub use self::file::{File, Reach, file_system_sync_reports_errors, sync_file_system};
 pub use self::lock::FolderLock;
 

@@ -30,6 +30,10 @@ pub enum Fault {
     /// All readers together get this many bytes a second. Nothing is ever in the page cache, so a read with
     /// RWF_NOWAIT fails with EAGAIN.
     SlowRead { below: PathBuf, bytes_per_second: u64 },
+    /// The disk has lost one page of 4 KiB of this file; the first page has number 0. A pread ends before it, and other
+    /// reads of it fail with EIO. So does a write of a part of it, because the kernel must read the rest. The page is
+    /// good again once it is written whole or cut off.
+    BadPage { file: PathBuf, page: u64 },
 }
 
 impl Fault {
@@ -39,6 +43,7 @@ impl Fault {
             Fault::Write { below } => ("write".to_string(), below),
             Fault::Full { below, bytes } => (format!("full={bytes}"), below),
             Fault::SlowRead { below, bytes_per_second } => (format!("slow-read={bytes_per_second}"), below),
+            Fault::BadPage { file, page } => (format!("bad-page={page}"), file),
         };
         [word.as_bytes(), b" ", below.as_os_str().as_bytes(), b"\n"].concat()
     }
@@ -53,6 +58,7 @@ impl Fault {
             other => match other.split_once('=')? {
                 ("full", bytes) => Some(Fault::Full { below, bytes: bytes.parse().ok()? }),
                 ("slow-read", rate) => Some(Fault::SlowRead { below, bytes_per_second: rate.parse().ok()? }),
+                ("bad-page", page) => Some(Fault::BadPage { file: below, page: page.parse().ok()? }),
                 _ => None,
             },
         }
@@ -94,6 +100,7 @@ mod tests {
             Fault::Sync { below: below.clone() },
             Fault::Write { below: below.clone() },
             Fault::Full { below: below.clone(), bytes: 77 },
+            Fault::BadPage { file: below.clone(), page: 3 },
             Fault::SlowRead { below, bytes_per_second: 1_000 },
         ];
         for fault in faults {

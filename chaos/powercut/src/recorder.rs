@@ -183,6 +183,22 @@ impl Recorder {
     pub fn read(&self, fd: RawFd, bytes: u64, may_wait: bool, call: impl FnOnce() -> isize) -> isize {
         if self.faults.on_read(fd, bytes, may_wait) { call() } else { sys::refuse(libc::EAGAIN) }
     }
+
+    /// As [`Recorder::read`], at an offset. `call` gets the number of bytes to read. That is fewer than `bytes` before a
+    /// bad page, but never fewer than `bytes_min`.
+    pub fn read_at(
+        &self,
+        fd: RawFd,
+        offset: u64,
+        (bytes_min, bytes): (u64, u64),
+        may_wait: bool,
+        call: impl FnOnce(u64) -> isize,
+    ) -> isize {
+        match self.faults.readable(fd, offset, bytes) {
+            readable if readable >= bytes_min.min(bytes) => self.read(fd, readable, may_wait, || call(readable)),
+            _ => sys::refuse(if may_wait { libc::EIO } else { libc::EAGAIN }),
+        }
+    }
 }
 
 fn below(path: &[u8], folder: &[u8]) -> bool {

@@ -3,7 +3,7 @@
 use super::error::CompactionError;
 use crate::ids::*;
 use crate::log::scrub::first_damage;
-use crate::log::segment::batch_check::{BLOCK_BYTES, FileWindow, Place, check};
+use crate::log::segment::batch_check::{BLOCK_BYTES, FileWindow, Place, check_for_repair};
 use crate::log::view::View;
 use crate::records::batch::BatchHeader;
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ pub fn visit_batches(
     let (mut position, mut next) = (0, segment.base);
     while position < segment.size() {
         let place = Place { next, gaps_end: view.gaps_end, segment_end: Some(end) };
-        let checked = check(&mut window, position, place, LeaderEpoch::NONE)?;
+        let checked = check_for_repair(&mut window, position, place)?;
         let Ok(header) = checked.and_then(|header| view.check_epoch(&header).map(|()| header)) else {
             return Err(damage_from(view, next, end));
         };

@@ -1,7 +1,8 @@
 //! Checks one batch where it lies in a segment: its header, place, epoch and CRC.
 
 use crate::ids::*;
-use crate::platform::disk::File;
+use crate::log::damage::UNREADABLE;
+use crate::platform::disk::{self, File};
 use crate::records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 use std::io;
 
@@ -78,6 +79,22 @@ pub fn check(
     Ok(Ok(header))
 }
 
+/// As [`check`], but a batch that the disk cannot read counts as damaged, so that another replica repairs it. A recovery
+/// must not use this, because it would cut the log at an error that may pass.
+pub fn check_for_repair(
+    window: &mut FileWindow<'_>,
+    position: u64,
+    place: Place,
+) -> io::Result<Result<BatchHeader, String>> {
+    // The order of epochs is not checked here, because the epochs that the log knows say more.
+    match check(window, position, place, LeaderEpoch::NONE) {
+        Err(error) if disk::is_unreadable(&error) => {
+            Ok(Err(format!("{UNREADABLE} the batch at position {position}: {error}")))
+        }
+        checked => checked,
+    }
+}
+
 /// Whether a batch that ends at `position` and `end` leaves the next batch its offsets. The last batch of a segment
 /// must end where the segment does.
 fn ends_before_next(
@@ -129,14 +146,24 @@ impl FileWindow<'_> {
         if !inside {
             // Never read past the given end: bytes behind it may still be on their way.
             let wanted = usize::try_from(self.length - position).map_or(BLOCK_BYTES, |left| left.min(BLOCK_BYTES));
-            self.bytes = match self.without_caching {
-                true => self.file.read_without_caching_at(wanted, position)?,
-                false => self.file.read_vec_at(wanted, position)?,
+            self.bytes = match self.without_caching.then(|| self.file.read_without_caching_at(wanted, position)) {
+                Some(Ok(bytes)) => bytes,
+                Some(Err(error)) if !disk::is_unreadable(&error) => return Err(error),
+                // A bad sector may lie behind the bytes that are asked for.
+                _ => self.file.read_ahead_at(size, wanted, position)?,
             };
             self.position = position;
         }
         let start = (position - self.position) as usize;
         Ok(&self.bytes[start..(start + size).min(self.bytes.len())])
+    }
+
+    /// Returns the header at `position`; `None` if it is damaged, or if the disk cannot read it.
+    pub fn header_at(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+        match self.get(position, HEADER_BYTES) {
+            Err(error) if disk::is_unreadable(&error) => Ok(None),
+            read => Ok(BatchHeader::parse(read?).ok()),
+        }
     }
 
     fn crc(&mut self, from: u64, to: u64) -> io::Result<u32> {

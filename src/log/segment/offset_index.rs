@@ -51,6 +51,11 @@ impl OffsetIndex {
         Ok(self.0.last_where(reach, |row| row.relative <= relative)?.map_or(0, |row| row.position))
     }
 
+    /// Returns the last row whose batch begins at or before `position`.
+    pub fn last_up_to(&self, position: u64) -> io::Result<Option<OffsetIndexRow>> {
+        self.0.last_where(Reach::Disk, |row| u64::from(row.position) <= position)
+    }
+
     /// Forgets batches at or after `position`.
     pub fn truncate(&self, position: u32) -> io::Result<()> {
         self.0.truncate(|row| row.position < position)

@@ -70,7 +70,10 @@ impl<'a> Walk<'a> {
         let within = self.position - self.buffer_position;
         if within + HEADER_BYTES as u64 > self.buffer.len() as u64 {
             let length = (self.end - self.position).min(self.block_bytes as u64) as usize;
-            self.buffer = self.file.read_within(self.reach, length, self.position)?;
+            self.buffer = match self.reach {
+                Reach::Disk => self.file.read_ahead_at(HEADER_BYTES, length, self.position)?,
+                Reach::PageCache => self.file.read_within(self.reach, length, self.position)?,
+            };
             self.buffer_position = self.position;
         }
         let within = (self.position - self.buffer_position) as usize;

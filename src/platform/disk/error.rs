@@ -20,6 +20,14 @@ pub fn is_transient(error: &io::Error) -> bool {
     is_full(error) || error.raw_os_error().is_some_and(|code| of_process.contains(&code))
 }
 
+/// Whether a failed read says that the disk has lost those bytes: a bad sector, or a checksum of the file system that
+/// does not match. The rest of the file may be good.
+pub fn is_unreadable(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let of_medium = [Errno::IO, Errno::BADMSG, Errno::ILSEQ, Errno::NODATA, Errno::UCLEAN];
+    Errno::from_io_error(error).is_some_and(|code| of_medium.contains(&code))
+}
+
 /// Whether the file or folder could not even be opened. Then nothing that was written is in doubt, as it is after a
 /// failed write or sync.
 pub fn is_open_failure(error: &io::Error) -> bool {

@@ -1,6 +1,6 @@
 //! An open file, read and written at positions.
 
-use super::error::open_failure;
+use super::error::{is_unreadable, open_failure};
 #[cfg(test)]
 use super::faults;
 use std::fs;
@@ -125,12 +125,19 @@ impl File {
     /// Reads `length` bytes into fresh memory that is not zeroed first; fewer only at the end of the file.
     /// The caller bounds `length`.
     pub fn read_vec_at(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
+        self.read_ahead_at(length, length, position)
+    }
+
+    /// As [`read_vec_at`](Self::read_vec_at), for a caller that needs only the first `needed` bytes. A bad sector behind
+    /// those ends the read, and is no error.
+    pub fn read_ahead_at(&self, needed: usize, length: usize, position: u64) -> io::Result<Vec<u8>> {
         let mut bytes: Vec<u8> = Vec::with_capacity(length);
         while bytes.len() < length {
             let at = position + bytes.len() as u64;
             match rustix::io::pread(&self.inner, rustix::buffer::spare_capacity(&mut bytes), at) {
                 Ok(0) => break,
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(e) if bytes.len() >= needed && is_unreadable(&e.into()) => break,
                 Err(e) => return Err(e.into()),
             }
         }

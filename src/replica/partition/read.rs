@@ -71,7 +71,7 @@ impl Partition {
                 Some(aborted) => read.and_then(|chunk| aborted.add_to(chunk, reach)),
                 None => read,
             };
-            if let Err(ReadError::Damaged(_)) = &read {
+            if read.as_ref().is_err_and(ReadError::suggests_damage) {
                 self.suspect(request.offset);
             }
             outcome.chunk = read.map_err(unreadable)?;

@@ -75,22 +75,28 @@ hook!(creat creat64 (path: *const c_char, mode: mode_t) -> c_int =
     // SAFETY: the caller's promise.
     unsafe { opened(AT_FDCWD, path, libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC, mode) });
 
-hook!(read(fd: c_int, bytes: *mut c_void, count: size_t) -> ssize_t =
-    given(fd, count as u64, 0, || call!(SYS_read, fd, bytes, count)));
+hook!(read(fd: c_int, bytes: *mut c_void, count: size_t) -> ssize_t = {
+    let plain = || call!(SYS_read, fd, bytes, count);
+    with(|recorder| Some(recorder.read(fd, count as u64, true, plain)), plain)
+});
 hook!(pread pread64 (fd: c_int, bytes: *mut c_void, count: size_t, offset: off64_t) -> ssize_t =
-    given(fd, count as u64, 0, || call!(SYS_pread64, fd, bytes, count, offset)));
-hook!(preadv preadv64 (fd: c_int, slices: *const iovec, count: c_int, offset: off64_t) -> ssize_t =
+    given(fd, offset, (1, count as u64), 0, |count| call!(SYS_pread64, fd, bytes, count, offset)));
+hook!(preadv preadv64 (fd: c_int, slices: *const iovec, count: c_int, offset: off64_t) -> ssize_t = {
     // SAFETY: the caller's promise.
-    given(fd, unsafe { total(slices, count) }, 0, || call!(SYS_preadv, fd, slices, count, offset, 0)));
-hook!(preadv2 preadv64v2 (fd: c_int, slices: *const iovec, count: c_int, offset: off64_t, flags: c_int) -> ssize_t =
+    let length = unsafe { total(slices, count) };
+    given(fd, offset, (length, length), 0, |_| call!(SYS_preadv, fd, slices, count, offset, 0))
+});
+hook!(preadv2 preadv64v2 (fd: c_int, slices: *const iovec, count: c_int, offset: off64_t, flags: c_int) -> ssize_t = {
     // SAFETY: the caller's promise.
-    given(fd, unsafe { total(slices, count) }, flags, || call!(SYS_preadv2, fd, slices, count, offset, 0, flags)));
+    let length = unsafe { total(slices, count) };
+    given(fd, offset, (length, length), flags, |_| call!(SYS_preadv2, fd, slices, count, offset, 0, flags))
+});
 
-/// Makes a read, which a slow disk holds up.
-fn given(fd: c_int, bytes: u64, flags: c_int, call: impl FnOnce() -> isize) -> isize {
+/// Makes a read, which a slow disk holds up and a bad page cuts short. `bytes` are the fewest and the most to read.
+fn given(fd: c_int, offset: off64_t, bytes: (u64, u64), flags: c_int, call: impl FnOnce(u64) -> isize) -> isize {
     match recorder() {
-        Some(recorder) => recorder.read(fd, bytes, flags & libc::RWF_NOWAIT == 0, call),
-        None => call(),
+        Some(recorder) => recorder.read_at(fd, offset as u64, bytes, flags & libc::RWF_NOWAIT == 0, call),
+        None => call(bytes.1),
     }
 }
 

@@ -5,12 +5,15 @@ use super::{below, lock_mutex};
 use crate::control::{Fault, LINES_START, SIZE};
 use crate::sys;
 use std::io;
+use std::ops::Range;
 use std::os::fd::RawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+const PAGE_BYTES: u64 = 4096;
 
 pub(super) struct Faults {
     /// The mapped control file, which another process writes.
@@ -75,6 +78,10 @@ impl Faults {
             Span::Cursor { .. } => 0,
         };
         let mut active_faults = lock_mutex(&self.active_faults);
+        active_faults.retain(|fault| bad_page(fault, &path).is_none_or(|bad| !replaces(span, size, &bad)));
+        if active_faults.iter().filter_map(|fault| bad_page(fault, &path)).any(|bad| touches(span, &bad)) {
+            return Some(libc::EIO);
+        }
         for fault in active_faults.iter_mut() {
             match fault {
                 Fault::Write { below: folder } if below(&path, folder.as_os_str().as_bytes()) => {
@@ -142,6 +149,14 @@ impl Faults {
         may_wait
     }
 
+    /// Returns how many of the bytes at `offset` lie before the first bad page.
+    pub fn readable(&self, fd: RawFd, offset: u64, bytes: u64) -> u64 {
+        let Some(path) = self.are_any().then(|| sys::path_of(fd).ok()).flatten() else { return bytes };
+        let active_faults = lock_mutex(&self.active_faults);
+        let ahead = active_faults.iter().filter_map(|fault| bad_page(fault, &path)).filter(|bad| offset < bad.end);
+        ahead.map(|bad| bad.start.saturating_sub(offset)).fold(bytes, u64::min)
+    }
+
     /// Gives back the space of a removed file.
     pub fn give_back(&self, bytes: u64) {
         if self.are_any() {
@@ -151,5 +166,29 @@ impl Faults {
                 }
             }
         }
+    }
+}
+
+/// Returns the bytes of the file at `path` that this fault makes unreadable.
+fn bad_page(fault: &Fault, path: &[u8]) -> Option<Range<u64>> {
+    let Fault::BadPage { file, page } = fault else { return None };
+    (file.as_os_str().as_bytes() == path).then(|| page * PAGE_BYTES..(page + 1) * PAGE_BYTES)
+}
+
+/// Whether a file of `size` bytes has none of the page's old bytes after this change.
+fn replaces(span: &Span, size: u64, page: &Range<u64>) -> bool {
+    match *span {
+        _ if size <= page.start => true,
+        Span::At { offset, length } => offset <= page.start && offset + length >= page.end,
+        Span::Length(length) => length <= page.start,
+        Span::Cursor { .. } | Span::Reach(_) => false,
+    }
+}
+
+fn touches(span: &Span, page: &Range<u64>) -> bool {
+    match *span {
+        Span::At { offset, length } => offset < page.end && offset + length > page.start,
+        Span::Length(length) => page.contains(&length),
+        Span::Cursor { .. } | Span::Reach(_) => false,
     }
 }
