@@ -7,6 +7,7 @@
 //!
 //! Only a clean close puts the recovery point inside a segment. After a crash it counts as that segment's start.
 
+use super::checksum_line;
 use super::epochs::{DamagedEpochs, Epochs};
 use crate::ids::*;
 use crate::platform::{disk, threads};
@@ -29,13 +30,15 @@ pub(super) struct Content {
 impl Content {
     fn encode(self) -> String {
         let Content { recovery_point, log_start, has_producers } = self;
-        format!("0\nrecovery_point {recovery_point}\nlog_start {log_start}\nproducers {}\n", u8::from(has_producers))
+        let producers = u8::from(has_producers);
+        checksum_line::append(&format!(
+            "0\nrecovery_point {recovery_point}\nlog_start {log_start}\nproducers {producers}\n"
+        ))
     }
 
     /// Returns `None` if the bytes are damaged; then the whole log is checked.
     pub fn decode(bytes: &[u8]) -> Option<Content> {
-        let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
-        let mut lines = text.lines();
+        let mut lines = checksum_line::strip(bytes, 4)?.lines();
         if lines.next()? != "0" {
             return None;
         }
@@ -222,8 +225,10 @@ mod tests {
         let text = content.encode();
         assert_eq!(Content::decode(text.as_bytes()), Some(content));
         for cut in 0..text.len() {
-            assert_eq!(Content::decode(&text.as_bytes()[..cut]), None, "cut at {cut}");
+            let without_checksum = text[cut..].starts_with("crc ").then_some(content);
+            assert_eq!(Content::decode(&text.as_bytes()[..cut]), without_checksum, "cut at {cut}");
         }
+        assert_eq!(Content::decode(text.replace("log_start 3", "log_start 7").as_bytes()), None, "a flipped bit");
         assert_eq!(Content::decode(b"0\nrecovery_point -1\nlog_start 0\nproducers 0\n"), None);
     }
 

@@ -31,9 +31,11 @@
 //! | `folder/` | one log folder: its logs, and the open files, free space and errors that they share |
 //! | `folder_set/`, `flusher_set` | all folders of a node: placement, failures, moves |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
+//! | `checksum_line` | the CRC at the end of a small text file |
 //! | `config`, `error` | the configs and errors of a log |
 
 mod checkpoint;
+mod checksum_line;
 mod close;
 mod commit_pace;
 mod epochs;

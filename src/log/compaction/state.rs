@@ -5,6 +5,7 @@
 //! would take the gap for damage.
 
 use crate::ids::Offset;
+use crate::log::checksum_line;
 use crate::platform::disk;
 use parking_lot::Mutex;
 use std::io;
@@ -46,7 +47,7 @@ impl CompactionState {
         let lines = self.fields().map(|(name, offset)| format!("{name} {offset}\n"));
         let waiting =
             self.waiting.map_or_else(|| "none".to_string(), |one| format!("{} {}", one.first_end, one.horizon_ms));
-        format!("0\nwaiting_tombstones {waiting}\n{}", lines.concat())
+        checksum_line::append(&format!("0\nwaiting_tombstones {waiting}\n{}", lines.concat()))
     }
 
     /// Returns the offsets under the names that they have in the file.
@@ -61,7 +62,7 @@ impl CompactionState {
 
     /// Returns `None` if the bytes are damaged.
     pub fn decode(bytes: &[u8]) -> Option<CompactionState> {
-        let mut lines = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.lines();
+        let mut lines = checksum_line::strip(bytes, 6)?.lines();
         if lines.next()? != "0" {
             return None;
         }
@@ -247,8 +248,11 @@ mod tests {
         let text = state(40, 30).encode();
         assert_eq!(CompactionState::decode(text.as_bytes()), Some(state(40, 30)));
         for cut in 0..text.len() {
-            assert_eq!(CompactionState::decode(&text.as_bytes()[..cut]), None, "cut at {cut}");
+            let without_checksum = text[cut..].starts_with("crc ").then_some(state(40, 30));
+            assert_eq!(CompactionState::decode(&text.as_bytes()[..cut]), without_checksum, "cut at {cut}");
         }
+        let flipped = text.replace("clean_end 30", "clean_end 38");
+        assert_eq!(CompactionState::decode(flipped.as_bytes()), None, "records that no pass has read are not clean");
         disk::write_atomic(&folder.path().join(COMPACTION_FILE), b"0\ngaps_end 4").unwrap();
         let loaded = CompactionState::load(folder.path()).unwrap();
         let unknown = CompactionState { deletions_end: Offset(70), removed_tombstones_end: Offset(70), ..state(70, 0) };
