@@ -97,6 +97,12 @@ async fn policies_and_the_throttle_change_while_the_node_runs() {
     configure(&cluster, topic, &["cleanup.policy=compact,delete", COMPACTED_SOON[1]]).await;
     produce(&cluster, 200..300, 10);
     wait_for_values(&cluster, "a topic with both policies is compacted", 290..300);
+
+    configure(&cluster, topic, &COMPACTED_SOON).await;
+    produce(&cluster, 300..400, 10);
+    wait_for_values(&cluster, "the topic is only compacted again", 390..400);
+    configure(&cluster, topic, &["cleanup.policy=delete", "retention.ms=1"]).await;
+    wait_for_values(&cluster, "retention applies at once to a topic that is no longer compacted", 0..0);
 }
 
 #[test]

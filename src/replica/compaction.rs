@@ -148,7 +148,10 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
                     let outcome = partition.compact(clock::wall_ms(), map_bytes_max, &mut pace);
                     // Without this, passes over small logs would never be throttled.
                     limit.take(unpaid);
-                    if matches!(outcome, Err(CompactionError::Damaged(_) | CompactionError::Disk(_))) {
+                    if matches!(
+                        outcome,
+                        Err(CompactionError::Damaged(_) | CompactionError::NoRoom | CompactionError::Disk(_))
+                    ) {
                         node.gauges.compaction_failed();
                     }
                     (partition.id, rest_after(&partition, outcome))
@@ -205,6 +208,14 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
         Err(CompactionError::Stopped | CompactionError::Outdated) => Some(REST_AFTER_CHANGE),
         // The check that follows logs the damage. From then on the log is not due until it is repaired.
         Err(CompactionError::Damaged(_)) => Some(REST_AFTER_DAMAGE),
+        Err(CompactionError::NoRoom) => {
+            tracing::warn!(
+                ?partition,
+                "some segments of this log were not compacted, because the disk has no room for their copies; if this \
+                 message repeats, make room or raise highwater.disk.reserve.bytes"
+            );
+            Some(REST_AFTER_ERROR)
+        }
         Err(CompactionError::Disk(error)) => {
             tracing::error!(
                 ?partition, %error,

@@ -1,4 +1,4 @@
-//! The reasons for which a pass ends early. The old segments are then still in place.
+//! The reasons for which a pass ends early. The segments that it has not replaced are still in place.
 
 use crate::log::damage::Damage;
 use crate::log::error::ReadError;
@@ -15,6 +15,9 @@ pub enum CompactionError {
     /// The caller wanted the pass to end.
     #[error("the pass was stopped")]
     Stopped,
+    /// The pass has left out segments, and compacted the others.
+    #[error("the disk has no room to rewrite some segments")]
+    NoRoom,
     /// After a failed write or sync the log is offline, unless the disk was only full or a file could not be opened.
     #[error("the disk failed: {0}")]
     Disk(io::Error),

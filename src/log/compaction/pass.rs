@@ -3,6 +3,9 @@
 //!
 //! The order matters. When a tombstone gets its horizon, or goes, the values that it deletes are gone from all segments
 //! before it. So a group is rewritten only after the swap of the one before.
+//!
+//! A nearly full disk may lack the room to rewrite a segment. The pass goes on behind it, because the space that it
+//! frees there lets the next pass do the rest.
 
 use super::aborted::AbortedBatches;
 use super::error::CompactionError;
@@ -24,13 +27,12 @@ use crate::platform::{disk, random};
 use crate::records::batch::BatchHeader;
 use crate::records::record::Records;
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::vec;
 
 /// The part of a log that may be compacted, as it is at one moment.
 pub struct Compactable {
@@ -76,7 +78,7 @@ pub struct Rewritten {
 pub struct Pass {
     log: Compactable,
     segments: Vec<ClosedSegment>,
-    groups: vec::IntoIter<Range<usize>>,
+    groups: VecDeque<Range<usize>>,
     survivors: Survivors,
     /// The previous group, and whether its swap took place.
     previous: Option<(Range<usize>, Arc<AtomicBool>)>,
@@ -158,7 +160,7 @@ impl Compactable {
             }
         }
         segments.retain(|segment| segment.base < covered_end);
-        let groups = plan::groups(&segments, self.segment_bytes_max()).into_iter();
+        let groups = plan::groups(&segments, self.segment_bytes_max(), &self.config).into();
         let delete_retention_ms = self.config.delete_retention_ms;
         let compacted_end = clean_end.max(gaps_end);
         let rules = Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, compacted_end };
@@ -200,6 +202,15 @@ impl Compactable {
         let behind = view.segments[group.end].clone();
         view.segments[group].fill(behind);
         self.view = Arc::new(view);
+    }
+
+    /// Whether the disk has room for new segments of this size, once the replaced ones are gone.
+    fn has_room_for(&self, bytes: u64) -> bool {
+        let fits = || bytes <= self.context.free_space.room_for_large_writes();
+        fits() || {
+            self.context.remover.wait();
+            fits()
+        }
     }
 
     fn segment_bytes_max(&self) -> u64 {
@@ -275,16 +286,31 @@ impl Pass {
             }
             self.log.release(group);
         }
-        while let Some(mut group) = self.groups.next() {
+        while let Some(mut group) = self.groups.pop_front() {
             while !group.is_empty() && self.log.is_removed(self.segments[group.start].base) {
                 group.start += 1;
             }
             if group.is_empty() {
                 continue;
             }
-            if group.len() > 1 || self.changes(group.start, pace)? {
-                return self.rewrite(group, pace).map(Some);
+            let has_room = self.log.has_room_for(self.segments[group.clone()].iter().map(|one| one.bytes).sum());
+            if group.len() > 1 && !has_room {
+                group.rev().for_each(|index| self.groups.push_front(index..index + 1));
+            } else if group.len() > 1 || self.changes(group.start, pace)? {
+                if has_room || self.survivors_fit(group.start, pace)? {
+                    return self.rewrite(group, pace).map(Some);
+                }
+                self.survivors.skip_segment();
             }
+        }
+        if self.survivors.has_skipped() {
+            return Err(CompactionError::NoRoom);
+        }
+        if let Some(offset) = self.survivors.unreadable_batch {
+            tracing::warn!(
+                folder = %self.log.folder.display(), %offset,
+                "the records of the batch at this offset cannot be read, so compaction keeps it and all later tombstones"
+            );
         }
         let covered_end = self.survivors.covered_end();
         // A deletion below this offset has taken effect now, or this log did not have the record either.
@@ -308,6 +334,24 @@ impl Pass {
             survivors.awaiting_marker = awaiting_marker;
         }
         Ok(flow.is_break())
+    }
+
+    /// Whether the disk has room for the records of this segment that survive. Writes nothing, because a rewrite that
+    /// fails would take the last free bytes from others.
+    fn survivors_fit(&mut self, index: usize, pace: Pace<'_>) -> Result<bool, CompactionError> {
+        let (log, survivors, end) = (&self.log, &mut self.survivors, self.segments[index].end);
+        let (aborted, awaiting_marker) = (log.aborted_in(&self.segments[index])?, survivors.awaiting_marker.clone());
+        let (room, mut bytes) = (log.context.free_space.room_for_large_writes(), 0);
+        let flow = visit_batches(&log.view, index, &mut log.unless_closed(pace), |header, batch, _| {
+            bytes += match survivors.judge(header, batch, &aborted, log.must_stay(header, end)) {
+                Fate::Stays => batch.len() as u64,
+                Fate::Rewritten(rest) => rest.len() as u64,
+                Fate::Removed => 0,
+            };
+            Ok(if bytes <= room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        survivors.awaiting_marker = awaiting_marker;
+        Ok(flow.is_continue())
     }
 
     fn rewrite(&mut self, group: Range<usize>, pace: Pace<'_>) -> Result<Rewritten, CompactionError> {

@@ -6,6 +6,8 @@ use std::ops::Range;
 
 /// Number of segments that are rewritten together at most. Their files stay open until the swap.
 const GROUP_SEGMENTS_MAX: usize = 32;
+/// `retention.ms` is divided into this many periods. Segments that expire grow together only within one period.
+const PERIODS_PER_RETENTION: i64 = 8;
 
 /// The facts about a closed segment by which compaction decides.
 #[derive(Clone, Copy, Debug)]
@@ -58,13 +60,19 @@ pub fn is_overdue(oldest_ms: i64, config: &LogConfig, now_ms: i64) -> bool {
 
 /// Divides the segments into groups, each of which becomes one segment or a few. So small segments grow together. A
 /// group has no more than `bytes_max`, and no more offsets than the index of one segment can tell apart.
-pub fn groups(segments: &[ClosedSegment], bytes_max: u64) -> Vec<Range<usize>> {
+///
+/// A segment expires with its newest record. Where retention applies, the segments of a group are therefore of one
+/// period. The periods are fixed, because otherwise each pass could add newer records to the same old segment.
+pub fn groups(segments: &[ClosedSegment], bytes_max: u64, config: &LogConfig) -> Vec<Range<usize>> {
+    let period_ms = (config.delete && config.retention_ms >= 0).then_some(config.retention_ms / PERIODS_PER_RETENTION);
+    let period = |segment: &ClosedSegment| period_ms.map(|period_ms| segment.newest_ms.div_euclid(period_ms.max(1)));
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;
     for (index, segment) in segments.iter().enumerate() {
         match groups.last_mut() {
             Some(group)
                 if group.len() < GROUP_SEGMENTS_MAX
+                    && period(segment) == period(&segments[group.start])
                     && bytes + segment.bytes <= bytes_max
                     && segment.end - segments[group.start].base <= i64::from(i32::MAX) =>
             {
@@ -119,11 +127,11 @@ mod tests {
     #[test]
     fn small_segments_grow_together() {
         let closed = segments(&[(10, 40, 0), (20, 40, 0), (30, 40, 0), (40, 500, 0), (50, 10, 0), (60, 10, 0)]);
-        assert_eq!(groups(&closed, 100), [0..2, 2..3, 3..4, 4..6]);
-        assert!(groups(&[], 100).is_empty());
+        assert_eq!(groups(&closed, 100, &config()), [0..2, 2..3, 3..4, 4..6]);
+        assert!(groups(&[], 100, &config()).is_empty());
         let far = segments(&[(10, 1, 0), (1 << 31, 1, 0), ((1 << 31) + 5, 1, 0)]);
-        assert_eq!(groups(&far, 100), [0..1, 1..3], "positions of offsets must fit into the index");
+        assert_eq!(groups(&far, 100, &config()), [0..1, 1..3], "positions of offsets must fit into the index");
         let many = segments(&(1..100).map(|end| (end, 1, 0)).collect::<Vec<_>>());
-        assert!(groups(&many, 1_000).iter().all(|group| group.len() <= GROUP_SEGMENTS_MAX));
+        assert!(groups(&many, 1_000, &config()).iter().all(|group| group.len() <= GROUP_SEGMENTS_MAX));
     }
 }

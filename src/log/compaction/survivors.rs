@@ -43,9 +43,11 @@ pub struct Survivors {
     rules: Rules,
     /// A replica that is not compacted up to here may need a tombstone or a marker that this pass has removed.
     removed_tombstones_end: Offset,
-    /// An older batch cannot be read, and may hold a value that some tombstone deletes. Without the tombstone the value
-    /// would come back.
-    keeps_tombstones: bool,
+    /// The first batch whose records cannot be read. It may hold a value that some later tombstone deletes. Without the
+    /// tombstone the value would come back.
+    pub unreadable_batch: Option<Offset>,
+    /// The pass has left an older segment as it was, so it knows nothing of the values and transactions there.
+    has_skipped: bool,
     /// The tombstones that a later pass can remove.
     pub waiting: Option<WaitingTombstones>,
     /// Producers with records since their last marker. A caller that judges batches twice restores this in between.
@@ -58,7 +60,8 @@ impl Survivors {
             newest,
             rules,
             removed_tombstones_end: Offset::ZERO,
-            keeps_tombstones: false,
+            unreadable_batch: None,
+            has_skipped: false,
             waiting: None,
             awaiting_marker: HashSet::new(),
         }
@@ -71,6 +74,15 @@ impl Survivors {
     /// Below this offset, tombstones or markers were removed.
     pub fn removed_tombstones_end(&self) -> Offset {
         self.removed_tombstones_end
+    }
+
+    /// Notes that a segment keeps records that should go. No tombstone or marker behind it expires in this pass.
+    pub fn skip_segment(&mut self) {
+        self.has_skipped = true;
+    }
+
+    pub fn has_skipped(&self) -> bool {
+        self.has_skipped
     }
 
     /// Decides about one whole batch. Batches must come in their order. One that `must_stay` stays without records if
@@ -92,7 +104,7 @@ impl Survivors {
     /// leader, and no marker from the next, would take the transaction for open or give it another outcome.
     fn judge_marker(&mut self, header: &BatchHeader, batch: &[u8], must_stay: bool) -> Fate {
         let Rules { now_ms, delete_retention_ms, tombstones_needed_from, compacted_end, .. } = self.rules;
-        if self.awaiting_marker.remove(&header.producer_id) {
+        if self.awaiting_marker.remove(&header.producer_id) || self.has_skipped {
             return Fate::Stays;
         }
         // A consumer may have read the transaction's records just before they were removed. It gets time for the marker.
@@ -117,9 +129,10 @@ impl Survivors {
         let Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, .. } = self.rules;
         let is_covered = header.end_offset() <= covered_end;
         // The first pass that sees a tombstone says when it may go (KIP-534). This pass removes the values before it.
-        let horizon_ms = is_covered.then(|| now_ms.saturating_add(delete_retention_ms));
+        let horizon_ms = (is_covered && !self.has_skipped).then(|| now_ms.saturating_add(delete_retention_ms));
         let is_over = header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
-        let is_needed = self.keeps_tombstones || header.end_offset() > tombstones_needed_from;
+        let is_needed =
+            self.unreadable_batch.is_some() || self.has_skipped || header.end_offset() > tombstones_needed_from;
         let removes_tombstones = is_over && !is_needed;
         let (mut has_removed_tombstone, mut has_tombstone) = (false, false);
         let retained = retain(batch, DECOMPRESSED_BYTES_MAX, horizon_ms, |record| {
@@ -134,7 +147,7 @@ impl Survivors {
         if let Some(new_ms) = horizon_ms
             && has_tombstone
             && retained.as_ref().is_ok_and(|rest| header.has_delete_horizon() || *rest != Retained::Unchanged)
-            && !self.keeps_tombstones
+            && self.unreadable_batch.is_none()
         {
             let horizon_ms = header.delete_horizon_ms().unwrap_or(new_ms);
             let waiting = self.waiting.get_or_insert(WaitingTombstones { first_end: header.end_offset(), horizon_ms });
@@ -147,7 +160,7 @@ impl Survivors {
             // The CRC is good, so the client sent these bytes, and an older release let them in. No consumer can read
             // them either.
             Err(_) => {
-                self.keeps_tombstones = true;
+                self.unreadable_batch.get_or_insert(header.base_offset);
                 Fate::Stays
             }
         }

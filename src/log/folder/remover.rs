@@ -15,7 +15,6 @@ pub const DELETED_SUFFIX: &str = ".deleted";
 enum Order {
     Remove(PathBuf),
     Close(Box<dyn Send>),
-    #[cfg(test)]
     Tell(Sender<()>),
 }
 
@@ -32,7 +31,6 @@ impl Remover {
                 match order {
                     Order::Remove(path) => remove(&path),
                     Order::Close(files) => drop(files),
-                    #[cfg(test)]
                     Order::Tell(done) => drop(done.send(())),
                 }
             }
@@ -59,11 +57,11 @@ impl Remover {
         let _ = self.orders.send(Order::Remove(path));
     }
 
-    #[cfg(test)]
+    /// Waits until all earlier orders are carried out.
     pub fn wait(&self) {
         let (done, told) = channel();
-        self.orders.send(Order::Tell(done)).unwrap();
-        told.recv().unwrap();
+        let _ = self.orders.send(Order::Tell(done));
+        let _ = told.recv();
     }
 }
 

@@ -7,12 +7,14 @@ use crate::log::damage::Damage;
 use crate::log::folder::LogFolder;
 use crate::log::partition_log::PartitionLog;
 use crate::log::scrub::ScrubCursor;
-use crate::log::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, open, records_of};
+use crate::log::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, open, records_of, valid};
 use crate::platform::disk::faults::{Fault, arm, end_after};
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::disk::{self, File};
 use crate::records::builder::BatchBuilder;
 use crate::records::compression::Compression;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const ALL: Offset = Offset(i64::MAX);
 const KEYS: usize = 1_000;
@@ -466,4 +468,55 @@ fn a_log_that_was_never_compacted_has_the_same_files_as_before() {
     assert!(!disk::list(log.folder()).unwrap().iter().any(|entry| entry.name.starts_with("compaction")));
     let bytes = log.reader().read(Offset(0), 1 << 20, ALL, true).unwrap().bytes;
     assert_eq!(batches_in(&bytes).len(), 1);
+}
+
+#[test]
+fn a_pass_goes_on_behind_a_segment_for_which_the_disk_has_no_room() {
+    let data = tempfile::tempdir().unwrap();
+    let free = Arc::new(AtomicU64::new(1 << 30));
+    let measured = free.clone();
+    let space = FreeSpace::measured_by(move || Ok(measured.load(Ordering::Relaxed)));
+    let folder = LogFolder::open_sharing(data.path(), true, space).unwrap();
+    let mut log = open(&folder, LogConfig { segment_bytes: 1 << 20, ..compacted() });
+    let value = "x".repeat(1_000);
+    (0..100).for_each(|key| _ = append(&mut log, &[(&key.to_string(), Some(&value))]));
+    log.roll().unwrap();
+    (0..100).for_each(|_| _ = append(&mut log, &[("again", Some(&value))]));
+    append(&mut log, &[("7", None)]);
+    log.roll().unwrap();
+    flush(&mut log);
+    let before = records_of(&log);
+
+    free.store(20_000, Ordering::Relaxed);
+    for now_ms in [0, 2 * DAY_MS] {
+        let outcome = compact(&mut log, now_ms, KEYS);
+        assert!(matches!(outcome, Err(CompactionError::NoRoom)), "{outcome:?}");
+        let expected = [&before[..100], &before[199..]].concat();
+        assert_eq!(records_of(&log), expected, "the second segment shrinks, but keeps its tombstone");
+        assert_eq!(log.compaction().clean_end, Offset::ZERO);
+    }
+    free.store(1 << 30, Ordering::Relaxed);
+    compact(&mut log, 4 * DAY_MS, KEYS).unwrap();
+    assert_eq!(records_of(&log), newest_of(&before), "the tombstone's time begins when its value goes");
+}
+
+#[test]
+fn old_keys_expire_although_each_pass_brings_new_ones() {
+    const HOUR_MS: i64 = DAY_MS / 24;
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open(data.path(), true).unwrap();
+    let config = LogConfig { delete: true, retention_ms: DAY_MS, segment_bytes: 1 << 20, ..compacted() };
+    let mut log = open(&folder, config);
+    for hour in 0..48 {
+        let (now_ms, mut batch) = (hour * HOUR_MS, BatchBuilder::new());
+        batch.append(now_ms, Some(hour.to_string().as_bytes()), Some(b"value"), &[("h", None), ("h", Some(b"x"))]);
+        log.append_as_leader(&valid(batch.build().unwrap().to_vec()), LeaderEpoch(0), now_ms).unwrap();
+        log.roll().unwrap();
+        flush(&mut log);
+        compact(&mut log, now_ms, KEYS).unwrap();
+        log.apply_retention(now_ms, ALL).unwrap();
+        let oldest: i64 = records_of(&log)[0].1.parse().unwrap();
+        assert!((hour.min(24)..=27).contains(&(hour - oldest)), "in hour {hour} the oldest key is of hour {oldest}");
+    }
+    assert!(log.segments.len() <= 10, "segments of one period still grow together");
 }

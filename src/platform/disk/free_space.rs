@@ -103,8 +103,19 @@ impl FreeSpace {
 
     /// As [`ask`](FreeSpace::ask), for large writes. Leaves a part of the reserve to small ones, such as markers.
     pub fn ask_most_of_reserve(&self, bytes: u64) -> io::Result<()> {
-        let left = (self.reserve.load(Ordering::Relaxed) / 8).min(SMALL_WRITES_BYTES_MAX);
-        self.ask_leaving(bytes, i64::try_from(left).unwrap_or(i64::MAX))
+        self.ask_leaving(bytes, i64::try_from(self.left_to_small_writes()).unwrap_or(i64::MAX))
+    }
+
+    /// Measures how many bytes [`ask_most_of_reserve`](FreeSpace::ask_most_of_reserve) can grant now.
+    pub fn room_for_large_writes(&self) -> u64 {
+        let withheld = self.kept.load(Ordering::Relaxed).saturating_add(self.left_to_small_writes());
+        // The next request measures again too, so that it sees the space that was freed just now.
+        *self.measured_at.lock() = None;
+        self.free().map_or(u64::MAX, |free| free.saturating_sub(withheld))
+    }
+
+    fn left_to_small_writes(&self) -> u64 {
+        (self.reserve.load(Ordering::Relaxed) / 8).min(SMALL_WRITES_BYTES_MAX)
     }
 
     pub fn set_reserve(&self, bytes: u64) {
