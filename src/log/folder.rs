@@ -230,10 +230,15 @@ impl LogFolder {
     pub fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
         let closed: Vec<_> = ids.iter().copied().filter(|id| !self.inner.open.contains(*id)).collect();
         self.release_from_journal(&closed)?;
-        let renamed: Vec<_> = ids.iter().filter(|id| self.holds(**id)).map(|id| self.rename_deleted(*id)).collect();
-        if !renamed.is_empty() {
-            disk::sync_dir(self.path()).map_err(|source| FolderError::Io { path: self.path().into(), source })?;
+        let held: Vec<_> = ids.iter().copied().filter(|id| self.holds(*id)).collect();
+        if held.is_empty() {
+            return Ok(());
         }
+        // Opened first, so that a shortage of open files leaves no renamed folder behind.
+        let folder = disk::File::open_to_read(self.path())
+            .map_err(|source| FolderError::Io { path: self.path().into(), source })?;
+        let renamed: Vec<_> = held.into_iter().map(|id| self.rename_deleted(id)).collect();
+        self.offline_if_failed(folder.sync_all())?;
         // Files go only now. Otherwise a power cut could bring a folder back under its old name, with half its files.
         renamed.iter().flatten().flatten().for_each(|aside| self.inner.context.remover.remove(aside.clone()));
         renamed.into_iter().try_for_each(|outcome| outcome.map(drop))

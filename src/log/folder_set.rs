@@ -16,7 +16,7 @@ use super::folder::{LogFolder, PartitionFolder, StrayFolder};
 use super::partition_log::PartitionLog;
 use crate::ids::*;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub mod copy;
@@ -45,6 +45,8 @@ struct Places {
     counts: BTreeMap<usize, u64>,
     /// Requested moves. If the replica is not on this node yet, its log will be made in the target.
     moves: BTreeMap<TopicPartition, Move>,
+    /// Replicas of deleted topics whose folders could not be removed yet.
+    undeleted: BTreeSet<TopicPartition>,
 }
 
 /// A requested move of a replica to another folder, and its progress.
@@ -167,6 +169,17 @@ impl FolderSet {
         let outcomes: Vec<_> = self.online().map(|folder| folder.delete_all(ids)).collect();
         ids.iter().for_each(|id| self.forget_if_gone(*id));
         outcomes.into_iter().collect()
+    }
+
+    /// Leaves replicas to [`FolderSet::retry_deletions`]. Their topics must be deleted, so that they never come back.
+    pub fn delete_later(&self, ids: impl IntoIterator<Item = TopicPartition>) {
+        self.places.lock().undeleted.extend(ids);
+    }
+
+    /// Deletes the replicas whose deletion has failed before.
+    pub fn retry_deletions(&self) -> Result<(), FolderError> {
+        let ids = Vec::from_iter(std::mem::take(&mut self.places.lock().undeleted));
+        self.delete_all(&ids).inspect_err(|_| self.delete_later(ids.iter().copied()))
     }
 
     /// See [`LogFolder::keep_as_stray`].

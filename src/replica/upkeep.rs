@@ -54,6 +54,9 @@ pub(super) async fn retention(registry: Arc<PartitionRegistry>) {
         let _due_either_way = tokio::time::timeout(interval, registry.node.retention_due.notified()).await;
         let registry = registry.clone();
         let _done_or_logged = tokio::task::spawn_blocking(move || {
+            if let Err(error) = registry.folders.retry_deletions() {
+                tracing::warn!(%error, "the folders of a deleted topic still cannot be removed; check the disk");
+            }
             let grace_ms = registry.node.config.stray_retention_ms;
             for StrayFolder { path, bytes } in registry.folders.remove_old_strays(clock::wall_ms(), grace_ms) {
                 tracing::warn!(path = %path.display(), bytes, "removed a stray folder, because its grace time is over");

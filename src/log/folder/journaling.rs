@@ -63,7 +63,7 @@ impl LogFolder {
         self.offline_if_failed(self.inner.context.journal.release_all(ids))
     }
 
-    fn offline_if_failed(&self, result: io::Result<()>) -> Result<(), FolderError> {
+    pub(super) fn offline_if_failed(&self, result: io::Result<()>) -> Result<(), FolderError> {
         let result = result.inspect_err(|_| self.inner.context.go_offline());
         result.map_err(|source| FolderError::Io { path: self.inner.path.clone(), source })
     }

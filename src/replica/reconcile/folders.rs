@@ -25,10 +25,11 @@ impl Deletions {
         if self.0.len() >= DELETIONS_MAX {
             self.0.join_next().await;
         }
-        let may_return = ids.iter().any(|id| image.topic(id.topic).is_some());
+        let of_deleted_topics: Vec<_> = ids.iter().copied().filter(|id| image.topic(id.topic).is_none()).collect();
+        let may_return = of_deleted_topics.len() < ids.len();
         let (folders, (running, ended)) = (folders.clone(), tokio::sync::oneshot::channel::<()>());
         self.0.spawn_blocking(move || {
-            delete_folders(&folders, &ids);
+            delete_folders(&folders, &ids, of_deleted_topics);
             drop(running);
         });
         if may_return {
@@ -41,7 +42,7 @@ impl Deletions {
     }
 }
 
-fn delete_folders(folders: &FolderSet, ids: &[TopicPartition]) {
+fn delete_folders(folders: &FolderSet, ids: &[TopicPartition], of_deleted_topics: Vec<TopicPartition>) {
     let [partition, others @ ..] = ids else { return };
     match folders.delete_all(ids) {
         Ok(()) => {
@@ -49,6 +50,7 @@ fn delete_folders(folders: &FolderSet, ids: &[TopicPartition]) {
         }
         Err(error) => {
             tracing::warn!(%error, "the folder of a partition that left this broker could not be removed; check the disk");
+            folders.delete_later(of_deleted_topics);
         }
     }
 }
@@ -96,4 +98,31 @@ pub fn is_assigned(image: &Image, id: TopicPartition, me: BrokerId) -> bool {
 /// Rule 13: returns the folders that belong to no partition assigned to this node. The image must have caught up.
 pub fn strays(found: Vec<PartitionFolder>, image: &Image, me: BrokerId) -> Vec<TopicPartition> {
     found.into_iter().map(|folder| folder.id).filter(|id| !is_assigned(image, *id, me)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::topic::Durability;
+    use crate::log::folder_set::opening::FolderSetConfig;
+    use crate::platform::disk::faults::end_after;
+    use crate::replica::config::log_config;
+    use crate::replica::testing::{id, image, topic_config};
+
+    #[tokio::test]
+    async fn a_failed_deletion_is_tried_again_unless_the_partition_may_return() {
+        let data = tempfile::tempdir().unwrap();
+        let folders = FolderSet::open(&FolderSetConfig::of_data_dir(data.path(), true)).unwrap();
+        let (moved, deleted) = (id(), TopicPartition::new(TopicId(uuid::Uuid::from_u128(999)), 0));
+        for id in [moved, deleted] {
+            folders.log(id, "t", log_config(&topic_config(Durability::Sync))).unwrap();
+        }
+        let (refusing, mut deletions) = (end_after(data.path(), 0), Deletions::default());
+        deletions.delete(&folders, &image(1, &[1], 0, 0, None), vec![moved, deleted]).await;
+        deletions.finish().await;
+        assert!(folders.retry_deletions().is_err());
+        drop(refusing);
+        folders.retry_deletions().unwrap();
+        assert_eq!(folders.found().unwrap().iter().map(|folder| folder.id).collect::<Vec<_>>(), [moved]);
+    }
 }
