@@ -1,9 +1,11 @@
 //! Cuts the power of a node with so many logs that they share their syncs.
 
 use super::support::load::{Load, assert_exactly_once, read_all};
+use super::support::metrics::get;
 use super::support::powered::{PowerCutCluster, Under};
+use super::support::wait_for;
 use super::{DEADLINE, comes_up};
-use powercut::Policy;
+use powercut::{Fault, Policy};
 
 /// The topics are in page-cache mode, so only the start or the stop syncs their records.
 #[test]
@@ -35,4 +37,27 @@ fn a_start_and_a_clean_stop_make_the_records_of_many_logs_durable() {
             assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), &topic, partitions));
         }
     }
+}
+
+#[test]
+fn a_slow_recovery_shows_its_progress() {
+    let mut powered = PowerCutCluster::new("progress", 1);
+    powered.start(1, Under::Shim);
+    powered.create_topic("t", 20);
+    let mut load = Load::start(&powered.cluster.bootstrap(), "t", 20);
+    load.wait_acked(200, DEADLINE);
+    load.finish();
+    powered.kill(1);
+    let logs = std::fs::read_dir(powered.data(1).join("partitions")).expect("partitions").flatten();
+    let segments = logs.map(|log| log.path().join("00000000000000000000.log"));
+    let slow: Vec<_> = segments.map(|below| Fault::SlowRead { below, bytes_per_second: 64 << 10 }).collect();
+    powered.set_faults(1, &slow);
+    powered.start(1, Under::Shim);
+    let tells = |text: &str| text.contains("recovering the logs: ") && text.contains(" of 20 are open");
+    wait_for("/readyz shows the progress", DEADLINE, || {
+        get(&powered.cluster, 1, "/readyz").filter(|(_, body)| tells(body))
+    });
+    powered.set_faults(1, &[]);
+    powered.wait_in_sync("t");
+    assert!(tells(&powered.log(1)), "the log shows the progress");
 }
