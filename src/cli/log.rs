@@ -1,6 +1,7 @@
 //! `highwater log`: dump and verify the files that a broker has on its disk. Needs no cluster.
 
-use super::output::Format;
+use super::output::{self, Format};
+use crate::log::inspect::unreplayed::incomplete_segments;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -36,8 +37,16 @@ enum Command {
 }
 
 pub fn run(log: Log, format: Format) -> anyhow::Result<()> {
-    match log.command {
-        Command::Dump(dump) => dump::run(dump, format),
-        Command::Verify { files } => verify::run(&files, format),
+    let (paths, outcome) = match log.command {
+        Command::Dump(dump) => (dump.files.clone(), dump::run(dump, format)),
+        Command::Verify { files } => (files.clone(), verify::run(&files, format)),
+    };
+    for segment in incomplete_segments(&paths) {
+        output::note(&format!(
+            "highwater: the newest records of {} are only in the journal, as after a power cut; start the node to \
+             restore them",
+            segment.display()
+        ));
     }
+    outcome
 }

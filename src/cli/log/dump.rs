@@ -26,7 +26,7 @@ const DECOMPRESSED_MAX: usize = 256 << 20;
 #[derive(Debug, Args)]
 pub struct Dump {
     #[arg(required = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
+    pub(super) files: Vec<PathBuf>,
     /// Print the records of each batch too, with keys, values and headers
     #[arg(long, short = 'r')]
     records: bool,

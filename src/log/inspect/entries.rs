@@ -9,6 +9,7 @@ use crate::log::compaction::swap::Swap;
 use crate::log::damage::Damage;
 use crate::log::epochs::Epochs;
 use crate::log::folder::high_watermarks;
+use crate::log::journal::{self, entry::Entry as JournalEntry};
 use crate::log::producer_snapshot;
 use crate::log::producers::{Producer, SentBatch};
 use crate::log::segment::offset_index::OffsetIndexRow;
@@ -137,10 +138,33 @@ pub(super) fn decode(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String>
         FileKind::AbortedTransactions => {
             aborted_file::decode(bytes).ok_or_else(torn)?.1.iter().map(aborted_entry).collect()
         }
+        FileKind::Journal => journal_entries(bytes).ok_or("bytes have changed after they were synced")?,
         FileKind::Segment | FileKind::OffsetIndex | FileKind::TimeIndex => {
             unreachable!("segments and indexes are never read as a whole")
         }
     })
+}
+
+/// Returns `None` if the file is damaged.
+fn journal_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
+    let of = |action: &str, log: TopicPartition| {
+        let topic = text("topic_id", log.topic.to_string());
+        vec![text("action", action.to_string()), topic, number("partition", log.partition.into())]
+    };
+    let mut entries = Vec::new();
+    for mut rest in journal::file::parse(bytes)?.frames {
+        while !rest.is_empty() {
+            entries.push(match JournalEntry::decode(&mut rest)? {
+                JournalEntry::Release(log) => of("release", log),
+                JournalEntry::Append { segment, position, bytes } => {
+                    let (position, size) = (i64::try_from(position).ok()?, i64::try_from(bytes.len()).ok()?);
+                    let place = [number("segment", segment.base.0), number("position", position), number("size", size)];
+                    of("append", segment.log).into_iter().chain(place).collect()
+                }
+            });
+        }
+    }
+    Some(entries)
 }
 
 /// Returns an entry for each batch that the snapshot remembers, or one alone.

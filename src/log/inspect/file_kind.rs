@@ -8,6 +8,7 @@ use crate::log::compaction::swap::SWAP_FILE;
 use crate::log::damage::DAMAGE_FILE;
 use crate::log::folder::high_watermarks;
 use crate::log::folder::remover::DELETED_SUFFIX;
+use crate::log::journal;
 use crate::log::segment::parse_file_name;
 use crate::platform::disk::TEMPORARY_SUFFIX;
 use std::path::Path;
@@ -25,6 +26,7 @@ pub enum FileKind {
     Swap,
     DamageNote,
     HighWatermarks,
+    Journal,
 }
 
 const EXTENSIONS: [(&str, FileKind); 5] = [
@@ -35,13 +37,15 @@ const EXTENSIONS: [(&str, FileKind); 5] = [
     (".aborted", FileKind::AbortedTransactions),
 ];
 
-const NAMES: [(&str, FileKind); 6] = [
+const NAMES: [(&str, FileKind); 8] = [
     (EPOCH_FILE, FileKind::Epochs),
     (CHECKPOINT_FILE, FileKind::Checkpoint),
     (COMPACTION_FILE, FileKind::Compaction),
     (SWAP_FILE, FileKind::Swap),
     (DAMAGE_FILE, FileKind::DamageNote),
     (high_watermarks::FILE_NAME, FileKind::HighWatermarks),
+    (journal::file::FILE_NAMES[0], FileKind::Journal),
+    (journal::file::FILE_NAMES[1], FileKind::Journal),
 ];
 
 const OF_KAFKA: [&str; 6] = [

@@ -17,6 +17,7 @@
 //! | `surroundings` | the other files of a folder, as far as they tell how its log must look |
 //! | `verify` | the order in which a folder is checked, and small files |
 //! | `segment_check`, `index_check` | one segment with its indexes |
+//! | `unreplayed` | segments whose newest records are only in the journal |
 //! | `report` | the result for each file |
 //! | `error` | the reasons for which a file cannot be inspected |
 
@@ -29,4 +30,5 @@ pub mod report;
 pub mod segment_check;
 mod surroundings;
 pub mod targets;
+pub mod unreplayed;
 pub mod verify;

@@ -37,7 +37,7 @@ pub fn targets(path: &Path) -> Result<Vec<Target>, InspectError> {
             found.push(Target::Partition(inner));
         } else if let Ok(name) = FileName::of(&inner)
             && !is_folder
-            && name.kind == FileKind::HighWatermarks
+            && matches!(name.kind, FileKind::HighWatermarks | FileKind::Journal)
             && !name.is_leftover
         {
             found.push(Target::File(inner, name));

@@ -6,7 +6,7 @@
 use super::entries::{decode, is_kafkas_snapshot, read_small};
 use super::error::InspectError;
 use super::file_kind::{FileKind, FileName};
-use super::report::{CHECK_DISK, COPY_AGAIN, FileReport, NOTHING, Problem, REPAIR};
+use super::report::{CHECK_DISK, COPY_AGAIN, FileReport, LOST_WRITES, NOTHING, Problem, REPAIR};
 use super::segment_check::{Progress, SegmentPaths, SegmentReports, check_segment};
 use super::surroundings::Surroundings;
 use super::targets::{Target, targets};
@@ -47,6 +47,9 @@ fn verify_file(
     name: FileName,
     progress: &mut dyn FnMut(Progress<'_>),
 ) -> Result<FileReport, InspectError> {
+    if name.kind == FileKind::Journal {
+        return verify_journal(&path);
+    }
     if !matches!(name.kind, FileKind::Segment | FileKind::OffsetIndex | FileKind::TimeIndex) {
         return verify_small(path, name.kind);
     }
@@ -90,6 +93,18 @@ fn beside(path: &Path) -> SegmentPaths {
     SegmentPaths { log: with(".log"), index: with(".index"), time_index: with(".timeindex") }
 }
 
+/// A running node writes the file while it is read, so a hole may show that was never there.
+fn verify_journal(path: &Path) -> Result<FileReport, InspectError> {
+    let mut tries = 1;
+    loop {
+        let report = verify_small(path.to_path_buf(), FileKind::Journal)?;
+        if report.is_good() || tries == TRIES_MAX {
+            return Ok(report);
+        }
+        tries += 1;
+    }
+}
+
 /// Checks a file that is read as a whole.
 fn verify_small(path: PathBuf, kind: FileKind) -> Result<FileReport, InspectError> {
     let mut report = FileReport::new(path);
@@ -117,8 +132,12 @@ fn verify_small(path: PathBuf, kind: FileKind) -> Result<FileReport, InspectErro
             report.facts = vec![("entries", super::entries::Field::Number(count))];
         }
         Err(reason) => {
-            // Without the list, nobody knows which segments are the log's.
-            let remedy = if kind == FileKind::Swap { COPY_AGAIN } else { NOTHING };
+            let remedy = match kind {
+                // Without the list, nobody knows which segments are the log's.
+                FileKind::Swap => COPY_AGAIN,
+                FileKind::Journal => LOST_WRITES,
+                _ => NOTHING,
+            };
             report.add(Problem { position: None, offset: None, reason, remedy });
         }
     }

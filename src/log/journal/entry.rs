@@ -20,7 +20,7 @@ pub struct SegmentName {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Entry<'a> {
+pub enum Entry<'a> {
     /// The segment's file has `bytes` at `position`.
     Append { segment: SegmentName, position: u64, bytes: &'a [u8] },
     /// All earlier entries of this log are void.

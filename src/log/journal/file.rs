@@ -21,6 +21,8 @@ use std::path::{Path, PathBuf};
 pub const FILE_BYTES_MIN: u64 = 1 << 20;
 pub const FILE_BYTES_MAX: u64 = 32 << 20;
 
+pub const FILE_NAMES: [&str; 2] = [".journal-0", ".journal-1"];
+
 const MAGIC: &[u8; 8] = b"HWJRNL01";
 const HEADER_BYTES: usize = 28;
 const FRAMES_AT: usize = 4096;
@@ -29,7 +31,7 @@ static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
 /// Returns the file of a lap. Laps use the two files in turn.
 pub fn path_of(folder: &Path, lap: u64) -> PathBuf {
-    folder.join(format!(".journal-{}", lap % 2))
+    folder.join(FILE_NAMES[(lap % 2) as usize])
 }
 
 pub struct JournalFile {

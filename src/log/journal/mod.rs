@@ -18,10 +18,10 @@
 //! | `replay` | the journal of an earlier run |
 //! | `file`, `entry` | the formats |
 
-mod file;
 mod segments;
 
 pub mod checkpointer;
 pub mod entry;
+pub mod file;
 pub mod replay;
 pub mod writer;

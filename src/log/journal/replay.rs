@@ -31,7 +31,7 @@ impl Replay<'_> {
     pub fn read(folder: &Path) -> io::Result<Replay<'_>> {
         let mut found = Vec::new();
         for path in (0..2).map(|lap| path_of(folder, lap)) {
-            if let Some(file) = open_if_there(&path)? {
+            if let Some(file) = unless_missing(File::open_to_read(&path))? {
                 found.push((path, file.read_vec_at(file.len()?.min(FILE_BYTES_MAX) as usize, 0)?));
             }
         }
@@ -48,6 +48,24 @@ impl Replay<'_> {
         self.runs.is_none()
     }
 
+    /// Returns the segments that lack bytes of the journal. Changes nothing.
+    pub fn incomplete_segments(&self, locate: impl Fn(SegmentName) -> Option<PathBuf>) -> io::Result<Vec<PathBuf>> {
+        let mut incomplete = Vec::new();
+        for (log, segments) in self.runs.iter().flatten() {
+            for (base, runs) in segments {
+                let Some(path) = locate(SegmentName { log: *log, base: *base }) else { continue };
+                let Some(file) = unless_missing(File::open_to_read(&path))? else { continue };
+                for Run { position, bytes } in runs {
+                    if file.read_vec_at(bytes.len(), *position)? != *bytes {
+                        incomplete.push(path);
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(incomplete)
+    }
+
     /// Writes the entries into the segments, syncs those, and removes the journal. `trusts_page_cache` is false after a
     /// disk error, when the page cache may show bytes that the disk lacks.
     pub fn finish(self, locate: impl Fn(SegmentName) -> Option<PathBuf>, trusts_page_cache: bool) -> io::Result<()> {
@@ -58,7 +76,7 @@ impl Replay<'_> {
             for (base, runs) in segments {
                 // A segment's name is durable before its first entry. So a missing segment was deleted.
                 let Some(path) = locate(SegmentName { log, base }) else { continue };
-                let Some(file) = open_if_there(&path)? else { continue };
+                let Some(file) = unless_missing(File::open(&path))? else { continue };
                 for Run { position, bytes } in runs {
                     if !trusts_page_cache || file.read_vec_at(bytes.len(), position)? != bytes {
                         file.write_at(&bytes, position)?;
@@ -107,8 +125,8 @@ fn extend(runs: &mut Vec<Run>, position: u64, bytes: &[u8]) {
     }
 }
 
-fn open_if_there(path: &Path) -> io::Result<Option<File>> {
-    match File::open(path) {
+fn unless_missing(opened: io::Result<File>) -> io::Result<Option<File>> {
+    match opened {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some),
     }

@@ -30,7 +30,7 @@ fn verified(path: &Path) -> Vec<FileReport> {
 }
 
 /// Returns the problems of all files, each as "name: position: reason".
-fn problems(path: &Path) -> Vec<String> {
+pub(super) fn problems(path: &Path) -> Vec<String> {
     let of = |report: &FileReport| -> Vec<String> {
         let name = report.path.file_name().unwrap().to_str().unwrap();
         let shown = |position: Option<u64>| position.map(|position| format!("{position}: ")).unwrap_or_default();

@@ -1,8 +1,10 @@
 //! The journal under crashes. A test plays a power cut by shortening a segment to the bytes that were synced in it.
 
+use super::inspecting::problems;
 use crate::ids::*;
 use crate::log::config::LogConfig;
 use crate::log::folder::LogFolder;
+use crate::log::inspect::unreplayed::incomplete_segments;
 use crate::log::partition_log::PartitionLog;
 use crate::log::testing::{compact, config, flush, keyed, open, records_of};
 use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
@@ -228,4 +230,22 @@ fn a_failed_commit_acknowledges_nothing() {
     stage.journal("second").unwrap_err();
     assert_eq!(stage.log.durable_end(), Offset(1));
     assert!(stage.folder.is_offline());
+}
+
+#[test]
+fn the_log_command_tells_of_records_that_only_the_journal_has_and_of_its_damage() {
+    let mut stage = Stage::new();
+    stage.journal("second").unwrap();
+    stage.journal("third").unwrap();
+    let segment = stage.log.active().log.path();
+    assert_eq!(problems(stage.data.path()), [""; 0]);
+    assert!(incomplete_segments(&[stage.data.path().into()]).is_empty());
+
+    stage.log.active().log.get().unwrap().set_len(stage.synced_bytes).unwrap();
+    for path in [stage.data.path(), stage.folder.path(), stage.log.folder(), &segment] {
+        assert_eq!(incomplete_segments(&[path.into()]), std::slice::from_ref(&segment), "{}", path.display());
+    }
+    assert!(incomplete_segments(&[stage.log.folder().join("checkpoint")]).is_empty());
+    stage.damage_in_journal("second");
+    assert_eq!(problems(stage.data.path()), [".journal-1: bytes have changed after they were synced"]);
 }

@@ -1,0 +1,38 @@
+//! Finds the segments whose newest records are only in the journal. A power cut leaves them so until the next start.
+
+use crate::log::folder::{PARTITIONS, parse_name};
+use crate::log::journal::entry::SegmentName;
+use crate::log::journal::file::FILE_NAMES;
+use crate::log::journal::replay::Replay;
+use crate::log::segment::file_name;
+use crate::platform::disk;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Returns the segments at or below these paths that lack records of the journal. Files that cannot be read are passed
+/// over, because a dump or a check of them fails by itself.
+pub fn incomplete_segments(paths: &[PathBuf]) -> Vec<PathBuf> {
+    let paths: BTreeSet<PathBuf> = paths.iter().filter_map(|path| std::path::absolute(path).ok()).collect();
+    let folders: BTreeSet<PathBuf> = paths.iter().filter_map(|path| folder_with_journal(path)).collect();
+    folders.iter().filter_map(|folder| incomplete_in(folder, &paths).ok()).flatten().collect()
+}
+
+/// `path` names a log folder, its partitions, one partition or one file.
+fn folder_with_journal(path: &Path) -> Option<PathBuf> {
+    let has_journal = |folder: &&Path| FILE_NAMES.iter().any(|name| disk::exists(&folder.join(name)));
+    path.join(PARTITIONS).ancestors().take(4).find(has_journal).map(Path::to_path_buf)
+}
+
+fn incomplete_in(folder: &Path, paths: &BTreeSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
+    let logs = disk::list(folder)?.into_iter().filter_map(|entry| Some((parse_name(&entry.name)?, entry.name)));
+    let logs: BTreeMap<_, _> = logs.collect();
+    let locate = |SegmentName { log, base }| {
+        let segment = folder.join(logs.get(&log)?).join(file_name(base, "log"));
+        segment.ancestors().any(|path| paths.contains(path)).then_some(segment)
+    };
+    let search = || Replay::read(folder)?.incomplete_segments(locate);
+    // A running node may cut a log between the reads of the journal and of the segment. So search twice.
+    let first = search()?;
+    if first.is_empty() { Ok(first) } else { search() }
+}
