@@ -4,13 +4,15 @@ use super::logging;
 use super::options::name_and_value;
 use crate::broker;
 use crate::config::node::NodeConfig;
-use crate::platform::{disk, threads};
+use crate::platform::disk;
 use clap::Args;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
+/// More threads than this gain nothing, because partitions share the disk and the network.
+const WORKERS_MAX: usize = 4;
 const EXIT_CONFIGURATION: u8 = 2;
 /// The code that shells show for an interrupted program.
 const EXIT_AT_ONCE: i32 = 130;
@@ -76,10 +78,7 @@ pub fn run(serve: Serve) -> ExitCode {
     for (name, value, reason) in config.kafka.without_effect() {
         tracing::warn!("{name}={value} changes nothing. {reason}");
     }
-    let workers = match usize::try_from(config.kafka.int("highwater.data.threads")) {
-        Ok(count @ 1..) => count,
-        _ => threads::data_threads(1),
-    };
+    let workers = std::thread::available_parallelism().map_or(WORKERS_MAX, |cores| cores.get().min(WORKERS_MAX));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).thread_name("data").enable_all().build();
     let runtime = match runtime {

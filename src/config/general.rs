@@ -169,13 +169,6 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         10_000,
         "A crowded journal syncs only once in this many microseconds, unless producers then send less; 0 means at once.",
     ),
-    int(
-        "highwater.data.threads",
-        "0",
-        0,
-        256,
-        "Threads that serve clients and followers; 0 means one for each core, and four at most.",
-    ),
     int("highwater.group.lag.interval.ms", "5000", 500, 3_600_000, "How often the lag of consumer groups is measured."),
     int(
         "highwater.group.lag.metrics.max",

@@ -1,16 +1,6 @@
-//! The threads that serve others: their number, and work on them that waits for the disk.
+//! Work that waits for the disk on a thread that serves others.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-
-/// More threads than this gain nothing, because partitions share the disk and the network.
-const DATA_THREADS_MAX: usize = 4;
-
-/// Returns the number of data threads for each of `nodes` nodes on this machine. More threads than cores only wake each
-/// other up.
-pub fn data_threads(nodes: usize) -> usize {
-    let cores = std::thread::available_parallelism().map_or(DATA_THREADS_MAX, usize::from);
-    cores.div_ceil(nodes.max(1)).min(DATA_THREADS_MAX)
-}
 
 /// Runs `work` on this thread, while another thread takes over the other tasks that this one serves. This is for rare
 /// work that may wait for the disk: handing the tasks over costs some microseconds.

@@ -1,7 +1,7 @@
 //! The dev cluster's folder: its files, the ports, and each node's configuration.
 
 use super::secure::{self, SecureConfig};
-use crate::platform::{disk, threads};
+use crate::platform::disk;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -131,8 +131,7 @@ impl ClusterFile {
         // A person who starts one consumer should not wait for more members of its group.
         let mut defaults = BTreeMap::from([("group.initial.rebalance.delay.ms".to_string(), "0".to_string())]);
         if self.nodes > 1 {
-            // The nodes share the cores and one disk.
-            defaults.insert("highwater.data.threads".into(), threads::data_threads(self.nodes.into()).to_string());
+            // The nodes share one disk.
             defaults.insert("highwater.journal.interval.us".into(), "1000".into());
         }
         if let Some(secure) = secure {
