@@ -236,8 +236,7 @@ impl StartedParts {
         let folders = folder::retry_while_full(&self.health, opened).await?;
         folders.online().try_for_each(|folder| folder.start_journal())?;
         let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
-        let commit_interval_us = u64::try_from(self.config.kafka.int("highwater.journal.interval.us")).unwrap_or(0);
-        let flusher = FlusherSet::start(&folders, threads, commit_interval_us);
+        let flusher = FlusherSet::start(&folders, threads);
         self.flusher = Some(flusher.clone());
         let local_partitions = LocalPartitions::new(LocalPartitionsParts {
             broker: self.config.node_id,

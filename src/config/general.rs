@@ -162,13 +162,6 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "When a replica counts a record as held: after fdatasync (sync), or once in the page cache.",
     ),
     int("highwater.flush.threads", "4", 1, 64, "Threads that fdatasync dirty logs in parallel, for each log folder."),
-    int(
-        "highwater.journal.interval.us",
-        "0",
-        0,
-        10_000,
-        "A crowded journal syncs only once in this many microseconds, unless producers then send less; 0 means at once.",
-    ),
     int("highwater.group.lag.interval.ms", "5000", 500, 3_600_000, "How often the lag of consumer groups is measured."),
     int(
         "highwater.group.lag.metrics.max",

@@ -18,8 +18,6 @@ use std::sync::Arc;
 pub struct FlushTask {
     /// The log end when the flush began.
     pub end: Offset,
-    /// Number of records that this flush adds to the durable ones. Zero for a flush of only sealed segments.
-    pub(super) records: u64,
     /// The log's generation when the flush began. A flush begun before a truncation never raises the durable end.
     generation: u64,
     /// The base offset and the size of the active segment, if this flush covers it.
@@ -180,8 +178,7 @@ impl PartitionLog {
         });
         let (generation, names, patches) = (self.generation, self.names_made, self.patches.made);
         let active = with_active.then(|| (self.active().base, self.active().size()));
-        let records = if with_active { u64::try_from(end - self.durable_end).unwrap_or(0) } else { 0 };
-        Ok(FlushTask { end, records, generation, active, staged: None, files, folders, names, patches, sealed })
+        Ok(FlushTask { end, generation, active, staged: None, files, folders, names, patches, sealed })
     }
 
     /// Returns the files that must be durable with a sealed segment: its indexes, and the producer snapshot at its end.

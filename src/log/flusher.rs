@@ -4,14 +4,11 @@
 //! While a log waits in the queue or its earlier flush is under way, appends go on. One fdatasync then makes all of
 //! them durable: the longer the disk takes, the more records a flush carries.
 
-use super::commit_pace::{Commit, CommitPace};
 use super::flush::FlushTask;
-use crate::platform::clock;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 
 /// A log with unflushed bytes, as the flusher sees it. `replica::partition` implements it: all methods take the
@@ -46,10 +43,6 @@ struct Shared {
     for_journal: Queue<Arc<dyn Flushable>>,
     /// Logs whose flush does not go through the journal, and busy logs with their begun flush.
     for_files: Queue<(Arc<dyn Flushable>, Option<FlushTask>)>,
-    /// The interval of a paced journal; zero for one that is never paced.
-    commit_interval_us: u64,
-    /// Records that were flushed since the journal's last commit.
-    flushed_records: AtomicU64,
 }
 
 struct Queue<T> {
@@ -66,12 +59,7 @@ struct Waiting<T> {
 impl Flusher {
     /// Starts one thread for the journal, and `threads` that sync files in parallel.
     pub fn start(threads: usize) -> Flusher {
-        Flusher::start_paced(threads, 0)
-    }
-
-    /// As [`Flusher::start`], but a crowded journal commits only once in each interval.
-    pub fn start_paced(threads: usize, commit_interval_us: u64) -> Flusher {
-        let shared = Arc::new(Shared { commit_interval_us, ..Shared::default() });
+        let shared = Arc::new(Shared::default());
         let spawn = |name: String, run: fn(&Shared)| {
             let shared = shared.clone();
             let thread = thread::Builder::new().name(name).spawn(move || run(&shared));
@@ -103,50 +91,32 @@ impl Flusher {
 
 impl Shared {
     fn commit_journal(&self) {
-        let mut pace = CommitPace::new(self.commit_interval_us);
         while let Some(logs) = self.for_journal.take(usize::MAX) {
-            let began_us = clock::wall_us();
-            let flushes = self.commit(logs);
-            if flushes > 0 {
-                let records = self.flushed_records.swap(0, Ordering::Relaxed);
-                thread::sleep(pace.pause_after(Commit { began_us, ended_us: clock::wall_us(), flushes, records }));
+            let mut staged = Vec::with_capacity(logs.len());
+            for log in logs {
+                match log.begin_journaled_flush() {
+                    Some(task) => staged.push((log, task)),
+                    // That queue stops only after this thread has ended.
+                    None => _ = self.for_files.push([(log, None)]),
+                }
+            }
+            // The first of these syncs commits the entries of all logs.
+            for (log, task) in staged {
+                let result = task.sync();
+                match log.is_busy() {
+                    // A second commit of an entry only repeats the result.
+                    true => _ = self.for_files.push([(log, Some(task))]),
+                    false => log.end_flush(task, result),
+                }
             }
         }
-    }
-
-    /// Flushes logs through the journal, and returns their number. The other logs go on to `sync_files`.
-    fn commit(&self, logs: Vec<Arc<dyn Flushable>>) -> u64 {
-        let mut staged = Vec::with_capacity(logs.len());
-        for log in logs {
-            match log.begin_journaled_flush() {
-                Some(task) => staged.push((log, task)),
-                // That queue stops only after this thread has ended.
-                None => _ = self.for_files.push([(log, None)]),
-            }
-        }
-        let count = staged.len() as u64;
-        // The first of these syncs commits the entries of all logs.
-        for (log, task) in staged {
-            let result = task.sync();
-            match log.is_busy() {
-                // A second commit of an entry only repeats the result.
-                true => _ = self.for_files.push([(log, Some(task))]),
-                false => self.end_flush(&*log, task, result),
-            }
-        }
-        count
-    }
-
-    fn end_flush(&self, log: &dyn Flushable, task: FlushTask, result: io::Result<()>) {
-        self.flushed_records.fetch_add(task.records, Ordering::Relaxed);
-        log.end_flush(task, result);
     }
 
     fn sync_files(&self) {
         while let Some((log, begun)) = self.for_files.take(1).and_then(|mut logs| logs.pop()) {
             if let Some(task) = begun.or_else(|| log.begin_flush()) {
                 let result = task.sync();
-                self.end_flush(&*log, task, result);
+                log.end_flush(task, result);
             }
         }
     }

@@ -11,10 +11,10 @@ use std::sync::Arc;
 pub struct FlusherSet(Arc<[(PathBuf, Flusher)]>);
 
 impl FlusherSet {
-    /// Starts a flusher for each folder; see [`Flusher::start_paced`].
-    pub fn start(folders: &FolderSet, threads: usize, commit_interval_us: u64) -> FlusherSet {
+    /// Starts `threads` threads for each folder.
+    pub fn start(folders: &FolderSet, threads: usize) -> FlusherSet {
         let paths = folders.members().iter().map(|member| member.path.join(super::folder::PARTITIONS));
-        FlusherSet(paths.map(|path| (path, Flusher::start_paced(threads, commit_interval_us))).collect())
+        FlusherSet(paths.map(|path| (path, Flusher::start(threads))).collect())
     }
 
     /// Returns the number of the flusher that serves this log.

@@ -18,7 +18,7 @@
 //! | `partition_log` | `PartitionLog`, the owner of one log's state |
 //! | `append`, `roll` | new batches, new segments |
 //! | `flusher`, `flush`, `flush_limits`, `unsynced`, `checkpoint` | making bytes durable, and noting how far they are |
-//! | `journal/`, `commit_pace` | one sync for the small appends of many logs, and when it begins |
+//! | `journal/` | one sync for the small appends of many logs |
 //! | `reader`, `view`, `timestamps` | reads and searches, without the log's lock |
 //! | `recent` | the newest batches in memory, shared by their readers |
 //! | `recovery`, `close`, `close_many` | opening and closing |
@@ -37,7 +37,6 @@
 mod checkpoint;
 mod checksum_line;
 mod close;
-mod commit_pace;
 mod epochs;
 mod flush_limits;
 mod journal;

@@ -9,12 +9,6 @@ pub fn wall_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Microseconds since 1970-01-01 UTC, for work that all nodes should begin at the same moment.
-#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
-pub fn wall_us() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| u64::try_from(d.as_micros()).unwrap_or(u64::MAX))
-}
-
 /// A point on the monotonic clock.
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub fn now() -> Instant {

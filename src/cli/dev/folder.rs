@@ -130,10 +130,6 @@ impl ClusterFile {
         ];
         // A person who starts one consumer should not wait for more members of its group.
         let mut defaults = BTreeMap::from([("group.initial.rebalance.delay.ms".to_string(), "0".to_string())]);
-        if self.nodes > 1 {
-            // The nodes share one disk.
-            defaults.insert("highwater.journal.interval.us".into(), "1000".into());
-        }
         if let Some(secure) = secure {
             text += &secure.network_sections;
             defaults.extend(secure.broker_configs);
@@ -302,7 +298,6 @@ mod tests {
         assert_eq!(config.controllers[2].1, "127.0.0.1:9113");
         assert_eq!(config.kafka.int("num.partitions"), 6);
         assert_eq!(config.kafka.int("group.initial.rebalance.delay.ms"), 0);
-        assert_eq!(config.kafka.int("highwater.journal.interval.us"), 1000);
     }
 
     #[test]

@@ -128,7 +128,7 @@ fn hosted_over(
     LocalPartitions::new(LocalPartitionsParts {
         broker: BrokerId(1),
         quorum: quorum.clone(),
-        flusher: FlusherSet::start(&logs, 2, 0),
+        flusher: FlusherSet::start(&logs, 2),
         folders: logs,
         controller,
         config,
