@@ -174,8 +174,8 @@ fn an_end_cannot_be_reversed(producer: RawProducer<'_>) {
 fn a_late_write_opens_no_transaction(producer: RawProducer<'_>) {
     producer.write(0, "aborted");
     let next = producer.abort().expect("aborted");
-    // The repeated request is answered when the markers are written.
-    producer.abort().expect("an abort may be repeated");
+    // A write that overtakes the marker is accepted, and is aborted with its transaction.
+    producer.wait_for_state("CompleteAbort");
     assert_refused(producer.produce(0, 1, "late"), producer.by_protocol(TransactionAbortable, InvalidProducerEpoch));
     assert_refused(producer.commit_offset(7), producer.by_protocol(TransactionAbortable, InvalidProducerEpoch));
     next.write(next.by_protocol(1, 0), "next");

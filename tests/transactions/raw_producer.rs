@@ -1,5 +1,7 @@
 //! A transactional producer that sends each request as it is told, right or wrong.
 
+use super::librdkafka::DEADLINE;
+use super::support::wait_for;
 use super::wire::{Recipient, Wire};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
@@ -131,6 +133,16 @@ impl<'a> RawProducer<'a> {
 
     pub fn abort(self) -> Answer<RawProducer<'a>> {
         self.end(false)
+    }
+
+    /// Waits until the coordinator reports this state. EndTxn is answered before the markers are written.
+    pub fn wait_for_state(self, state: &str) {
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![self.wire.name()]);
+        let code = |answer: &DescribeTransactionsResponse| answer.transaction_states[0].error_code;
+        wait_for(&format!("the transaction of {} is in {state}", self.wire.name), DEADLINE, || {
+            let answer = self.wire.call(Recipient::TransactionCoordinator, 0, &request, code).expect("described");
+            (*answer.transaction_states[0].transaction_state == *state).then_some(())
+        });
     }
 
     /// Returns the producer for the next transaction.
