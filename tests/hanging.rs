@@ -174,3 +174,24 @@ fn hanging_transactions_are_found_shown_and_aborted_and_an_open_one_is_left_alon
         });
     }
 }
+
+#[test]
+fn a_search_names_a_partition_that_its_leader_does_not_serve_and_lists_the_others() {
+    let cluster = Cluster::start("hanging-unserved", 1, &SETTINGS);
+    cluster.create_topic("orders", 3, 1, &[]);
+    send_to_all(&client(&cluster).create().expect("a producer"), "before");
+    cluster.kill(1);
+    plant_transactions(&cluster, 1);
+    let folders = std::fs::read_dir(cluster.node_dir(1).join("data/partitions")).expect("a folder").flatten();
+    let folder = folders.into_iter().find(|entry| entry.file_name().to_string_lossy().starts_with("orders-1."));
+    let index = folder.expect("the partition's folder").path().join("00000000000000000000.index");
+    let _may_not_exist = std::fs::remove_file(&index);
+    std::fs::create_dir(&index).expect("a folder in the place of the index");
+    cluster.dev(&["--detach"]).assert_ok("a restart");
+
+    let answer = txn(&cluster, 1, "find-hanging -o json");
+    assert!(!answer.ok() && answer.stderr().contains("such as orders-1"), "{:?}", answer.output);
+    let answer: Value = serde_json::from_str(&answer.stdout()).expect("JSON");
+    let partitions = answer["hanging"].as_array().expect("a list").iter().map(|one| one["partition"].clone());
+    assert_eq!((json!(Vec::from_iter(partitions)), &answer["complete"]), (json!([0, 2]), &json!(false)));
+}

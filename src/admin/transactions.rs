@@ -7,7 +7,7 @@ use super::peers::{self, forwarded};
 use super::proto::transactions_client::TransactionsClient;
 use super::proto::transactions_server::Transactions;
 use super::proto::*;
-use crate::ids::{self, BrokerId, Offset};
+use crate::ids::{self, BrokerId, Offset, RaftIndex};
 use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
@@ -21,6 +21,8 @@ use tonic::{Request, Response, Status};
 mod views;
 
 const SILENCE: &str = "the broker did not answer in time; retry";
+/// How long a search waits for the metadata that the asking node has.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 
 pub struct TransactionsService {
     pub node: BrokerId,
@@ -46,18 +48,16 @@ impl TransactionsService {
     }
 
     /// Searches the partitions that one broker leads.
-    async fn hanging_at(&self, broker: BrokerId, older_than_ms: u64) -> Result<Vec<HangingTransaction>, Status> {
+    async fn hanging_at(&self, broker: BrokerId, request: FindHangingRequest) -> Result<FindHangingResponse, Status> {
         if broker != self.node {
             let mut client = client(&self.connector, &self.quorum.image(), broker)?;
-            let request = FindHangingRequest { older_than_ms, local_only: true };
-            return Ok(forwarded(client.find_hanging(request), SILENCE).await?.into_inner().transactions);
+            return Ok(forwarded(client.find_hanging(request), SILENCE).await?.into_inner());
         }
-        let found = self.local()?.hanging.find(Duration::from_millis(older_than_ms)).await;
-        Ok(found
-            .map_err(|error| errors::of_hanging(&error))?
-            .iter()
-            .map(|found| views::hanging(found, broker))
-            .collect())
+        if !self.quorum.await_applied(RaftIndex(request.image_index), CATCH_UP_WAIT).await {
+            return Err(Status::unavailable("the broker's metadata is behind the controller's; retry"));
+        }
+        let report = self.local()?.hanging.find(Duration::from_millis(request.older_than_ms)).await;
+        Ok(views::report(&report.map_err(|error| errors::of_hanging(&error))?, broker))
     }
 }
 
@@ -100,21 +100,24 @@ impl Transactions for TransactionsService {
         &self,
         request: Request<FindHangingRequest>,
     ) -> Result<Response<FindHangingResponse>, Status> {
-        let FindHangingRequest { older_than_ms, local_only } = request.into_inner();
-        let mut response = FindHangingResponse::default();
-        if local_only {
-            response.transactions = self.hanging_at(self.node, older_than_ms).await?;
-            return Ok(Response::new(response));
+        let request = request.into_inner();
+        if request.local_only {
+            return self.hanging_at(self.node, request).await.map(Response::new);
         }
+        let (image, mut response) = (self.quorum.image(), FindHangingResponse::default());
+        let request = FindHangingRequest { local_only: true, image_index: image.index.0, ..request };
         let mut leaders = BTreeSet::new();
-        for partition in self.quorum.image().topics.values().flat_map(|topic| topic.partitions.iter()) {
+        for partition in image.topics.values().flat_map(|topic| topic.partitions.iter()) {
             leaders.extend(partition.leader);
             response.partitions_without_leader += u32::from(partition.leader.is_none());
         }
-        let answers = join_all(leaders.iter().map(|leader| self.hanging_at(*leader, older_than_ms))).await;
+        let answers = join_all(leaders.iter().map(|leader| self.hanging_at(*leader, request))).await;
         for (leader, answer) in leaders.into_iter().zip(answers) {
             match answer {
-                Ok(found) => response.transactions.extend(found),
+                Ok(found) => {
+                    response.transactions.extend(found.transactions);
+                    response.failures.extend(found.failures);
+                }
                 Err(status) => {
                     response.failures.push(SearchFailure { broker: leader.0, reason: status.message().into() })
                 }

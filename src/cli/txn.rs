@@ -71,7 +71,7 @@ pub async fn run(txn: Txn, access: &ClusterAccess, format: Format) -> anyhow::Re
             print_description(client.describe(request).await.map_err(call_error)?.into_inner(), format)
         }
         Command::FindHanging { older_than } => {
-            let request = FindHangingRequest { older_than_ms: older_than, local_only: false };
+            let request = FindHangingRequest { older_than_ms: older_than, ..Default::default() };
             print_hanging(client.find_hanging(request).await.map_err(call_error)?.get_ref(), format)
         }
         Command::Abort { topic, partition, start_offset } => {

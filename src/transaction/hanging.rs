@@ -12,6 +12,7 @@ use super::types::{Description, PartitionName};
 use crate::config::broker::BrokerConfigs;
 use crate::ids::*;
 use crate::log::transactions::types::ProducerState;
+use crate::metadata::image::Image;
 use crate::platform::clock;
 use crate::replica::error::PartitionError;
 use crate::replica::local_partitions::LocalPartitions;
@@ -28,6 +29,9 @@ mod suspects;
 const ASKED_AT_ONCE: usize = 1_000;
 /// How long an abort waits for its marker to be replicated.
 const REPLICATION_WAIT: Duration = Duration::from_secs(5);
+/// How long a search waits for partitions that this broker is just taking over, and the pause between its attempts.
+const TAKEOVER_WAIT: Duration = Duration::from_secs(3);
+const TAKEOVER_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HangingTransaction {
@@ -38,6 +42,14 @@ pub struct HangingTransaction {
     pub first_offset: Offset,
     /// When this replica took in the transaction's last batch.
     pub last_timestamp_ms: i64,
+}
+
+/// The result of a search on one broker.
+#[derive(Debug)]
+pub struct Report {
+    pub hanging: Vec<HangingTransaction>,
+    /// Partitions that the broker leads but does not serve. A transaction may hang there too.
+    pub unsearched: Vec<PartitionName>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +83,14 @@ struct Open {
     leader_epoch: LeaderEpoch,
     producer: ProducerState,
     first_offset: Offset,
+}
+
+/// The result of one look at all partitions of this broker.
+#[derive(Default)]
+struct Search {
+    open: Vec<Open>,
+    /// Partitions that answered as leaders.
+    searched: BTreeSet<TopicPartition>,
 }
 
 /// Tells one open transaction from all others.
@@ -109,14 +129,14 @@ impl Hanging {
     }
 
     /// Returns the hanging transactions whose last batch is at least this old.
-    pub async fn find(&self, older_than: Duration) -> Result<Vec<HangingTransaction>, HangingError> {
+    pub async fn find(&self, older_than: Duration) -> Result<Report, HangingError> {
+        let (mut open, unsearched) = self.search_all_led().await;
         let now_ms = clock::wall_ms();
-        let mut open = self.all_open().await;
         open.retain(|open| {
             Duration::from_millis(now_ms.saturating_sub(open.producer.last_timestamp_ms).max(0).unsigned_abs())
                 >= older_than
         });
-        Ok(self.hanging_among(open).await?.iter().map(Open::describe).collect())
+        Ok(Report { hanging: self.hanging_among(open).await?.iter().map(Open::describe).collect(), unsearched })
     }
 
     /// Aborts the transaction that begins at `first_offset`, if it hangs. Aborting any other could tear it.
@@ -146,7 +166,7 @@ impl Hanging {
     }
 
     async fn check(&self, suspects: &mut Suspects<OpenId>) -> Result<(), HangingError> {
-        let mut open = self.all_open().await;
+        let mut open = self.search().await.open;
         let lasting = suspects.note_open(open.iter().map(Open::id).collect());
         open.retain(|open| lasting.contains(&open.id()));
         let hanging = self.hanging_among(open).await?;
@@ -167,11 +187,34 @@ impl Hanging {
         Ok(())
     }
 
+    /// Returns the open transactions, and the partitions that this broker leads but could not search. It waits a little
+    /// for those, because a replica becomes leader a moment after the metadata says so.
+    async fn search_all_led(&self) -> (Vec<Open>, Vec<PartitionName>) {
+        let deadline = clock::now() + TAKEOVER_WAIT;
+        loop {
+            let image = self.coordinator.peers().image();
+            let search = self.search().await;
+            let unsearched = unsearched(&image, self.coordinator.broker, &search.searched);
+            if unsearched.is_empty() || clock::now() >= deadline {
+                return (search.open, unsearched);
+            }
+            tokio::time::sleep(TAKEOVER_PAUSE).await;
+        }
+    }
+
     /// Takes the lock of every partition, so it runs on a thread for blocking work.
-    async fn all_open(&self) -> Vec<Open> {
+    async fn search(&self) -> Search {
         let partitions = self.partitions.clone();
-        let collect =
-            move || partitions.all().iter().flat_map(|partition| open_in(partition).unwrap_or_default()).collect();
+        let collect = move || {
+            let mut search = Search::default();
+            for partition in partitions.all() {
+                if let Ok(open) = open_in(&partition) {
+                    search.open.extend(open);
+                    search.searched.insert(partition.id);
+                }
+            }
+            search
+        };
         tokio::task::spawn_blocking(collect).await.unwrap_or_default()
     }
 
@@ -179,7 +222,7 @@ impl Hanging {
         let unfinished = self.unfinished(&open).await?;
         open.retain(|open| open.owner(&unfinished).is_none());
         if !open.is_empty() {
-            let still_open: BTreeSet<OpenId> = self.all_open().await.iter().map(Open::id).collect();
+            let still_open: BTreeSet<OpenId> = self.search().await.open.iter().map(Open::id).collect();
             open.retain(|open| still_open.contains(&open.id()));
         }
         open.sort_unstable_by_key(|open| (open.partition.topic.clone(), open.partition.id, open.first_offset));
@@ -217,6 +260,15 @@ impl Hanging {
     }
 }
 
+/// Returns the partitions that `broker` leads in the image, and that were not searched.
+fn unsearched(image: &Image, broker: BrokerId, searched: &BTreeSet<TopicPartition>) -> Vec<PartitionName> {
+    let is_led = |id: &TopicPartition| image.partition(*id).is_some_and(|partition| partition.leader == Some(broker));
+    let name = |id: TopicPartition| {
+        Some(PartitionName { topic: image.topics.get(&id.topic)?.name.as_str().into(), partition: id.partition })
+    };
+    image.partitions_on(broker).filter(|id| is_led(id) && !searched.contains(id)).filter_map(name).collect()
+}
+
 fn open_in(partition: &Arc<Partition>) -> Result<Vec<Open>, PartitionError> {
     let (leader_epoch, producers) = partition.open_transactions()?;
     let open = |producer: ProducerState| {
@@ -246,5 +298,23 @@ impl Open {
             first_offset: self.first_offset,
             last_timestamp_ms: self.producer.last_timestamp_ms,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replica::testing::image_at;
+
+    #[test]
+    fn a_partition_that_its_new_leader_does_not_serve_yet_is_missing_from_the_search() {
+        let (mut image, leader, follower) = (image_at(1, 1, &[1, 2, 3], 0, 0, None), BrokerId(1), BrokerId(2));
+        let partition = TopicPartition::new(image.topic_ids["t"], 0);
+        for broker in [leader, follower] {
+            image.replicas_on.entry(broker).or_default().insert(partition);
+        }
+        assert_eq!(unsearched(&image, leader, &BTreeSet::new()), [PartitionName { topic: "t".into(), partition: 0 }]);
+        assert_eq!(unsearched(&image, leader, &BTreeSet::from([partition])), []);
+        assert_eq!(unsearched(&image, follower, &BTreeSet::new()), [], "a follower has nothing to search");
     }
 }

@@ -73,6 +73,24 @@ fn summary(found: &Description, now_ms: i64) -> TransactionSummary {
     }
 }
 
+pub fn report(report: &hanging::Report, leader: BrokerId) -> FindHangingResponse {
+    let failure = report.unsearched.first().map(|first| SearchFailure {
+        broker: leader.0,
+        reason: format!(
+            "the broker does not serve {} of the partitions that it leads, such as {}-{}; try again, or read the \
+             broker's log",
+            report.unsearched.len(),
+            first.topic,
+            first.partition
+        ),
+    });
+    FindHangingResponse {
+        transactions: report.hanging.iter().map(|found| hanging(found, leader)).collect(),
+        failures: failure.into_iter().collect(),
+        partitions_without_leader: 0,
+    }
+}
+
 pub fn hanging(found: &hanging::HangingTransaction, leader: BrokerId) -> HangingTransaction {
     HangingTransaction {
         topic: found.topic.to_string(),
