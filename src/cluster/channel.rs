@@ -1,5 +1,6 @@
 //! Submits intents to the controller: directly on this node, or over gRPC. Retries where that is safe.
 
+use super::confirmation;
 use super::node::ClusterMember;
 use super::peers::{self, Pool};
 use super::proto::{SubmitRequest, submit_answer::Outcome};
@@ -131,27 +132,36 @@ impl ControllerChannel for Channel {
 
 impl Inner {
     async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+        let changes_access = matches!(intent, Intent::ChangeAccess(_));
         // The controller checks this too, but one of an older release could not even decode the intent.
-        if matches!(intent, Intent::ChangeAccess(_)) {
+        if changes_access {
             releases::check_all_know_access(&self.node.quorum.image())
                 .map_err(|error| SubmitError::Refused(error.to_string()))?;
         }
         let mut stop = self.stop.clone();
-        tokio::select! {
-            () = stopped(&mut stop) => Err(SubmitError::Stopping),
-            result = self.submit_parts(intent, timeout) => result,
+        let (index, answer) = tokio::select! {
+            () = stopped(&mut stop) => return Err(SubmitError::Stopping),
+            result = self.submit_parts(intent, timeout) => result?,
+        };
+        if changes_access {
+            tokio::select! {
+                () = stopped(&mut stop) => {}
+                () = confirmation::wait_for_brokers(&self.node, &self.pool, index) => {}
+            }
         }
+        Ok(answer)
     }
 
-    async fn submit_parts(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+    /// Returns the index of the last part, and the answer to all parts.
+    async fn submit_parts(&self, intent: Intent, timeout: Duration) -> Result<(RaftIndex, IntentAnswer), SubmitError> {
         let deadline = clock::now() + timeout;
         let mut answer = None;
         for part in split::parts(intent) {
-            let next = match self.submit_until(part, deadline, timeout).await {
+            let (index, next) = match self.submit_until(part, deadline, timeout).await {
                 Ok(next) => next,
                 Err(error) => return Err(if answer.is_some() { after_committed_parts(error) } else { error }),
             };
-            answer = Some(split::join(answer, next));
+            answer = Some((index, split::join(answer.map(|(_, so_far)| so_far), next)));
         }
         Ok(answer.expect("every intent has at least one part"))
     }
@@ -161,7 +171,7 @@ impl Inner {
         intent: Intent,
         deadline: Instant,
         timeout: Duration,
-    ) -> Result<IntentAnswer, SubmitError> {
+    ) -> Result<(RaftIndex, IntentAnswer), SubmitError> {
         let idempotent = is_idempotent(&intent);
         let mut leadership = self.node.quorum.leadership();
         let mut maybe_took_effect = false;
@@ -177,7 +187,7 @@ impl Inner {
                     // The intent is committed. If the deadline passes here the answer is still true, and only this
                     // node's image is behind.
                     self.node.quorum.await_applied(index, left(deadline)).await;
-                    return Ok(answer);
+                    return Ok((index, answer));
                 }
                 Next::Fail(error) => return Err(error),
                 Next::Retry => {}

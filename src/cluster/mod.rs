@@ -6,6 +6,7 @@
 //! each broker ───→ session ───→ Register, then a heartbeat stream ─→ service ─→ sessions ─→ controller::liveness
 //!                                                                      └→ agreement: the same metadata everywhere?
 //! any room ──────→ channel ─→ split ─→ Submit (or directly, on the controller itself) ─→ service ─→ controller
+//!                     └─→ confirmation ─→ AwaitApplied, at all brokers, after a change of users, tokens, ACLs or quotas
 //! any node ──────→ states ───→ PartitionStates, at the broker that hosts the replicas
 //! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
@@ -17,6 +18,7 @@
 mod admission;
 mod agreement;
 pub mod channel;
+mod confirmation;
 pub mod formation;
 mod handover;
 pub mod joining;

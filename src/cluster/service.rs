@@ -2,6 +2,7 @@
 
 use super::admission;
 use super::agreement::{Agreement, Finding};
+use super::confirmation::CONFIRMATION_WAIT;
 use super::node::{ClusterMember, parse_uuid};
 use super::proto::*;
 use super::sessions::Sessions;
@@ -199,6 +200,18 @@ impl cluster_server::Cluster for ClusterService {
     async fn log_ends(&self, request: Request<LogEndsRequest>) -> Result<Response<LogEndsAnswer>, Status> {
         self.node.cluster.check(&request.get_ref().cluster_id)?;
         Ok(Response::new(self.replicas.answer_log_ends(&self.node, request.get_ref()).await?))
+    }
+
+    async fn await_applied(
+        &self,
+        request: Request<AwaitAppliedRequest>,
+    ) -> Result<Response<AwaitAppliedAnswer>, Status> {
+        let request = request.into_inner();
+        self.node.cluster.check(&request.cluster_id)?;
+        if !self.node.quorum.await_applied(RaftIndex(request.raft_index), CONFIRMATION_WAIT).await {
+            return Err(Status::deadline_exceeded("the node's metadata is behind the controller's"));
+        }
+        Ok(Response::new(AwaitAppliedAnswer { cluster_id: self.node.cluster.text() }))
     }
 }
 

@@ -124,18 +124,16 @@ impl AccessService {
         credentials: Vec<(ScramMechanism, Option<ScramCredential>)>,
     ) -> Result<(), Status> {
         let (principal, existed) = (Principal::user(&user), self.quorum.image().access.users.contains_key(&user));
-        self.submit(vec![AccessChange::SetCredentials { user, credentials }]).await?;
-        let image = self.quorum.image();
-        let tokens = image
-            .access
-            .tokens
-            .values()
-            .filter(|token| existed && (token.owner == principal || token.requester == principal));
-        let removals: Vec<_> = tokens.map(|token| AccessChange::RemoveToken { id: token.id.clone() }).collect();
-        for part in removals.chunks(CHANGES_MAX) {
-            self.submit(part.to_vec()).await?;
-        }
-        Ok(())
+        let token_removals = || {
+            let image = self.quorum.image();
+            let tokens = image.access.tokens.values();
+            let tokens = tokens.filter(|token| existed && (token.owner == principal || token.requester == principal));
+            Vec::from_iter(tokens.map(|token| AccessChange::RemoveToken { id: token.id.clone() }))
+        };
+        // One intent holds both, because the caller may hang up while it waits for the brokers.
+        self.submit([vec![AccessChange::SetCredentials { user, credentials }], token_removals()].concat()).await?;
+        let issued_meanwhile = token_removals();
+        if issued_meanwhile.is_empty() { Ok(()) } else { self.submit(issued_meanwhile).await }
     }
 
     async fn submit(&self, changes: Vec<AccessChange>) -> Result<(), Status> {

@@ -3,7 +3,7 @@
 use super::requests::*;
 use super::stage::*;
 use crate::fixture::{Connection, DEADLINE, Nodes, text};
-use crate::support::wait_for;
+use crate::support::{shell, wait_for};
 use highwater::metadata::access::acl::Operation::*;
 use highwater::metadata::access::acl::ResourceType::Topic;
 use highwater::metadata::access::acl::{PatternType, Permission};
@@ -57,6 +57,41 @@ fn each_acl_and_each_filter_gets_its_own_answer() {
     assert_eq!(deleted, [(invalid, 0), (0, 0), (0, 2)]);
     let left = admin.call(3, &describe_acls()).resources;
     assert_eq!((left.len(), &*left[0].resource_name, &*left[0].acls[0].principal), (1, "other", "User:alice"));
+}
+
+#[test]
+fn a_new_acl_holds_on_every_broker_once_it_is_answered() {
+    let mut nodes = Nodes::new("acl-everywhere", 3);
+    nodes.acls().set("super.users", "User:ANONYMOUS").set("broker.session.timeout.ms", "60000").start();
+    let [mut first, mut second, mut third] = [1, 2, 3].map(|node| nodes.connect(node, "plain"));
+    let warnings = || {
+        Vec::from_iter(
+            nodes.log(1).lines().filter(|line| line.contains("has not confirmed a change")).map(String::from),
+        )
+    };
+    let mut add = |topic: String| {
+        let acl = grant(&(Read, Topic, NAME)).with_resource_name(topic.into());
+        assert_eq!(errors(&create(&mut first, vec![acl])), [0; 0]);
+    };
+    wait_for("node 1 knows all brokers", DEADLINE, || {
+        (nodes.connect(1, "plain").call(12, &metadata(&[])).brokers.len() == 3).then_some(())
+    });
+    for count in 1..=30 {
+        let warned = warnings().len();
+        add(format!("topic-{count}"));
+        let listed = [&mut second, &mut third].map(|other| other.call(3, &describe_acls()).resources.len());
+        assert!(listed == [count; 2] || warnings().len() > warned, "nodes 2 and 3 list {listed:?} of {count} ACLs");
+    }
+    let warned = warnings().len();
+    assert!(warned < 10, "only a stalled machine may keep a broker from confirming: {:?}", warnings());
+
+    let pid = nodes.pid(3).to_string();
+    shell("kill -STOP $1", &[&pid]).assert_ok("a pause");
+    add("while-paused".to_string());
+    wait_for("node 1 warns of the paused broker", DEADLINE, || {
+        warnings().into_iter().skip(warned).find(|line| line.contains("broker=3"))
+    });
+    shell("kill -CONT $1", &[&pid]).assert_ok("the end of the pause");
 }
 
 #[test]

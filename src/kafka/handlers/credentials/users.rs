@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
@@ -87,7 +87,15 @@ pub async fn alter(
         vec![Err(error); by_user.len()]
     } else {
         let image = context.services.quorum.image();
-        threads::blocking(|| by_user.iter().map(|(user, wanted)| change_of(&image.access, user, wanted)).collect())
+        threads::blocking(|| {
+            let access = &image.access;
+            let mut changes = Vec::from_iter(by_user.iter().map(|(user, wanted)| change_of(access, user, wanted)));
+            // One intent holds the users and their tokens, because the caller may hang up while it waits.
+            let deleted = changes.iter().flatten().filter_map(|change| user_deleted_by(access, change)).collect();
+            let removals = token_removals(access, &deleted);
+            changes.extend(removals);
+            changes
+        })
     };
     let mut outcomes = submit(context, changes).await;
     for (user, outcome) in by_user.keys().zip(&mut outcomes) {
@@ -111,18 +119,28 @@ pub async fn alter(
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-/// Removes the delegation tokens that a deleted user owns or has requested.
+/// Removes the delegation tokens that a user still has after its deletion, such as those issued meanwhile.
 async fn remove_tokens_if_deleted(context: &RequestContext, user: &str) -> Result<(), ErrorReply> {
     let image = context.services.quorum.image();
     if image.access.users.contains_key(user) {
         return Ok(());
     }
-    let removals = threads::blocking(|| {
-        let tokens =
-            image.access.tokens.values().filter(|token| token.owner.name == user || token.requester.name == user);
-        tokens.map(|token| Ok(AccessChange::RemoveToken { id: token.id.clone() })).collect()
-    });
+    let removals = threads::blocking(|| token_removals(&image.access, &BTreeSet::from([user])));
     submit(context, removals).await.into_iter().collect()
+}
+
+/// Returns the user of a change that leaves it without any credential.
+fn user_deleted_by<'a>(access: &Access, change: &'a AccessChange) -> Option<&'a str> {
+    let AccessChange::SetCredentials { user, credentials } = change else { return None };
+    let removes_all = access.users.get(user)?.keys().all(|mechanism| credentials.contains(&(*mechanism, None)));
+    (removes_all && credentials.iter().all(|(_, new)| new.is_none())).then_some(user)
+}
+
+/// Returns the changes that remove the delegation tokens which these users own or have requested.
+fn token_removals(access: &Access, users: &BTreeSet<&str>) -> Vec<Result<AccessChange, ErrorReply>> {
+    let tokens = access.tokens.values();
+    let theirs = tokens.filter(|token| users.contains(&*token.owner.name) || users.contains(&*token.requester.name));
+    theirs.map(|token| Ok(AccessChange::RemoveToken { id: token.id.clone() })).collect()
 }
 
 async fn submit(
