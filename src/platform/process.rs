@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Linux reports CPU time to user space in hundredths of a second (USER_HZ). The rate of the kernel's own clock does
 /// not matter.
-const TICK: Duration = Duration::from_millis(10);
+const TICK_MS: u64 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
@@ -44,7 +44,7 @@ fn cpu(stat: &str) -> Option<Duration> {
     let mut fields = after_name.split_whitespace().skip(11);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     let all = ticks()?.checked_add(ticks()?)?;
-    Some(TICK * u32::try_from(all).unwrap_or(u32::MAX))
+    Some(Duration::from_millis(all.checked_mul(TICK_MS)?))
 }
 
 #[cfg(test)]
@@ -55,6 +55,8 @@ mod tests {
     fn the_kernels_files_are_read_whatever_the_program_is_called() {
         let stat = "12 (a b) c) S 1 12 12 0 -1 4194560 900 0 3 0 1234 66 0 0 20 0 9 0 5000 1000000 250";
         assert_eq!(cpu(stat), Some(Duration::from_secs(13)));
+        let years = stat.replace("1234 66", "6000000000 4000000000");
+        assert_eq!(cpu(&years), Some(Duration::from_secs(100_000_000)), "more ticks than 32 bits hold");
         assert_eq!(cpu("12 (a) S 1"), None);
         assert_eq!(resident_bytes("Name:\ta\nVmRSS:\t    2048 kB\nThreads:\t1\n"), Some(2 << 20));
         assert_eq!(resident_bytes("Name:\tVmRSS\n"), None);
@@ -63,7 +65,7 @@ mod tests {
     #[test]
     fn this_process_has_used_something() {
         let end = super::super::clock::now() + Duration::from_secs(30);
-        while usage().unwrap().cpu < TICK {
+        while usage().unwrap().cpu.is_zero() {
             assert!(super::super::clock::now() < end, "a busy loop costs no CPU time");
         }
         assert!(usage().unwrap().resident_bytes > 100_000);
