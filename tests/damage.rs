@@ -67,12 +67,16 @@ struct Watch {
 }
 
 impl Watch {
+    /// Returns once the command watches, because it prints no earlier events.
     fn start(cluster: &Cluster) -> Watch {
         let path = cluster.dir.join("watch.json");
         let out = fs::File::create(&path).expect("a file");
         let mut command = Command::new(HIGHWATER);
-        command.args(["cluster", "watch", "-o", "json", "--admin", &cluster.admin(1)]).stdin(Stdio::null()).stdout(out);
-        Watch { child: command.spawn().expect("cluster watch starts"), path }
+        command.args(["cluster", "watch", "--progress", "-o", "json", "--admin", &cluster.admin(1)]);
+        let child = command.stdin(Stdio::null()).stdout(out).spawn().expect("cluster watch starts");
+        let watch = Watch { child, path };
+        wait_for("a line of cluster watch", DEADLINE, || (fs::metadata(&watch.path).ok()?.len() > 0).then_some(()));
+        watch
     }
 
     fn has(&self, event: &str, broker: u16) -> bool {
@@ -96,6 +100,7 @@ fn a_scrub_finds_flipped_bits_and_the_node_repairs_itself_under_load() {
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
     let watch = Watch::start(&cluster);
+    load.wait_acked_in(PARTITIONS, DEADLINE);
     load.wait_acked(1_000, DEADLINE);
     // Node 1 leads some of these partitions and follows in the others, so both repairs are tested.
     let flipped = flip(&cluster, 1);
@@ -116,6 +121,7 @@ fn bits_that_flipped_while_a_node_was_down_are_repaired_before_it_joins_an_isr()
     let cluster = Cluster::start("flipped", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
+    load.wait_acked_in(PARTITIONS, DEADLINE);
     load.wait_acked(1_000, DEADLINE);
     cluster.kill(2);
     let flipped = flip(&cluster, 2);
@@ -130,11 +136,10 @@ fn bits_that_flipped_while_a_node_was_down_are_repaired_before_it_joins_an_isr()
 /// size of that file.
 fn with_bad_sector(name: &str, nodes: u16, page_of: fn(u64) -> u64) -> (PowerCutCluster, Load, u16) {
     let mut powered = PowerCutCluster::new(name, nodes);
+    powered.keep_leaders();
     powered.start_all(Under::Shim);
     powered.create_topic("t", 1);
-    let mut load = Load::start(&powered.cluster.bootstrap(), "t", 1);
-    // The first batch is large, because records gather while the producer starts.
-    load.wait_acked(1, DEADLINE);
+    let mut load = Load::start_with_small_batches(&powered.cluster.bootstrap(), "t");
     load.wait_acked(10_000, DEADLINE);
     load.finish();
     // After a restart no node has the records in memory.

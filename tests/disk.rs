@@ -330,6 +330,7 @@ fn a_node_outlives_a_disk_that_is_full_to_the_last_byte() {
     }
     let full = 2;
     let mut powered = PowerCutCluster::new("last-byte", 3);
+    powered.keep_leaders();
     powered.start(1, Under::Nothing);
     powered.start(3, Under::Nothing);
     powered.start_on_small_disk(full, SMALL_DISK_MIB);
@@ -372,7 +373,10 @@ fn a_node_outlives_a_disk_that_is_full_to_the_last_byte() {
     let victim = if other == full { 1 } else { other };
     powered.kill(victim);
     let create = ["topic", "create", "voted", "--partitions", "1", "--replication-factor", "1"];
-    wait_for("two of three nodes commit", DEADLINE, || powered.cluster.cli(full, &create).ok().then_some(()));
+    wait_for("two of three nodes commit", DEADLINE, || {
+        let created = powered.cluster.cli(full, &create);
+        (created.ok() || created.stderr().contains("exists")).then_some(())
+    });
     let names: Vec<String> = (0..20).map(|i| format!("two-of-three-{i}")).collect();
     runtime.block_on(change_metadata(&client, &names, 1));
     assert!(powered.is_running(full), "the full node votes and runs on");

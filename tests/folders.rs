@@ -250,6 +250,10 @@ fn below_its_reserve_a_folder_refuses_records_and_serves_the_rest() {
     let read = || read_all(&powered.cluster.bootstrap(), "t", 2).len();
     set_config(&powered, "highwater.disk.reserve.bytes", i64::MAX);
     wait_state(&powered, "full");
+    let other = format!("highwater_log_folder_full{{folder={:?}}}", powered.data(1).join("a"));
+    wait_for("the other folder is full too", DEADLINE, || {
+        metrics::sum(&powered.cluster, &[1], &other).filter(|is_full| *is_full == 1.0)
+    });
     let held = wait_for("the log stands still", DEADLINE, || Some(read()).filter(|held| *held == load.acks.count()));
     powered.cluster.cli(1, &["topic", "delete", "old"]).assert_ok("a deletion");
     wait_for("the topic's folders are gone", DEADLINE, || on_disk(&powered, "old").is_empty().then_some(()));

@@ -49,8 +49,11 @@ fn a_slow_recovery_shows_its_progress() {
     load.finish();
     powered.kill(1);
     let logs = std::fs::read_dir(powered.data(1).join("partitions")).expect("partitions").flatten();
-    let segments = logs.map(|log| log.path().join("00000000000000000000.log"));
-    let slow: Vec<_> = segments.map(|below| Fault::SlowRead { below, bytes_per_second: 64 << 10 }).collect();
+    let segments: Vec<_> = logs.map(|log| log.path().join("00000000000000000000.log")).collect();
+    // Reading the logs takes ten seconds, however much the load has written.
+    let bytes: u64 = segments.iter().flat_map(std::fs::metadata).map(|segment| segment.len()).sum();
+    let slow =
+        Vec::from_iter(segments.into_iter().map(|below| Fault::SlowRead { below, bytes_per_second: bytes / 10 }));
     powered.set_faults(1, &slow);
     powered.start(1, Under::Shim);
     let tells = |text: &str| text.contains("recovering the logs: ") && text.contains(" of 20 are open");

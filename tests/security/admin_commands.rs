@@ -35,6 +35,14 @@ impl Shell {
         wait_for(script, DEADLINE, || Some(self.run(script)).filter(Finished::ok)).stdout()
     }
 
+    /// Creates a topic as soon as the cluster can. An attempt that seemed to fail may have created it.
+    pub fn soon_create_topic(&self, arguments: &str) {
+        wait_for(&format!("the creation of topic {arguments}"), DEADLINE, || {
+            let created = self.run(&format!("highwater topic create {arguments}"));
+            (created.ok() || created.stderr().contains("exists")).then_some(())
+        });
+    }
+
     #[track_caller]
     pub fn fails(&self, script: &str, message: &str) {
         let finished = self.run(script);

@@ -127,7 +127,7 @@ fn nodes_forward_calls_while_only_some_admin_ports_are_protected() {
     nodes.tls().set("tls.between_nodes", "use").start();
     let protected = with_token(&nodes, "operator");
     let open = protected.with_settings(&nodes.write("open.toml", &format!("admin = '{}'", nodes.admin(3))));
-    open.soon("highwater topic create orders --partitions 3");
+    open.soon_create_topic("orders --partitions 3");
     for shell in [&protected, &open] {
         // These names fall into the three partitions of the offsets topic, so each node coordinates one group.
         for group in ["a", "b", "c"] {

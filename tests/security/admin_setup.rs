@@ -24,9 +24,10 @@ fn a_secure_dev_cluster_serves_the_commands_and_restarts() {
     shell.ok("highwater dev --detach; highwater dev kill 2; highwater dev start 2");
     shell.soon("highwater dev status | grep -F '*'");
     shell.soon("highwater broker disks | grep -c online | grep 3");
-    for command in ["cluster status", "topic describe orders", "group list", "txn list", "topic create other"] {
+    for command in ["cluster status", "topic describe orders", "group list", "txn list"] {
         shell.soon(&format!("highwater {command}"));
     }
+    shell.soon_create_topic("other");
     let alice = shell.with_settings("alice/highwater.toml");
     let consume = "highwater consume orders --from-beginning --max 1";
     assert_eq!(alice.ok(consume), "a book\n");

@@ -86,6 +86,13 @@ impl Load {
         Load::start_with(Load::quick_client(), bootstrap, topic, 1, Duration::from_millis(1), Some(keys))
     }
 
+    /// Starts a load on one partition whose batches stay below one page, however long the producer is held up.
+    pub fn start_with_small_batches(bootstrap: &str, topic: &str) -> Load {
+        let mut config = Load::quick_client();
+        config.set("batch.num.messages", "100");
+        Load::start_with(config, bootstrap, topic, 1, Duration::from_millis(1), None)
+    }
+
     /// A client that soon finds a node again.
     fn quick_client() -> ClientConfig {
         let mut config = ClientConfig::new();
@@ -146,6 +153,14 @@ impl Load {
     pub fn wait_acked(&self, more: usize, deadline: Duration) {
         let target = self.acks.count() + more;
         wait_for(&format!("{more} more acks"), deadline, || (self.acks.count() >= target).then_some(()));
+    }
+
+    /// Waits until each of the topic's partitions has an acked record. One partition's first batch can hold thousands.
+    pub fn wait_acked_in(&self, partitions: i32, deadline: Duration) {
+        wait_for(&format!("acks of {partitions} partitions"), deadline, || {
+            let acked = self.acks.acked.lock().unwrap();
+            (0..partitions).all(|wanted| acked.values().any(|(partition, _)| *partition == wanted)).then_some(())
+        });
     }
 
     /// Stops the load and waits for all outstanding acks. Returns the number of sent records.

@@ -60,6 +60,13 @@ impl PowerCutCluster {
         powered
     }
 
+    /// Keeps leaders where they are, for tests that put a fault on a leader. A busy machine then gets no broker fenced,
+    /// and no leadership goes back to its preferred replica. Call it before the nodes start.
+    pub fn keep_leaders(&mut self) {
+        self.environment.push(("HIGHWATER_KAFKA_BROKER_SESSION_TIMEOUT_MS", "9000"));
+        self.environment.push(("HIGHWATER_KAFKA_AUTO_LEADER_REBALANCE_ENABLE", "false"));
+    }
+
     fn config(&self, node: u16) -> PathBuf {
         self.cluster.node_dir(node).join("highwater.toml")
     }
