@@ -271,12 +271,16 @@ fn a_compacted_log_keeps_the_latest_value_of_each_key_over_power_cuts() {
     powered.start(1, Under::Shim);
     load.wait_acked(2_000, DEADLINE);
     let sent = load.finish();
-    let records = read_all(&powered.cluster.bootstrap(), "t", 1);
     let number = |text: &[u8]| String::from_utf8_lossy(text).parse::<u64>().expect("a number");
-    let latest: BTreeMap<u64, u64> =
-        records.iter().map(|(_, _, key, value)| (number(key.as_ref().expect("a key")), number(value))).collect();
     let expected: BTreeMap<u64, u64> = (sent - KEYS..sent).map(|value| (value % KEYS, value)).collect();
-    assert_eq!(latest, expected);
-    let offsets: BTreeSet<i64> = records.iter().map(|(_, offset, ..)| *offset).collect();
-    assert!(offsets.len() == records.len() && offsets.len() < usize::try_from(sent).expect("small") / 2);
+    // The producer's backlog arrives faster than it is compacted.
+    wait_for("compaction has removed half of the records", DEADLINE, || {
+        let records = read_all(&powered.cluster.bootstrap(), "t", 1);
+        let latest: BTreeMap<u64, u64> =
+            records.iter().map(|(_, _, key, value)| (number(key.as_ref().expect("a key")), number(value))).collect();
+        assert_eq!(latest, expected);
+        let offsets: BTreeSet<i64> = records.iter().map(|(_, offset, ..)| *offset).collect();
+        assert_eq!(offsets.len(), records.len(), "each offset is read once");
+        (records.len() < usize::try_from(sent).expect("small") / 2).then_some(())
+    });
 }

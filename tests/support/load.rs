@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 /// The results that the producer got.
 #[derive(Default)]
 pub struct Acks {
-    /// Acked records: value → (partition, offset).
+    /// Acked records: value → (partition, offset). The offset is negative if librdkafka took the answer to a later
+    /// batch as the ack.
     pub acked: Mutex<BTreeMap<u64, (i32, i64)>>,
     pub failed: Mutex<Vec<String>>,
     last: Mutex<Option<Instant>>,
@@ -236,6 +237,7 @@ pub fn assert_exactly_once(acks: &Acks, records: &[ReadRecord]) {
     for (value, place) in acked.iter() {
         match seen.get(value).map(Vec::as_slice) {
             None => panic!("LOST: {value}, acked at {place:?}"),
+            Some([found]) if place.1 < 0 => assert_eq!(found.0, place.0, "{value} is not in its partition"),
             Some([found]) => assert_eq!(found, place, "{value} is not at the offset that was acked"),
             Some(many) => panic!("DUPLICATE: {value} is at {many:?}"),
         }
