@@ -6,6 +6,8 @@
 
 #[path = "released/cluster.rs"]
 mod cluster;
+#[path = "released/format_two.rs"]
+mod format_two;
 #[path = "released/layout.rs"]
 mod layout;
 #[path = "released/story.rs"]
@@ -14,7 +16,7 @@ mod support;
 #[path = "released/surface.rs"]
 mod surface;
 
-use cluster::FixedNodes;
+use cluster::{FixedNodes, Format};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,21 +55,28 @@ fn given_up(version: &Path) -> BTreeSet<String> {
 /// Checks that each line of a released interface still exists. Additions pass. Removed and changed lines fail.
 fn assert_kept(name: &str, present: &BTreeSet<String>) {
     for version in released() {
-        let file = version.join(name);
         if std::env::var_os("RELEASED").is_some() {
-            let text: String = present.iter().flat_map(|line| [line, "\n"]).collect();
-            fs::write(&file, text).expect("written");
+            write_lines(&version.join(name), present);
         }
-        let text = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let lost = surface::missing_or_changed(&text, present, &given_up(&version));
-        assert!(
-            lost.is_empty(),
-            "programs that work with {} may break:\n{}\n\n\
-             Keep these lines, or repeat them in that folder's given-up.txt with a reason.",
-            version.file_name().expect("a name").display(),
-            lost.join("\n")
-        );
+        assert_kept_since(&version, name, present);
     }
+}
+
+fn assert_kept_since(version: &Path, name: &str, present: &BTreeSet<String>) {
+    let file = version.join(name);
+    let text = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+    let lost = surface::missing_or_changed(&text, present, &given_up(version));
+    assert!(
+        lost.is_empty(),
+        "programs that work with {} may break:\n{}\n\n\
+         Keep these lines, or repeat them in that folder's given-up.txt with a reason.",
+        version.file_name().expect("a name").display(),
+        lost.join("\n")
+    );
+}
+
+fn write_lines(file: &Path, lines: &BTreeSet<String>) {
+    fs::write(file, lines.iter().flat_map(|line| [line, "\n"]).collect::<String>()).expect("written");
 }
 
 #[test]
@@ -151,6 +160,14 @@ fn removed_and_changed_lines_are_reported_and_additions_are_not() {
 /// An archive of the data folders of a release's nodes, without files that a node creates anew.
 const DATA: &str = "data.tar.xz";
 
+fn state(nodes: &FixedNodes) -> BTreeSet<String> {
+    let mut lines = story::state(nodes);
+    if nodes.format >= Format::Two {
+        lines.extend(format_two::state(nodes));
+    }
+    lines
+}
+
 /// Starts this build on the data of each release. It must show the same state as that release, and accept new writes.
 #[test]
 fn the_data_of_each_release_opens() {
@@ -159,9 +176,12 @@ fn the_data_of_each_release_opens() {
         let archive = version.join(DATA);
         let (archive, into) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
         run("tar", &["-xJf", archive, "-C", into]).assert_ok("tar");
-        let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path());
+        let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path(), Format::of(version));
+        if nodes.format >= Format::Two {
+            format_two::lose_unsynced_records(&nodes);
+        }
         nodes.start_all();
-        let (present, released) = (story::state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
+        let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
         let lost = surface::missing_or_changed(&released, &present, &given_up(version));
         assert!(lost.is_empty(), "{}: {}", version.display(), lost.join("\n"));
         let added: Vec<_> = present.iter().filter(|line| !released.contains(line.as_str())).collect();
@@ -171,7 +191,10 @@ fn the_data_of_each_release_opens() {
             version.display()
         );
         story::check_writes(&nodes);
-        assert_kept("json.txt", &story::json(&nodes));
+        if nodes.format >= Format::Two {
+            format_two::check_writes(&nodes);
+        }
+        assert_kept_since(version, "json.txt", &story::json(&nodes));
     }
 }
 
@@ -183,17 +206,30 @@ fn write_the_data_of_a_release() {
     let binary = std::env::var("RELEASED_BINARY").expect("RELEASED_BINARY names the release's own binary");
     let version = released().pop().expect("RELEASED names the version");
     let folder = tempfile::tempdir().expect("a folder");
-    let mut nodes = FixedNodes::new(Path::new(&binary), folder.path());
+    let mut nodes = FixedNodes::new(Path::new(&binary), folder.path(), Format::of(&version));
     story::create_data(&mut nodes);
-    let text = |lines: BTreeSet<String>| lines.iter().flat_map(|line| [line, "\n"]).collect::<String>();
-    fs::write(version.join("state.txt"), text(story::state(&nodes))).expect("written");
+    format_two::create_data(&nodes);
+    story::restart_nodes(&mut nodes);
+    let before_stop = state(&nodes);
+    let open_transaction = format_two::leave_unfinished(&nodes);
     story::stop_nodes(&mut nodes);
-    let (archive, from) = (version.join(DATA), folder.path().to_str().expect("utf-8 path"));
-    let archive = archive.to_str().expect("utf-8 path");
+    // Dropping the producer would try to end its transaction.
+    std::mem::forget(open_transaction);
+    let (archive, directories) = (version.join(DATA), nodes.data_directories());
+    let (archive, from) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
     // Leave out the reserve file. A node creates it anew, and it is as large as everything else.
-    let packed =
-        ["--sparse", "--exclude=reserve", "-cJf", archive, "-C", from, "node-1/data", "node-2/data", "node-3/data"];
-    run("tar", &packed).assert_ok("tar");
+    let mut arguments = vec!["--sparse", "--exclude=reserve", "-cJf", archive, "-C", from];
+    arguments.extend(directories.iter().map(String::as_str));
+    run("tar", &arguments).assert_ok("tar");
+
+    // The expected state is the one that the release itself shows after its recovery.
+    format_two::lose_unsynced_records(&nodes);
     nodes.start_all();
-    fs::write(version.join("json.txt"), text(story::json(&nodes))).expect("written");
+    let recovered = state(&nodes);
+    assert_eq!(Vec::from_iter(before_stop.difference(&recovered)), [""; 0], "the release keeps its own data");
+    assert!(recovered.iter().any(|line| line.contains("journaled-4")), "the release replays its journal");
+    write_lines(&version.join("state.txt"), &recovered);
+    story::check_writes(&nodes);
+    format_two::check_writes(&nodes);
+    write_lines(&version.join("json.txt"), &story::json(&nodes));
 }

@@ -9,14 +9,39 @@ use std::time::Duration;
 pub const DEADLINE: Duration = Duration::from_secs(90);
 const NODES: u16 = 3;
 const PORT: u16 = 18_310;
+/// Clients without a login may do everything. Only topics that ask for it are compacted, so that no other
+/// record goes while a test reads it. Few internal partitions keep the archive small.
+const FORMAT_TWO_CONFIGS: &str = r#"
+"authorizer.class.name" = "standard"
+"super.users" = "User:ANONYMOUS"
+"log.cleaner.backoff.ms" = 200
+"log.cleaner.min.compaction.lag.ms" = 3000000000000
+"offsets.topic.num.partitions" = 3
+"transaction.state.log.num.partitions" = 3
+"#;
 
 /// Returns a loopback address that nothing else uses, so that the ports are free on any machine.
 fn address(node: u16, port: u16) -> String {
     format!("127.0.83.{node}:{}", PORT + port)
 }
 
+/// The data format of a release. Data of format 2 has two log directories on each node, users and ACLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Format {
+    One,
+    Two,
+}
+
+impl Format {
+    /// Returns the format of the release whose records are in this directory.
+    pub fn of(release: &Path) -> Format {
+        if release.ends_with("0.1.0") { Format::One } else { Format::Two }
+    }
+}
+
 pub struct FixedNodes {
     pub dir: PathBuf,
+    pub format: Format,
     binary: PathBuf,
     running: Vec<Option<Child>>,
     /// Only one such cluster may run on a machine at a time.
@@ -25,11 +50,11 @@ pub struct FixedNodes {
 
 impl FixedNodes {
     /// Prepares nodes that run `binary` with their data below `dir`. Starts none.
-    pub fn new(binary: &Path, dir: &Path) -> FixedNodes {
+    pub fn new(binary: &Path, dir: &Path, format: Format) -> FixedNodes {
         let lock = std::env::temp_dir().join("highwater-released.lock");
         let lock = File::options().create(true).append(true).open(lock).expect("a lock file");
         lock.lock().expect("locked");
-        let nodes = FixedNodes { dir: dir.into(), binary: binary.into(), running: Vec::new(), _lock: lock };
+        let nodes = FixedNodes { dir: dir.into(), format, binary: binary.into(), running: Vec::new(), _lock: lock };
         for node in 1..=NODES {
             fs::create_dir_all(nodes.node(node)).expect("a folder");
             fs::write(nodes.node(node).join("highwater.toml"), nodes.configuration(node)).expect("written");
@@ -41,6 +66,12 @@ impl FixedNodes {
         self.dir.join(format!("node-{node}"))
     }
 
+    /// Returns the directories that hold the data of all nodes, relative to `dir`.
+    pub fn data_directories(&self) -> Vec<String> {
+        let names = if self.format == Format::One { &["data"][..] } else { &["data", "disk-2"] };
+        (1..=NODES).flat_map(|node| names.iter().map(move |name| format!("node-{node}/{name}"))).collect()
+    }
+
     fn configuration(&self, node: u16) -> String {
         let controllers: Vec<String> = (1..=NODES).map(|id| format!("\"{id}@{}\"", address(id, 1))).collect();
         let mut text = format!(
@@ -48,6 +79,12 @@ impl FixedNodes {
             self.node(node).join("data"),
             controllers.join(", ")
         );
+        if self.format >= Format::Two {
+            let [first, second] = ["data", "disk-2"].map(|name| self.node(node).join(name));
+            text.push_str(&format!("log_dirs = [{first:?}, {second:?}]\n"));
+            text.push_str(&format!("[listeners.sasl]\nbind = \"{}\"\n", self.sasl(node)));
+            text.push_str("protocol = \"SASL_PLAINTEXT\"\n");
+        }
         let listeners = ["listeners.plaintext", "cluster_listener", "admin_listener", "replica_listener"];
         for (port, name) in (0..).zip(listeners) {
             text.push_str(&format!("[{name}]\nbind = \"{}\"\n", address(node, port)));
@@ -56,6 +93,9 @@ impl FixedNodes {
         text.push_str(
             "[kafka]\n\"offsets.retention.minutes\" = 2147483647\n\"group.initial.rebalance.delay.ms\" = 0\n",
         );
+        if self.format >= Format::Two {
+            text.push_str(FORMAT_TWO_CONFIGS);
+        }
         text
     }
 
@@ -107,11 +147,22 @@ impl FixedNodes {
         address(node, 0)
     }
 
+    /// Returns the address at which users log in.
+    pub fn sasl(&self, node: u16) -> String {
+        address(node, 4)
+    }
+
+    pub fn admin(&self) -> String {
+        address(1, 2)
+    }
+
+    pub fn binary(&self) -> &str {
+        self.binary.to_str().expect("utf-8 path")
+    }
+
     /// Runs a command with the nodes' own binary.
     pub fn cli(&self, arguments: &[&str]) -> Finished {
-        let (admin, bootstrap) = (address(1, 2), self.bootstrap());
-        let binary = self.binary.to_str().expect("utf-8 path");
-        run(binary, &[arguments, &["--admin", &admin, "--bootstrap", &bootstrap]].concat())
+        run(self.binary(), &[arguments, &["--admin", &self.admin(), "--bootstrap", &self.bootstrap()]].concat())
     }
 
     /// Returns `None` if the command failed, which may be temporary.

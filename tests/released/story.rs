@@ -1,6 +1,6 @@
 //! Creates some of everything in a cluster, and describes its whole state as lines that can be compared.
 
-use crate::cluster::{DEADLINE, FixedNodes};
+use crate::cluster::{DEADLINE, FixedNodes, Format};
 use crate::support::wait_for;
 use highwater::wire::client::Connection;
 use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -29,6 +29,15 @@ const TOPICS: [(&str, i32, &[&str]); 5] = [
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 /// Name and protocol of each group.
 const GROUPS: [(&str, &str); 2] = [("shop", "classic"), ("stock", "consumer")];
+/// Commands with JSON output that need the data of `format_two`.
+const FORMAT_TWO_COMMANDS: [&[&str]; 6] = [
+    &["broker", "disks"],
+    &["user", "list"],
+    &["acl", "list"],
+    &["txn", "list"],
+    &["txn", "describe", "payer"],
+    &["txn", "find-hanging"],
+];
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const GROUP: i8 = 32;
@@ -62,20 +71,23 @@ pub fn create_data(nodes: &mut FixedNodes) {
     produce(nodes, "orders", 3, "gzip", 6);
 }
 
-/// Stops two nodes and kills the third, so that a later build has to recover a log. Restarts each node before, because
-/// sled then empties freed space, and the archive in git gets smaller.
-pub fn stop_nodes(nodes: &mut FixedNodes) {
+/// Restarts each node, because sled then empties freed space, and the archive in git gets smaller.
+pub fn restart_nodes(nodes: &mut FixedNodes) {
     for node in 1..=3 {
         nodes.stop(node);
         nodes.start(node);
         nodes.wait_whole();
     }
+}
+
+/// Stops two nodes and kills the third, so that a later build has to recover a log.
+pub fn stop_nodes(nodes: &mut FixedNodes) {
     nodes.stop(1);
     nodes.stop(2);
     nodes.kill(3);
 }
 
-fn create(nodes: &FixedNodes, topic: &str, partitions: i32, configs: &[&str]) {
+pub fn create(nodes: &FixedNodes, topic: &str, partitions: i32, configs: &[&str]) {
     let partitions = partitions.to_string();
     let mut arguments = vec!["topic", "create", topic, "--partitions", &partitions, "--replication-factor", "3"];
     configs.iter().for_each(|config| arguments.extend(["--config", config]));
@@ -136,7 +148,7 @@ pub fn member(nodes: &FixedNodes, group: &str, protocol: &str) -> BaseConsumer {
     config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest").create().expect("a consumer")
 }
 
-fn call<T: kafka_protocol::protocol::Request>(address: &str, version: i16, request: &T) -> T::Response {
+pub fn call<T: kafka_protocol::protocol::Request>(address: &str, version: i16, request: &T) -> T::Response {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let mut connection = Connection::open(address, "released", DEADLINE).await.expect("connected");
@@ -224,8 +236,18 @@ pub fn state(nodes: &FixedNodes) -> BTreeSet<String> {
     lines
 }
 
-fn records(nodes: &FixedNodes, topic: &str, partition: i32, lines: &mut BTreeSet<String>) {
-    let mut config = ClientConfig::new();
+pub fn records(nodes: &FixedNodes, topic: &str, partition: i32, lines: &mut BTreeSet<String>) {
+    records_with(ClientConfig::new(), nodes, topic, partition, lines);
+}
+
+/// Adds a line for each record that a consumer with these settings reads.
+pub fn records_with(
+    mut config: ClientConfig,
+    nodes: &FixedNodes,
+    topic: &str,
+    partition: i32,
+    lines: &mut BTreeSet<String>,
+) {
     config.set("bootstrap.servers", nodes.bootstrap()).set("group.id", "-").set("enable.partition.eof", "true");
     config.set("enable.auto.commit", "false").set("check.crcs", "true");
     let consumer: BaseConsumer = config.create().expect("a consumer");
@@ -302,8 +324,9 @@ pub fn json(nodes: &FixedNodes) -> BTreeSet<String> {
         &["consume", "orders", "--from-beginning", "--max", "1"],
         &["group", "reset-offsets", "shop", "--topic", "orders", "--to-earliest"],
     ];
+    let newer = if nodes.format >= Format::Two { &FORMAT_TWO_COMMANDS[..] } else { &[] };
     let mut lines = BTreeSet::new();
-    for command in commands {
+    for command in newer.iter().copied().chain(commands) {
         if command[0] == "group" && command[1] == "reset-offsets" {
             // Offsets can be reset only in a group without members.
             members.clear();
