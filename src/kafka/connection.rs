@@ -41,7 +41,7 @@ const IN_FLIGHT_MAX: usize = 64;
 /// Bytes of unwritten replies above which no more requests are read, until the peer has read some of them.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
 /// How long a peer may go without reading any of its replies.
-const WRITE_DEADLINE: Duration = if cfg!(test) { Duration::from_millis(300) } else { Duration::from_secs(30) };
+const WRITE_DEADLINE: Duration = Duration::from_secs(30);
 /// How long requests in flight may still run once the node stops.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 /// The most slices in one vectored write.
@@ -76,7 +76,8 @@ where
         None => dispatch::start(&context, header, body, &mut progress),
     });
     let throttle = charged.throttle.clone();
-    serve(FrameReader::new(reader, limits), writer, with_quotas(charged, start), throttle, reply_bytes, stop).await
+    let frames = FrameReader::new(reader, limits);
+    serve(frames, writer, with_quotas(charged, start), throttle, reply_bytes, WRITE_DEADLINE, stop).await
 }
 
 fn with_quotas(context: RequestContext, mut start: Starter) -> Starter {
@@ -92,6 +93,7 @@ async fn serve<R, W>(
     start: Starter,
     throttle: Arc<ThrottleState>,
     reply_bytes: Arc<Budget>,
+    unread_max: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), CloseReason>
 where
@@ -111,7 +113,7 @@ where
         muted_until: None,
         ending: None,
     };
-    let mut write_deadline = Instant::now() + WRITE_DEADLINE;
+    let mut write_deadline = Instant::now() + unread_max;
     let mut stop_deadline = None;
     let mut stopping = pin!(stopped(&mut stop));
     loop {
@@ -121,7 +123,7 @@ where
         }
         let had_bytes = state.has_unsent_bytes();
         if !had_bytes {
-            write_deadline = Instant::now() + WRITE_DEADLINE;
+            write_deadline = Instant::now() + unread_max;
         }
         let (may_read, muted_until) = (state.may_read(), state.muted_until);
         let Connection { frames, in_flight, outbox, serial, held_back, is_unflushed, .. } = &mut state;
@@ -134,7 +136,7 @@ where
             () = wait_until_ready(held_back) => {}
             written = write_some(&mut writer, outbox, is_unflushed), if had_bytes => {
                 outbox.advance(written.map_err(CloseReason::Write)?);
-                write_deadline = Instant::now() + WRITE_DEADLINE;
+                write_deadline = Instant::now() + unread_max;
             }
             () = wait_until(muted_until) => state.unmute(),
             frame = frames.next(), if may_read => match frame {
@@ -145,7 +147,7 @@ where
                 }
                 Err(error) => return Err(error.into()),
             },
-            () = wait_until(had_bytes.then_some(write_deadline)) => return Err(CloseReason::NotReading(WRITE_DEADLINE)),
+            () = wait_until(had_bytes.then_some(write_deadline)) => return Err(CloseReason::NotReading(unread_max)),
             () = &mut stopping, if stop_deadline.is_none() => {
                 stop_deadline = Some(Instant::now() + STOP_GRACE);
                 state.end(Ok(()));

@@ -20,7 +20,7 @@ const FOLLOWERS_MAX: usize = 4;
 /// The most lookups by time. Each of them may read and decompress many batches.
 const SEARCHES_MAX: usize = 2;
 /// How long a result is kept for the fetcher that asked for it. After that its bytes are still in the page cache.
-const RESULT_KEPT: Duration = if cfg!(test) { Duration::from_millis(100) } else { Duration::from_secs(10) };
+const RESULT_KEPT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReaderKind {
@@ -35,13 +35,14 @@ pub struct DiskReads {
     consumers: Arc<Semaphore>,
     followers: Arc<Semaphore>,
     searches: Arc<Semaphore>,
+    result_kept: Duration,
 }
 
 impl Default for DiskReads {
     fn default() -> DiskReads {
         let [consumers, followers, searches] =
             [CONSUMERS_MAX, FOLLOWERS_MAX, SEARCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
-        DiskReads { consumers, followers, searches }
+        DiskReads { consumers, followers, searches, result_kept: RESULT_KEPT }
     }
 }
 
@@ -60,7 +61,7 @@ impl DiskReads {
         let turn = turns.clone().acquire_owned();
         let (tell, done) = oneshot::channel();
         let outcome = Arc::new(Mutex::new(None));
-        let kept = outcome.clone();
+        let (kept, result_kept) = (outcome.clone(), self.result_kept);
         let task = tokio::spawn(async move {
             // The semaphores are never closed.
             let Ok(turn) = turn.await else { return };
@@ -73,7 +74,7 @@ impl DiskReads {
             let Ok(read) = reading.await else { return };
             *kept.lock() = Some(read);
             if tell.send(()).is_ok() {
-                tokio::time::sleep(RESULT_KEPT).await;
+                tokio::time::sleep(result_kept).await;
                 let expired = kept.lock().take();
                 drop(expired);
             }
@@ -170,7 +171,8 @@ mod tests {
     }
     #[tokio::test]
     async fn a_result_that_nobody_takes_expires() {
-        let (reads, bytes) = (DiskReads::default(), Arc::new(()));
+        let reads = DiskReads { result_kept: Duration::from_millis(100), ..DiskReads::default() };
+        let bytes = Arc::new(());
         let read = reads.begin(ReaderKind::Consumer, {
             let bytes = bytes.clone();
             move || bytes

@@ -31,4 +31,6 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     pub log_append_time: bool,
     pub producer_id_expiration_ms: i64,
+    /// Rows in one file of the index of aborted transactions.
+    pub aborted_block_rows: usize,
 }

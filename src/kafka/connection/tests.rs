@@ -35,11 +35,11 @@ struct Harness {
 
 impl Harness {
     fn new() -> Harness {
-        Harness::with(|_| None)
+        Harness::with(WRITE_DEADLINE, |_| None)
     }
 
     /// `not_yet` returns the future that a request waits for before it begins, if there is one.
-    fn with(not_yet: impl Fn(i32) -> Option<BoxFuture<'static, ()>> + Send + 'static) -> Harness {
+    fn with(unread_max: Duration, not_yet: impl Fn(i32) -> Option<BoxFuture<'static, ()>> + Send + 'static) -> Harness {
         let (near, far) = tokio::io::duplex(1 << 16);
         let (reader, writer) = tokio::io::split(far);
         let (tell, started) = mpsc::unbounded_channel();
@@ -59,7 +59,8 @@ impl Harness {
             Ok(Started::Later(Box::pin(async move { wait.await.unwrap_or_else(|_| answer(id)) })))
         });
         let frames = FrameReader::new(CountedReader::new(reader, budget.clone()), LIMITS);
-        let task = tokio::spawn(serve(frames, writer, start, Arc::default(), Budget::new(1 << 30), stopped));
+        let task =
+            tokio::spawn(serve(frames, writer, start, Arc::default(), Budget::new(1 << 30), unread_max, stopped));
         Harness { near, started, waiting: HashMap::new(), stop, task, budget }
     }
 
@@ -105,7 +106,7 @@ async fn produces_overlap_and_replies_keep_the_order() {
 /// A produce begins later like this while its records are decompressed on another thread.
 #[tokio::test]
 async fn a_produce_that_begins_later_does_not_wait_for_the_answers_before_it() {
-    let mut harness = Harness::with(|id| (id == 2).then(|| tokio::task::yield_now().boxed()));
+    let mut harness = Harness::with(WRITE_DEADLINE, |id| (id == 2).then(|| tokio::task::yield_now().boxed()));
     for id in 1..=3 {
         harness.send(PRODUCE, id).await;
     }
@@ -201,7 +202,7 @@ async fn a_stop_lets_what_has_begun_finish() {
 
 #[tokio::test]
 async fn a_peer_that_reads_nothing_is_cut_off() {
-    let mut harness = Harness::new();
+    let mut harness = Harness::with(Duration::from_millis(300), |_| None);
     for id in 1..=2 {
         harness.send(PRODUCE, id).await;
         harness.begun().await;
@@ -239,7 +240,15 @@ fn serve_buffered(mute: Duration, limits: FrameLimits) -> (DuplexStream, watch::
         Ok(Started::Ready(Outcome::Reply(Reply::of(vec![0; 1_000].into()))))
     });
     let frames = FrameReader::new(CountedReader::new(reader, Budget::new(1 << 20)), limits);
-    tokio::spawn(serve(frames, tokio::io::BufWriter::new(writer), start, throttle, Budget::new(0), stopped));
+    tokio::spawn(serve(
+        frames,
+        tokio::io::BufWriter::new(writer),
+        start,
+        throttle,
+        Budget::new(0),
+        WRITE_DEADLINE,
+        stopped,
+    ));
     (near, stop)
 }
 

@@ -3,11 +3,6 @@
 use super::types::AbortedTransaction;
 use crate::ids::Offset;
 
-/// Rows in one file. Tests use few, so that their small logs have files too.
-pub const BLOCK_ROWS: usize = if cfg!(test) { 3 } else { 2_048 };
-/// Rows that stay in memory when a file is written, for the consumers at the end of the log.
-const RECENT_ROWS_MIN: usize = if cfg!(test) { 1 } else { 256 };
-
 /// The rows in one file. These facts suffice to make the file again from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
@@ -28,15 +23,16 @@ pub struct AbortedIndex {
 }
 
 impl AbortedIndex {
-    /// Returns the rows that should move to a file now.
-    pub fn full_block(&self) -> Option<&[AbortedTransaction]> {
-        (self.recent.len() >= BLOCK_ROWS + RECENT_ROWS_MIN).then(|| &self.recent[..BLOCK_ROWS])
+    /// Returns the rows that should move to a file of `block_rows` now. An eighth as many stay in memory, for the
+    /// consumers at the end of the log.
+    pub fn full_block(&self, block_rows: usize) -> Option<&[AbortedTransaction]> {
+        (self.recent.len() >= block_rows + block_rows.div_ceil(8)).then(|| &self.recent[..block_rows])
     }
 
     /// Drops the rows of [`AbortedIndex::full_block`], which are in a file now.
-    pub fn replace_full_block(&mut self, block: Block) {
-        self.recent.drain(..BLOCK_ROWS);
-        if self.full_block().is_none() {
+    pub fn replace_full_block(&mut self, block: Block, block_rows: usize) {
+        self.recent.drain(..block_rows);
+        if self.full_block(block_rows).is_none() {
             self.recent.shrink_to_fit();
         }
         self.blocks.push(block);

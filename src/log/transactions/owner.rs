@@ -57,7 +57,6 @@ impl PartitionLog {
         self.producers.note_marker(marker, self.log_end);
     }
 
-    /// Whether a marker at or above `offset` may have ended a transaction of this producer without fencing its epoch.
     pub fn has_marker_since(&self, producer: ProducerId, offset: Offset) -> bool {
         self.producers.markers_end(producer) > offset
     }
@@ -74,13 +73,14 @@ impl PartitionLog {
 
     /// Moves old rows of the index from memory to files. After an error they stay, and a later call tries again.
     pub(in crate::log) fn spill_aborted(&mut self) -> io::Result<()> {
+        let block_rows = self.config.aborted_block_rows;
         while let Some(index) = &mut self.producers.aborted
-            && let Some(rows) = index.full_block()
+            && let Some(rows) = index.full_block(block_rows)
         {
             self.context.free_space.ask((rows.len() * aborted_file::ROW_BYTES) as u64)?;
             let block = aborted_file::block_of(rows);
             aborted_file::store(&self.folder, &block, rows)?;
-            Arc::make_mut(index).replace_full_block(block);
+            Arc::make_mut(index).replace_full_block(block, block_rows);
         }
         Ok(())
     }

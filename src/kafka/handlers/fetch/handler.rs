@@ -128,7 +128,7 @@ pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> (Fet
     let deadline = Instant::now() + Duration::from_millis(wait_ms).min(WAIT_MAX);
     let is_session_kept = is_kept || (wants_session && cache.has_room(session.len(), owner, clock::now()));
     let (round, lease) = Gathering { context, fetcher, rules, rack, deadline, is_session_kept }.run(session).await;
-    let mut answered = round.finish(session);
+    let mut answered = round.finish(session, |entry| entry.watched.strong_count() > 0);
     answered.extend(refused);
 
     let session_id = match held {

@@ -179,7 +179,8 @@ impl FetchRound {
     }
 
     /// Returns the answer. The session notes the offsets that its fetcher now knows, and idle partitions become cold.
-    pub fn finish(self, session: &mut Session) -> Vec<PartitionAnswer> {
+    /// A partition must be watched for that, because only the watcher's mark makes it hot again.
+    pub fn finish(self, session: &mut Session, is_watched: impl Fn(&Entry) -> bool) -> Vec<PartitionAnswer> {
         let rules = self.rules;
         let mut results: Vec<_> = self
             .results
@@ -191,7 +192,7 @@ impl FetchRound {
         for (_, token, (outcome, limit)) in results {
             if size(&outcome) > 0 {
                 session.move_to_back(token);
-            } else if is_idle(&outcome, session, token, limit, rules) {
+            } else if is_idle(&outcome, session, token, limit, rules) && session.entry(token).is_some_and(&is_watched) {
                 session.mark_cold(token);
             }
             let Some(entry) = session.entry_mut(token) else { continue };
@@ -250,11 +251,6 @@ fn is_idle(outcome: &Outcome, session: &Session, token: u32, limit: Limit, rules
         && outcome.held_until.is_none()
         && outcome.diverging.is_none()
         && outcome.preferred.is_none()
-        && is_watched(entry)
-}
-
-fn is_watched(entry: &Entry) -> bool {
-    entry.watched.strong_count() > 0 || cfg!(test)
 }
 
 #[cfg(test)]

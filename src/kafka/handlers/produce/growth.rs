@@ -7,13 +7,13 @@ use super::records::{Prepared, Refusal, UncheckedRecords};
 use crate::records::error::RecordError;
 
 /// Decompressed bytes that are divided evenly among the batches of a request.
-const SHARED_BYTES: usize = if cfg!(test) { 1 << 20 } else { 1 << 30 };
+const SHARED_BYTES: usize = 1 << 30;
 /// A batch's share is at least this many times its size.
 const SHARE_GROWTH_MIN: usize = 64;
 /// How many batches of a request may exceed their share, up to their own limit.
 const LARGE_BATCHES_MAX: usize = 16;
 /// Bytes that a request may gain because its topics store another codec. They stay in memory until the append.
-const GAINED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 256 << 20 };
+const GAINED_BYTES_MAX: usize = 256 << 20;
 /// How many times its size a batch may grow on a thread that also serves others.
 const CHEAP_GROWTH_MAX: usize = 16;
 
@@ -27,10 +27,18 @@ pub fn prepare_cheaply(records: &UncheckedRecords) -> Option<Prepared> {
 
 /// Prepares the batches of a request, in order.
 pub fn prepare_all(unchecked: &[Option<UncheckedRecords>]) -> Vec<Option<Prepared>> {
-    let even_share = SHARED_BYTES / unchecked.len().max(1);
+    prepare_all_within(unchecked, SHARED_BYTES, GAINED_BYTES_MAX)
+}
+
+fn prepare_all_within(
+    unchecked: &[Option<UncheckedRecords>],
+    shared_bytes: usize,
+    gained_bytes_max: usize,
+) -> Vec<Option<Prepared>> {
+    let even_share = shared_bytes / unchecked.len().max(1);
     let (mut large_batches, mut gained_bytes) = (0, 0);
     let mut prepare = |records: &UncheckedRecords| {
-        if gained_bytes > GAINED_BYTES_MAX {
+        if gained_bytes > gained_bytes_max {
             return Err(Refusal::RequestTooLarge);
         }
         let own_max = records.decompressed_max();
@@ -73,7 +81,11 @@ mod tests {
             timestamp_after_max_ms: 0,
         };
         let batch = |_| Some(UncheckedRecords { version: 9, bytes: bytes.clone(), rules, now_ms: 0 });
-        prepare_all(&(0..count).map(batch).collect::<Vec<_>>()).iter().flatten().flatten().count()
+        prepare_all_within(&(0..count).map(batch).collect::<Vec<_>>(), 1 << 20, 1 << 20)
+            .iter()
+            .flatten()
+            .flatten()
+            .count()
     }
 
     #[test]

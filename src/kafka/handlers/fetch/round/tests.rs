@@ -8,6 +8,7 @@ const KEY: TopicKey = TopicKey::Id(ORDERS);
 const CONSUMER: FetchRules =
     FetchRules { min_bytes: 1, max_bytes: 1_000, is_follower: false, read_committed: false, is_incremental: true };
 const FOLLOWER: FetchRules = FetchRules { is_follower: true, ..CONSUMER };
+const WATCHED: fn(&Entry) -> bool = |_| true;
 
 fn outcome(bytes: usize, high_watermark: i64) -> ReadOutcome {
     ReadOutcome {
@@ -51,7 +52,7 @@ fn limits_hold_but_the_first_batch_goes_out_whatever_its_size() {
     let mut round = FetchRound::new(FetchRules { max_bytes: 250, ..CONSUMER });
     round.read(&mut session, &tokens, batches(&[0, 2, 2, 1]));
     assert_eq!(round.bytes(), 200);
-    assert_eq!(partitions(&round.finish(&mut session)), [(0, 0), (1, 200), (2, 0), (3, 0)]);
+    assert_eq!(partitions(&round.finish(&mut session, WATCHED)), [(0, 0), (1, 200), (2, 0), (3, 0)]);
 
     let mut round = FetchRound::new(FetchRules { max_bytes: 10, is_incremental: false, ..CONSUMER });
     round.read(&mut session, &tokens, batches(&[0, 1, 1, 1]));
@@ -65,7 +66,7 @@ fn a_busy_partition_stands_behind_the_others_next_time() {
         let tokens = session.hot();
         let mut round = FetchRound::new(FetchRules { max_bytes: 100, ..CONSUMER });
         round.read(&mut session, &tokens, batches(&[9, 9]));
-        assert_eq!(partitions(&round.finish(&mut session)), [(expected, 100)]);
+        assert_eq!(partitions(&round.finish(&mut session, WATCHED)), [(expected, 100)]);
     }
 }
 
@@ -134,7 +135,7 @@ fn records_on_the_disk_are_read_in_order_and_never_rest() {
     assert_eq!(round.on_disk(&session, false), Some(tokens[1]), "it gave something already");
     round.read(&mut session, &tokens[1..2], |_, _, _| Ok(outcome(0, 20)));
     assert_eq!(round.on_disk(&session, false), Some(tokens[2]));
-    round.finish(&mut session);
+    round.finish(&mut session, WATCHED);
     assert_eq!(session.hot(), [tokens[1], tokens[2], tokens[0]], "the one that gave records is read last next time");
 }
 
@@ -170,7 +171,7 @@ fn a_moved_high_watermark_concerns_followers_at_once_and_consumers_with_their_ne
         let mut round = FetchRound::new(rules);
         round.read(&mut session, &tokens, |_, _, _| Ok(outcome(0, high_watermark)));
         assert_eq!(round.is_enough(&session), enough);
-        assert_eq!(round.finish(&mut session).len(), told);
+        assert_eq!(round.finish(&mut session, WATCHED).len(), told);
     }
 }
 
@@ -181,7 +182,7 @@ fn a_full_answer_names_every_partition() {
     for _ in 0..2 {
         let mut round = FetchRound::new(FetchRules { is_incremental: false, ..CONSUMER });
         round.read(&mut session, &tokens, batches(&[0, 0, 1]));
-        assert_eq!(partitions(&round.finish(&mut session)), [(0, 0), (1, 0), (2, 100)]);
+        assert_eq!(partitions(&round.finish(&mut session, WATCHED)), [(0, 0), (1, 0), (2, 100)]);
     }
 }
 
@@ -192,7 +193,7 @@ fn only_a_partition_proven_empty_rests() {
     // 0 is at its end (read first); 1 has data; 2 has a batch that does not fit beside it.
     let mut round = FetchRound::new(FetchRules { max_bytes: 150, ..FOLLOWER });
     round.read(&mut session, &tokens, batches(&[0, 1, 1]));
-    round.finish(&mut session);
+    round.finish(&mut session, WATCHED);
     assert_eq!(session.hot(), [tokens[2], tokens[1]]);
 
     // A consumer that stands at the high watermark needs no further proof.
@@ -200,17 +201,27 @@ fn only_a_partition_proven_empty_rests() {
     let hot = session.hot();
     let mut round = FetchRound::new(FetchRules { max_bytes: 150, ..CONSUMER });
     round.read(&mut session, &[hot[1], hot[0]], batches(&[0, 1, 0]));
-    round.finish(&mut session);
+    round.finish(&mut session, WATCHED);
     assert_eq!(session.hot(), [tokens[1]]);
 
     let failure = Failure { code: Code::NotLeaderOrFollower, id: None, hint: None, log_start: Offset(-1) };
     let mut round = FetchRound::new(CONSUMER);
     round.read(&mut session, &tokens[1..2], |_, _, _| Err(failure.clone()));
-    assert_eq!(round.finish(&mut session).len(), 1);
+    assert_eq!(round.finish(&mut session, WATCHED).len(), 1);
     assert_eq!(session.hot(), [tokens[1]], "a partition with an error is read again");
     let mut round = FetchRound::new(CONSUMER);
     round.read(&mut session, &tokens[1..2], batches(&[0, 0, 0]));
-    assert_eq!(round.finish(&mut session).len(), 1, "the end of the error is reported");
+    assert_eq!(round.finish(&mut session, WATCHED).len(), 1, "the end of the error is reported");
+}
+
+#[test]
+fn an_empty_partition_that_no_watcher_would_mark_stays_hot() {
+    let mut session = session(2);
+    let tokens = session.hot();
+    let mut round = FetchRound::new(CONSUMER);
+    round.read(&mut session, &tokens, batches(&[0, 0]));
+    round.finish(&mut session, |entry| entry.partition == 0);
+    assert_eq!(session.hot(), [tokens[1]]);
 }
 
 #[test]
@@ -221,7 +232,7 @@ fn a_nearer_replica_is_named_at_once_and_again() {
         let mut round = FetchRound::new(FetchRules { min_bytes: 1_000, ..CONSUMER });
         round.read(&mut session, &tokens, |_, _, _| Ok(ReadOutcome { preferred: Some(BrokerId(2)), ..outcome(0, 20) }));
         assert!(round.is_enough(&session), "nothing to wait for here");
-        let answered = round.finish(&mut session);
+        let answered = round.finish(&mut session, WATCHED);
         assert_eq!(answered.len(), 1, "a session does not leave it out as unchanged");
         assert_eq!(session.hot(), tokens, "and looks again, should the other replica fall out of sync");
     }
@@ -237,7 +248,7 @@ fn throttled_records_are_read_again_when_due() {
     let held = |token: u32| (token == tokens[0]).then_some(until);
     round.read(&mut session, &tokens, |token, _, _| Ok(ReadOutcome { held_until: held(token), ..outcome(0, 20) }));
     assert_eq!(round.held_until(), Some(until));
-    round.finish(&mut session);
+    round.finish(&mut session, WATCHED);
     assert!(session.hot().contains(&tokens[0]), "it must not rest");
     let mut round = FetchRound::new(FOLLOWER);
     round.read(&mut session, &tokens, |_, _, _| Ok(outcome(0, 20)));
