@@ -1,6 +1,6 @@
 //! As root, the program runs as two processes. The outer process makes the namespaces, and runs this program again
-//! inside the hub. It then removes everything, even if the inner process failed. Without root there is only one
-//! process.
+//! inside the hub. It then removes everything, even if the inner process failed. Without root or `ip` there is
+//! only one process.
 
 use crate::args::Args;
 use crate::cluster::layout::Layout;
@@ -8,7 +8,7 @@ use crate::cluster::namespaces;
 use crate::cluster::ports::Ports;
 use crate::run;
 use anyhow::Context;
-use rustix::process::{Pid, Signal, geteuid, getppid, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use std::sync::Arc;
@@ -28,11 +28,11 @@ pub fn main(args: Args) -> anyhow::Result<ExitCode> {
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_millis() as u64 % 1_000_000_000)
         }
     };
-    let is_outer = args.network_of.is_none() && geteuid().is_root();
+    let is_outer = args.network_of.is_none() && namespaces::are_possible();
     let interrupted = on_interrupt(!is_outer)?;
     match args.network_of {
         Some(pid) => run_inner(&args, seed, Some(pid), interrupted),
-        None if geteuid().is_root() => run_outer(&args, seed, &interrupted),
+        None if is_outer => run_outer(&args, seed, &interrupted),
         None => {
             let pid = std::process::id();
             let code = run_inner(&args, seed, None, interrupted);

@@ -6,10 +6,10 @@ use crate::chance::Random;
 use crate::checker::{self, Verdict};
 use crate::clock::{Clock, seconds};
 use crate::cluster::cli::{Abilities, Cli};
-use crate::cluster::disk;
 use crate::cluster::layout::{Layout, NodeId};
 use crate::cluster::node::Launch;
 use crate::cluster::nodes::Nodes;
+use crate::cluster::{disk, namespaces, network};
 use crate::faults::driver::Driver;
 use crate::faults::inject::TestedCluster;
 use crate::faults::kind::Kind;
@@ -38,14 +38,15 @@ const PRINTED_MAX: usize = 3;
 fn possible_kinds(
     kinds: &[Kind],
     abilities: Abilities,
-    has_network: bool,
+    has_namespaces: bool,
+    cut_obstacle: Option<&str>,
     has_power: bool,
 ) -> (Vec<Kind>, Vec<String>) {
     let (mut possible, mut left_out) = (Vec::new(), Vec::new());
     for kind in kinds {
         let why = match kind {
-            kind if kind.is_partition() && !has_network => Some("it needs root"),
-            Kind::DiskFull if !has_network => Some("it needs root"),
+            kind if kind.is_partition() => cut_obstacle,
+            Kind::DiskFull if !has_namespaces => Some(namespaces::NEEDED),
             kind if kind.needs_power_layer() && !has_power => {
                 Some("the power-cut layer is missing; build it: `cargo build --release -p powercut-shim`")
             }
@@ -99,12 +100,18 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
         binary.display()
     );
     let library = power::library(args.powercut.as_ref())?;
-    let (kinds, mut left_out) =
-        possible_kinds(&args.kinds(), abilities, layout.network_of.is_some(), library.is_some());
+    let cut_obstacle = network::obstacle(layout);
+    let (kinds, mut left_out) = possible_kinds(
+        &args.kinds(),
+        abilities,
+        layout.network_of.is_some(),
+        cut_obstacle.as_deref(),
+        library.is_some(),
+    );
     ensure!(!kinds.is_empty(), "none of the wanted faults is possible here: {}", left_out.join("; "));
     status.print(&format!("seed {seed}; again: {}", args.repeat(seed)));
     if layout.network_of.is_none() {
-        status.print("without root all nodes use loopback, and faults of the network are left out");
+        status.print("without root or `ip` all nodes use loopback, and faults of the network are left out");
     }
     if abilities.bugs && args.bug.is_none() {
         status.print("the binary has deliberate bugs, but none is turned on");

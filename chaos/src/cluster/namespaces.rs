@@ -6,6 +6,9 @@
 use crate::shell::run;
 use std::path::{Path, PathBuf};
 
+/// The reason why a run without namespaces leaves a fault out.
+pub const NEEDED: &str = "it needs root and the command `ip` of iproute2";
+
 const PREFIX: &str = "hwchaos-";
 /// Prefix of a run's folder, whose name also ends in the process's number.
 const FOLDER: &str = "highwater-chaos-";
@@ -32,6 +35,11 @@ pub fn journals(folder: &Path) -> PathBuf {
         Some(name) if Path::new(MEMORY).is_dir() => Path::new(MEMORY).join(name),
         _ => folder.join("journals"),
     }
+}
+
+/// Whether this process is root and has the program that makes namespaces.
+pub fn are_possible() -> bool {
+    rustix::process::geteuid().is_root() && run("ip -V").is_ok()
 }
 
 pub fn make(pid: u32, nodes: u16) -> anyhow::Result<()> {

@@ -67,6 +67,14 @@ fn address(layout: &Layout, end: End) -> String {
     }
 }
 
+/// Returns the reason why this machine cannot cut links, if it cannot.
+pub fn obstacle(layout: &Layout) -> Option<String> {
+    let Some(pid) = layout.network_of else { return Some(namespaces::NEEDED.to_string()) };
+    let inside = format!("ip netns exec {} iptables -w", namespaces::of_node(pid, 1));
+    let tried = run(&format!("{inside} -A INPUT -s {HUB} -j DROP")).and_then(|_| run(&format!("{inside} -F")));
+    tried.err().map(|error| format!("it needs iptables; install it ({error:#})"))
+}
+
 /// Puts exactly these cuts into force.
 pub fn apply(layout: &Layout, cuts: &Cuts) -> anyhow::Result<()> {
     let Some(pid) = layout.network_of else { return Ok(()) };

@@ -16,6 +16,8 @@ pub struct Nodes {
     pub layout: Layout,
     launch: Launch,
     nodes: Vec<Node>,
+    /// Whether links may be cut now. Healing needs iptables only then.
+    has_cuts: bool,
 }
 
 impl Nodes {
@@ -32,7 +34,7 @@ impl Nodes {
             }
             layout.write_config(id, &launch.configs)?;
         }
-        let mut nodes = Nodes { nodes: layout.ids().map(Node::new).collect(), layout, launch };
+        let mut nodes = Nodes { nodes: layout.ids().map(Node::new).collect(), layout, launch, has_cuts: false };
         for id in nodes.layout.ids() {
             nodes.start_node(id)?;
         }
@@ -51,7 +53,7 @@ impl Nodes {
     }
 
     pub fn start_node(&mut self, id: NodeId) -> anyhow::Result<()> {
-        let Nodes { layout, launch, nodes } = self;
+        let Nodes { layout, launch, nodes, .. } = self;
         let node = &mut nodes[usize::from(id) - 1];
         if node.is_started() { Ok(()) } else { node.start(layout, launch) }
     }
@@ -82,8 +84,13 @@ impl Nodes {
         Ok(self.node(id).ended_within(deadline)? == Some(false))
     }
 
-    pub fn cut(&self, cuts: &Cuts) -> anyhow::Result<()> {
-        network::apply(&self.layout, cuts)
+    pub fn cut(&mut self, cuts: &Cuts) -> anyhow::Result<()> {
+        if self.has_cuts || !cuts.is_empty() {
+            self.has_cuts = true;
+            network::apply(&self.layout, cuts)?;
+            self.has_cuts = !cuts.is_empty();
+        }
+        Ok(())
     }
 
     /// Undoes every fault: restores links, frees disks, and resumes or starts nodes.
