@@ -6,9 +6,11 @@ ARG BINARY_STAGE=build
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock build.rs ./
+COPY .cargo .cargo
 COPY proto proto
 COPY src src
 COPY benches benches
+COPY tests/main.rs tests/
 # Members of the workspace: cargo wants to see them, and builds nothing of them.
 COPY chaos chaos
 COPY fuzz fuzz

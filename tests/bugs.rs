@@ -1,15 +1,11 @@
 //! Tests the deliberate bugs of `--features chaos-bugs`: a binary with bugs says so, and the tests notice them.
-#![cfg(feature = "chaos-bugs")]
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, read_all};
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::{HIGHWATER, run};
 use powercut::Policy;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use support::load::{Load, read_all};
-use support::powered::{PowerCutCluster, Under};
-use support::{HIGHWATER, run};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 

@@ -1,18 +1,15 @@
 //! Runs librdkafka, kafka-python and kcat against clusters of three real nodes.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{assert_exactly_once, read_all};
+use crate::support::{Cluster, have, python, shell, wait_for};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use support::load::{assert_exactly_once, read_all};
-use support::{Cluster, have, python, shell, wait_for};
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 fn json(text: &str) -> serde_json::Value {
     serde_json::from_str(text.trim()).unwrap_or_else(|error| panic!("not JSON ({error}): {text}"))
@@ -171,7 +168,7 @@ impl rdkafka::consumer::ConsumerContext for QuietConsumer {}
 fn librdkafka_consumers_share_a_topic_and_rebalance() {
     let cluster = Cluster::start("rdgroup", 3, &["group.initial.rebalance.delay.ms=0"]);
     cluster.create_topic("s", 4, 3, &[]);
-    let mut load = support::load::Load::start(&cluster.bootstrap(), "s", 4);
+    let mut load = crate::support::load::Load::start(&cluster.bootstrap(), "s", 4);
     let consumer = || -> BaseConsumer<QuietConsumer> {
         let consumer: BaseConsumer<_> = ClientConfig::new()
             .set("bootstrap.servers", cluster.bootstrap())

@@ -1,8 +1,8 @@
 //! Compaction on real nodes: the configs that steer it, the offsets topic, and the repair of a compacted replica.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::read_all;
+use crate::support::metrics::sum;
+use crate::support::{Cluster, HIGHWATER, run, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -13,9 +13,6 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
-use support::load::read_all;
-use support::metrics::sum;
-use support::{Cluster, HIGHWATER, run, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const OFTEN: &str = "log.cleaner.backoff.ms=50";

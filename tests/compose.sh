@@ -11,7 +11,7 @@ export HIGHWATER_TAG=test COMPOSE_PROJECT_NAME=highwater-test
 # An outgoing connection could take the default ports of node 3 whenever that node is down.
 export NODE_3_KAFKA_PORT=19192 NODE_3_ADMIN_PORT=19194
 engine=
-compose() { docker-compose -f "$root/deploy/docker-compose.yml" "$@"; }
+compose() { docker-compose -f "$work/context/deploy/docker-compose.yml" "$@"; }
 finish() {
   status=$?
   [ $status = 0 ] || compose logs --tail 30 || true
@@ -38,8 +38,10 @@ if ! docker image inspect debian:bookworm-slim >/dev/null 2>&1; then
   debootstrap --variant=minbase bookworm "$work/base" >"$work/debootstrap.log" 2>&1 || { tail -20 "$work/debootstrap.log"; exit 1; }
   tar -C "$work/base" -c . | docker import - debian:bookworm-slim >/dev/null
 fi
-mkdir -p "$root/target/release"
-[ "$highwater" -ef "$root/target/release/highwater" ] || cp "$highwater" "$root/target/release/highwater"
+# The image is built from a copy, so that a debug binary never lies where a release is expected.
+mkdir -p "$work/context/target/release"
+cp -r "$root/deploy" "$root/.dockerignore" "$work/context"
+cp "$highwater" "$work/context/target/release/highwater"
 
 bootstrap=localhost:19092,localhost:29092,localhost:$NODE_3_KAFKA_PORT
 compose build --quiet

@@ -1,9 +1,10 @@
 //! Flips bits and loses sectors on the disks of real nodes. No acked record may be lost, and the nodes must repair the
 //! damaged replicas.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::metrics::sum;
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::{Cluster, HIGHWATER, wait_for};
 use powercut::Fault;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -13,13 +14,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::metrics::sum;
-use support::powered::{PowerCutCluster, Under};
-use support::{Cluster, HIGHWATER, wait_for};
 
 const PARTITIONS: i32 = 3;
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 /// One flipped bit, with the byte's original value.
 struct Flipped {

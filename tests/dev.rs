@@ -1,17 +1,14 @@
 //! Uses `highwater dev` as a person does: starts, kills, pauses and stops nodes, and makes mistakes.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::ports::Ports;
+use crate::support::{Cluster, HIGHWATER, run, wait_for};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use support::ports::Ports;
-use support::{Cluster, HIGHWATER, run, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-fn assert_fails_with(finished: &support::Finished, words: &[&str]) {
+fn assert_fails_with(finished: &crate::support::Finished, words: &[&str]) {
     let text = finished.stderr() + &finished.stdout();
     assert!(!finished.ok(), "{} should fail", finished.command);
     for word in words {
@@ -25,7 +22,7 @@ fn is_running(pid: u32) -> bool {
 
 #[test]
 fn a_node_is_killed_paused_and_started_again_with_its_data() {
-    let cluster = Cluster::start("dev-verbs", 3, &[]);
+    let cluster = Cluster::start_for_failover("dev-verbs", 3, &[]);
     for file in ["pid", "log", "highwater.toml", "data"] {
         assert!(cluster.node_dir(2).join(file).exists(), "node-2/{file}");
     }

@@ -1,8 +1,8 @@
 //! Runs real nodes on disks that fail, are full or are slow.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::{have, wait_for};
 use powercut::Fault;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -16,9 +16,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
-use support::load::{Load, assert_exactly_once, read_all};
-use support::powered::{PowerCutCluster, Under};
-use support::{have, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 

@@ -1,13 +1,10 @@
 //! Kills, pauses and restarts nodes under load. Every acked record must be read back exactly once.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::{Cluster, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::{Cluster, wait_for};
 
 const PARTITIONS: i32 = 6;
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -47,7 +44,7 @@ fn controller(cluster: &Cluster) -> u16 {
 
 #[test]
 fn leaders_killed_one_after_another_under_load_lose_and_duplicate_nothing() {
-    let cluster = Cluster::start("leaders", 3, &[]);
+    let cluster = Cluster::start_for_failover("leaders", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -70,7 +67,7 @@ fn leaders_killed_one_after_another_under_load_lose_and_duplicate_nothing() {
 
 #[test]
 fn the_controller_killed_under_load_loses_nothing_and_another_takes_over() {
-    let cluster = Cluster::start("controller", 3, &[]);
+    let cluster = Cluster::start_for_failover("controller", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -103,7 +100,7 @@ fn is_fenced(cluster: &Cluster, asked: u16, node: u16) -> Option<bool> {
 
 #[test]
 fn a_paused_node_that_wakes_calls_no_election() {
-    let cluster = Cluster::start("paused", 3, &[]);
+    let cluster = Cluster::start_for_failover("paused", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -133,7 +130,7 @@ fn a_paused_node_that_wakes_calls_no_election() {
 
 #[test]
 fn all_three_killed_at_once_come_back_with_everything_acked() {
-    let cluster = Cluster::start("all", 3, &[]);
+    let cluster = Cluster::start_for_failover("all", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -152,7 +149,7 @@ fn all_three_killed_at_once_come_back_with_everything_acked() {
 
 #[test]
 fn a_clean_restart_of_all_keeps_topics_and_records() {
-    let cluster = Cluster::start("restart", 3, &[]);
+    let cluster = Cluster::start_for_failover("restart", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -174,14 +171,14 @@ fn has_ended(pid: u32) -> bool {
 
 #[test]
 fn a_rolling_restart_under_load_shows_a_default_client_no_error() {
-    let cluster = Cluster::start("rolling", 3, &[]);
+    let cluster = Cluster::start_for_failover("rolling", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start_with_defaults(&cluster.bootstrap(), "t", PARTITIONS);
     load.wait_acked(500, DEADLINE);
     for node in 1..=3 {
         let pid = cluster.pid(node).expect("the node runs");
-        support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
+        crate::support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
         wait_for("the node stops", DEADLINE, || has_ended(pid).then_some(()));
         load.wait_acked(200, DEADLINE);
         cluster.start_node(node);
@@ -195,7 +192,7 @@ fn a_rolling_restart_under_load_shows_a_default_client_no_error() {
 
 #[test]
 fn a_node_that_nobody_answers_stops_all_the_same() {
-    let cluster = Cluster::start("unanswered", 3, &[]);
+    let cluster = Cluster::start_for_failover("unanswered", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
@@ -204,7 +201,7 @@ fn a_node_that_nobody_answers_stops_all_the_same() {
     cluster.dev(&["pause", "2"]).assert_ok("pause");
     cluster.dev(&["pause", "3"]).assert_ok("pause");
     let pid = cluster.pid(1).expect("the node runs");
-    support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
+    crate::support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
     wait_for("the node stops by itself", DEADLINE, || has_ended(pid).then_some(()));
     cluster.dev(&["resume", "2"]).assert_ok("resume");
     cluster.dev(&["resume", "3"]).assert_ok("resume");
@@ -217,7 +214,7 @@ fn a_node_that_nobody_answers_stops_all_the_same() {
 
 #[test]
 fn a_wiped_node_is_refilled_and_nothing_is_lost() {
-    let cluster = Cluster::start("wiped", 3, &[]);
+    let cluster = Cluster::start_for_failover("wiped", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     wait_in_sync(&cluster, "t");
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);

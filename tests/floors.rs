@@ -1,6 +1,5 @@
 //! Checks that imports go only downward. A room may name only itself and rooms on lower floors in `crate::…` paths.
 //! Inside a room, no files import each other in a circle.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

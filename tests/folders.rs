@@ -1,8 +1,8 @@
 //! Runs real nodes with several log folders: moves, failed, lost and full disks, and deleted topics.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::{metrics, wait_for};
 use highwater::wire::client::call_once;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -14,9 +14,6 @@ use powercut::{Fault, Policy};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::powered::{PowerCutCluster, Under};
-use support::{metrics, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";

@@ -1,15 +1,12 @@
 //! Tests `highwater txn` and the metrics of transactions on three real nodes, whose logs hold hanging transactions.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::{Cluster, metrics, wait_for};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use std::time::Duration;
-use support::{Cluster, metrics, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const NODES: [u16; 3] = [1, 2, 3];
@@ -71,7 +68,7 @@ fn committed(cluster: &Cluster, partition: i32) -> Vec<String> {
     values
 }
 
-fn txn(cluster: &Cluster, node: u16, words: &str) -> support::Finished {
+fn txn(cluster: &Cluster, node: u16, words: &str) -> crate::support::Finished {
     cluster.cli(node, &["txn"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
 }
 

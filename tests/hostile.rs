@@ -1,9 +1,7 @@
 //! Sends malformed requests to a node. It must answer with an error or close the connection, keep running, and not use
 //! more and more memory.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::{Cluster, wait_for};
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater::records::batch::BatchHeader;
 use highwater::records::batch::{HEADER_BYTES, compute_crc};
@@ -14,7 +12,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use support::{Cluster, wait_for};
 
 const FRAMES: usize = 100_000;
 
@@ -251,7 +248,8 @@ fn resident_kib(pid: u32) -> u64 {
 fn assert_serves(cluster: &Cluster) {
     let answer = cluster.cli(1, &["topic", "list"]);
     answer.assert_ok("the node still answers");
-    let listed = support::run(support::HIGHWATER, &["topic", "describe", "t", "--admin", &cluster.admin(1)]);
+    let listed =
+        crate::support::run(crate::support::HIGHWATER, &["topic", "describe", "t", "--admin", &cluster.admin(1)]);
     listed.assert_ok("the topic is still there");
 }
 

@@ -1,11 +1,8 @@
 //! Scrapes `/metrics` from real nodes, as Prometheus does, while a node is killed and returns.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::metrics::{get, scrape, sum};
+use crate::support::{Cluster, wait_for};
 use std::time::Duration;
-use support::metrics::{get, scrape, sum};
-use support::{Cluster, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -1,9 +1,8 @@
 //! Moves replicas, and drains and removes brokers, under load and while nodes are killed. Every acked record must be
 //! read back exactly once.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::{Cluster, HIGHWATER, have, python, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::Value;
@@ -12,8 +11,6 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use support::load::{Load, assert_exactly_once, read_all};
-use support::{Cluster, HIGHWATER, have, python, wait_for};
 
 const PARTITIONS: i32 = 4;
 const BIG: i32 = 20_000;

@@ -1,8 +1,6 @@
 //! Tests committed offsets and lag on three real nodes: how they are listed, measured, reset, deleted and expired.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::{Cluster, have, python, wait_for};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext};
@@ -13,7 +11,6 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use support::{Cluster, have, python, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const LAG_EVERY: &str = "highwater.group.lag.interval.ms=500";

@@ -1,12 +1,11 @@
 //! Cuts the power of real nodes. Acknowledged records and metadata must survive.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-#[path = "powercut/log_store.rs"]
 mod log_store;
-#[path = "powercut/many_logs.rs"]
 mod many_logs;
-mod support;
 
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::wait_for;
 use powercut::Policy;
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +13,6 @@ use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::powered::{PowerCutCluster, Under};
-use support::wait_for;
 
 const DEADLINE: Duration = Duration::from_secs(90);
 

@@ -1,12 +1,9 @@
 //! Adds, removes and replaces controllers under load, as an operator does.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::{Cluster, Finished, wait_for};
 use serde_json::Value;
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::{Cluster, Finished, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -1,8 +1,7 @@
 //! Tests racks on real nodes: replicas are spread over racks, and consumers read from a replica in their own (KIP-392).
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::{Cluster, wait_for};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
@@ -11,8 +10,6 @@ use rdkafka::statistics::Statistics;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::load::{Load, assert_exactly_once, read_all};
-use support::{Cluster, wait_for};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";

@@ -1,26 +1,19 @@
 //! Checks that the present build keeps the interfaces of every released version, and opens its data.
 //!
 //! `tests/released/VERSION/` records the interfaces of a release. After a release, write its folder from the release's
-//! commit: `RELEASED=VERSION cargo test --test released kept`. Write `values.txt` by hand.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
+//! commit: `RELEASED=VERSION cargo test --test integration -- _is_kept _are_kept`. Write `values.txt` by hand.
 
-#[path = "released/cluster.rs"]
 mod cluster;
-#[path = "released/format_two.rs"]
 mod format_two;
-#[path = "released/layout.rs"]
 mod layout;
-#[path = "released/story.rs"]
 mod story;
-mod support;
-#[path = "released/surface.rs"]
 mod surface;
 
+use crate::support::{HIGHWATER, run};
 use cluster::{FixedNodes, Format};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use support::{HIGHWATER, run};
 
 /// Returns the folder of each released version, the oldest first.
 fn released() -> Vec<PathBuf> {
@@ -199,7 +192,7 @@ fn the_data_of_each_release_opens() {
 }
 
 /// Writes the data folder of a release with that release's own binary:
-/// `RELEASED=VERSION RELEASED_BINARY=FILE cargo test --test released write_the_data -- --ignored`.
+/// `RELEASED=VERSION RELEASED_BINARY=FILE cargo test --test integration write_the_data -- --ignored`.
 #[test]
 #[ignore = "run by hand, once for each release"]
 fn write_the_data_of_a_release() {

@@ -1,8 +1,6 @@
 //! Sends single requests to the transaction coordinator of a real node: every version, and those that no client sends.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
-mod support;
-
+use crate::support::{Cluster, wait_for};
 use highwater::ids::LeaderEpoch;
 use highwater::wire::client::{ClientError, Connection, call_once};
 use highwater::wire::error_code::ErrorCode;
@@ -13,7 +11,6 @@ use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, Wri
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::time::Duration;
-use support::{Cluster, wait_for};
 use tokio::runtime::{Builder, Runtime};
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -188,7 +185,7 @@ fn a_compacted_state_log_is_loaded_after_a_kill() {
     assert_eq!(client.add(3, producer, &[0, 1]), [ErrorCode::None; 2]);
     wait_for("a compaction", DEADLINE, || {
         client.init(5, "b", TIMEOUT_MS).unwrap();
-        support::metrics::sum(&cluster, &[1], "highwater_compactions_total").filter(|passes| *passes >= 3.0)
+        crate::support::metrics::sum(&cluster, &[1], "highwater_compactions_total").filter(|passes| *passes >= 3.0)
     });
     let before = ["a", "b"].map(|id| client.describe(id));
     cluster.kill(1);

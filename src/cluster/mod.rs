@@ -18,7 +18,7 @@
 mod admission;
 mod agreement;
 pub mod channel;
-mod confirmation;
+pub mod confirmation;
 pub mod formation;
 mod handover;
 pub mod joining;

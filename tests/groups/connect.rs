@@ -1,13 +1,13 @@
 //! Runs Kafka Connect in distributed mode. It copies the lines of a file into a topic, and from there into another
 //! file. A restarted worker finds its configs and offsets in topics that were compacted.
 
-use super::support::connect::{EXACTLY_ONCE, GROUP, Worker};
-use super::support::leaders::{coordinator, transaction_coordinator, wait_in_sync};
-use super::support::load::read_all;
-use super::support::process::Process;
-use super::support::programs;
-use super::support::{Cluster, wait_for};
 use super::topics::{EAGER_COMPACTION, wait_compacted, wait_in_transaction};
+use crate::support::connect::{EXACTLY_ONCE, GROUP, Worker};
+use crate::support::leaders::{coordinator, transaction_coordinator, wait_in_sync};
+use crate::support::load::read_all;
+use crate::support::process::Process;
+use crate::support::programs;
+use crate::support::{Cluster, wait_for};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;

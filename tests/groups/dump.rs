@@ -1,7 +1,7 @@
 //! Kafka's own DumpLogSegments reads the files of our logs, and `highwater log dump` prints the same about them.
 
-use super::support::programs;
-use super::support::{Finished, HIGHWATER, run};
+use crate::support::programs;
+use crate::support::{Finished, HIGHWATER, run};
 use highwater::config::broker::BrokerConfigs;
 use highwater::ids::*;
 use highwater::log::config::LogConfig;

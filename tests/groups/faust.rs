@@ -1,9 +1,9 @@
 //! Runs a Faust application, whose table must recover from a changelog that has lost segments to compaction.
 
-use super::support::leaders::wait_in_sync;
-use super::support::process::Process;
-use super::support::{Cluster, programs, wait_for};
 use super::topics::{EAGER_COMPACTION, wait_compacted};
+use crate::support::leaders::wait_in_sync;
+use crate::support::process::Process;
+use crate::support::{Cluster, programs, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};

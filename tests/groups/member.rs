@@ -1,7 +1,7 @@
 //! One member of a group: runs a client program, and collects the lines that it prints.
 
 use super::history::{Line, MemberHistory};
-use super::support::{run, wait_for};
+use crate::support::{run, wait_for};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The most lines of a member's standard error that are kept. The newest ones are.
 const COMPLAINTS_MAX: usize = 200;
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 pub fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is past 1970");

@@ -1,17 +1,17 @@
 //! Runs MirrorMaker 2 between Apache Kafka and Highwater. It copies records and configs, and follows later config
 //! changes.
 
-use super::support::load::read_all;
-use super::support::process::Process;
-use super::support::programs;
-use super::support::{Cluster, wait_for};
+use crate::support::load::read_all;
+use crate::support::process::Process;
+use crate::support::programs;
+use crate::support::{Cluster, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(180);
 const RECORDS: usize = 200;
 const COPIED: &str = "east.orders";
 

@@ -1,9 +1,9 @@
 //! Runs a program that keeps schemas in a compacted topic, in the way of a schema registry.
 
-use super::support::leaders::wait_in_sync;
-use super::support::process::Process;
-use super::support::{Cluster, programs, wait_for};
 use super::topics::{EAGER_COMPACTION, wait_compacted};
+use crate::support::leaders::wait_in_sync;
+use crate::support::process::Process;
+use crate::support::{Cluster, programs, wait_for};
 use serde_json::{Value, json};
 use std::time::Duration;
 

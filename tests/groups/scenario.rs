@@ -4,9 +4,9 @@
 use super::checker::{self, End, Report};
 use super::history::{History, Line};
 use super::member::Member;
-use super::support::leaders::{coordinator, partition_for_key, wait_in_sync};
-use super::support::load::Load;
-use super::support::{Cluster, wait_for};
+use crate::support::leaders::{coordinator, partition_for_key, wait_in_sync};
+use crate::support::load::Load;
+use crate::support::{Cluster, wait_for};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use std::time::{Duration, Instant};

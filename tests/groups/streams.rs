@@ -1,11 +1,11 @@
 //! Runs a Kafka Streams application that counts words. Its state is kept only in the changelog topic.
 
-use super::support::leaders::{coordinator, wait_in_sync};
-use super::support::load::read_all;
-use super::support::process::Process;
-use super::support::programs;
-use super::support::{Cluster, wait_for};
 use super::topics::{EAGER_COMPACTION, wait_compacted, wait_in_transaction};
+use crate::support::leaders::{coordinator, wait_in_sync};
+use crate::support::load::read_all;
+use crate::support::process::Process;
+use crate::support::programs;
+use crate::support::{Cluster, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;

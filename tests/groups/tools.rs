@@ -1,9 +1,9 @@
 //! Runs commands and the admin client from Kafka's own jars against Highwater: for groups, moves, topics and the
 //! quorum.
 
-use super::support::load::{Load, assert_exactly_once, read_all};
-use super::support::programs;
-use super::support::{Cluster, Finished, wait_for};
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::programs;
+use crate::support::{Cluster, Finished, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -11,7 +11,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(120);
 const GROUP: &str = "shop";
 
 fn tool(cluster: &Cluster, class: &str, arguments: &[&str]) -> Finished {

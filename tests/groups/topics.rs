@@ -1,7 +1,7 @@
 //! Waits for states of an application's topics, as a consumer sees them.
 
-use super::support::load::read_all;
-use super::support::{Cluster, wait_for};
+use crate::support::load::read_all;
+use crate::support::{Cluster, wait_for};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use std::collections::BTreeMap;

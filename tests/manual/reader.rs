@@ -14,7 +14,7 @@ use tempfile::{NamedTempFile, TempDir};
 const DEADLINE: Duration = Duration::from_secs(180);
 const SHOWN_LINES: usize = 25;
 
-/// A folder in which `highwater dev` and `target/release/highwater` work as the manual says. Dropping it kills the
+/// A folder in which `highwater dev` and `target/debug/highwater` work as the manual says. Dropping it kills the
 /// nodes and removes the folder.
 pub struct Reader {
     folder: TempDir,
@@ -24,18 +24,19 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(nodes: u16) -> Reader {
+    /// Prepares a cluster with these broker configs, and starts nothing.
+    pub fn new(nodes: u16, configs: serde_json::Value) -> Reader {
         let reader = Reader {
             folder: tempfile::tempdir().expect("a folder"),
             ports: Ports::reserve(),
             nodes,
             until: Instant::now() + DEADLINE,
         };
-        let release = reader.folder.path().join("target/release");
-        fs::create_dir_all(&release).expect("a folder");
-        std::os::unix::fs::symlink(HIGHWATER, release.join("highwater")).expect("a link");
+        let debug = reader.folder.path().join("target/debug");
+        fs::create_dir_all(&debug).expect("a folder");
+        std::os::unix::fs::symlink(HIGHWATER, debug.join("highwater")).expect("a link");
         // A cluster keeps the ports of its folder, so the commands of the manual need no `--port`.
-        let settings = serde_json::json!({ "nodes": nodes, "port": reader.ports.first, "set": {} });
+        let settings = serde_json::json!({ "nodes": nodes, "port": reader.ports.first, "set": configs });
         fs::create_dir(reader.cluster()).expect("a folder");
         fs::write(reader.cluster().join("cluster.json"), settings.to_string()).expect("written");
         reader

@@ -93,7 +93,7 @@ impl Disk {
     /// durable entry, and whether the plan was completed.
     fn run(&self, plan: &str, end_at: Option<usize>) -> (Option<u64>, bool) {
         let mut writer = Process::new(std::env::current_exe().expect("a program"));
-        writer.args(["log_store::writer", "--exact", "--ignored", "--nocapture"]);
+        writer.args(["powercut::log_store::writer", "--exact", "--ignored", "--nocapture"]);
         writer.envs(powercut::environment(&self.shim, &self.journal, &self.root));
         writer.envs(end_at.map(|moment| (powercut::END_AT_VARIABLE, moment.to_string())));
         let done = writer

@@ -1,10 +1,10 @@
 //! Cuts the power of a node with so many logs that they share their syncs.
 
-use super::support::load::{Load, assert_exactly_once, read_all};
-use super::support::metrics::get;
-use super::support::powered::{PowerCutCluster, Under};
-use super::support::wait_for;
 use super::{DEADLINE, comes_up};
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::metrics::get;
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::wait_for;
 use powercut::{Fault, Policy};
 
 /// The topics are in page-cache mode, so only the start or the stop syncs their records.

@@ -1,6 +1,6 @@
 //! A cluster of three nodes at fixed addresses. Nodes store each other's addresses in their data, which is kept in git.
 
-use crate::support::{Finished, run, wait_for};
+use crate::support::{Finished, LONG_SESSION_MS, run, wait_for};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -93,6 +93,7 @@ impl FixedNodes {
         text.push_str(
             "[kafka]\n\"offsets.retention.minutes\" = 2147483647\n\"group.initial.rebalance.delay.ms\" = 0\n",
         );
+        text.push_str(&format!("\"broker.session.timeout.ms\" = {LONG_SESSION_MS}\n"));
         if self.format >= Format::Two {
             text.push_str(FORMAT_TWO_CONFIGS);
         }

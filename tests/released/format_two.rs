@@ -1,7 +1,7 @@
 //! The data that format 2 added: compacted logs, transactions, users, ACLs, quotas, two log directories and the journal.
 
-use crate::cluster::{DEADLINE, FixedNodes};
-use crate::story::{call, create, records, records_with};
+use super::cluster::{DEADLINE, FixedNodes};
+use super::story::{call, create, records, records_with};
 use crate::support::{shell, wait_for};
 use highwater::metadata::access::credential::ScramMechanism;
 use highwater::records::batch::BatchHeader;

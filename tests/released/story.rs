@@ -1,6 +1,6 @@
 //! Creates some of everything in a cluster, and describes its whole state as lines that can be compared.
 
-use crate::cluster::{DEADLINE, FixedNodes, Format};
+use super::cluster::{DEADLINE, FixedNodes, Format};
 use crate::support::wait_for;
 use highwater::wire::client::Connection;
 use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};

@@ -1,6 +1,6 @@
 //! Lists the interfaces of the present build, as lines "name = meaning" that can be compared with those of a release.
 
-use crate::layout::trace;
+use super::layout::trace;
 use clap::{ArgAction, CommandFactory};
 use highwater::config::definition::{Definition, Kind};
 use highwater::config::node::NodeConfig;

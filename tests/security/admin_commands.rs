@@ -1,6 +1,6 @@
 //! Runs the command line with a file of client settings.
 
-use crate::fixture::DEADLINE;
+use crate::security::fixture::DEADLINE;
 use crate::support::process::Process;
 use crate::support::{Finished, HIGHWATER, wait_for};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The admin port: roles, tokens, the audit log, and calls between nodes.
 
-use crate::admin_commands::Shell;
-use crate::fixture::*;
+use crate::security::admin_commands::Shell;
+use crate::security::fixture::*;
 use crate::support::*;
 use serde_json::{Value, json};
 

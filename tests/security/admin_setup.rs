@@ -1,7 +1,7 @@
 //! `security init`, `dev --secure`, and the commands for users and ACLs.
 
-use crate::admin_commands::Shell;
-use crate::fixture::*;
+use crate::security::admin_commands::Shell;
+use crate::security::fixture::*;
 use crate::support::ports::Ports;
 use crate::support::*;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, DescribeDelegationTokenRequest};

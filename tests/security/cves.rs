@@ -1,13 +1,16 @@
 //! Gives a node the kinds of input that broke other brokers. docs/security.md lists the vulnerability behind each test.
 
-use crate::fixture::*;
+use crate::security::fixture::*;
+use crate::support::run;
 use bytes::Bytes;
 use highwater::records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 use highwater::records::compression::Compression;
+use highwater::security::sasl::keys;
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::*;
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The inputs here announce a gigabyte or more.
@@ -151,15 +154,62 @@ fn a_config_request_cannot_make_a_node_read_a_file() {
     }
 }
 
-/// Reads the source, because a test cannot measure differences of nanoseconds on a shared machine.
+/// A shared machine hides differences of nanoseconds. So the test watches which memory a comparison reads.
 #[test]
-fn secrets_are_compared_by_a_constant_time_function() {
+fn the_comparison_of_secrets_reads_on_after_the_first_difference() {
+    // The allocator takes blocks of this size from the kernel, which maps each page only at its first use.
+    let [mut guess, secret] = [(); 2].map(|()| vec![0_u8; 64 << 20]);
+    guess[0] = 1;
+    let last_byte = secret.last().expect("not empty");
+    assert!(std::hint::black_box(&guess) != std::hint::black_box(&secret));
+    assert!(!is_mapped(last_byte), "an ordinary comparison stops at the first difference");
+    assert!(!keys::are_equal(&guess, &secret));
+    assert!(is_mapped(last_byte), "the comparison of secrets stopped early");
+}
+
+/// Whether the page of this byte has been used.
+fn is_mapped(byte: &u8) -> bool {
+    let page_bytes: usize = run("getconf", &["PAGESIZE"]).stdout().trim().parse().expect("a number");
+    let (page, mut entry) = (std::ptr::from_ref(byte).addr() / page_bytes, [0; 8]);
+    let pages = std::fs::File::open("/proc/self/pagemap").expect("the kernel shows the pages");
+    pages.read_exact_at(&mut entry, page as u64 * 8).expect("an entry");
+    u64::from_ne_bytes(entry) >> 63 == 1
+}
+
+#[test]
+fn a_nearly_right_secret_gets_the_same_response_as_any_wrong_one() {
+    let mut nodes = Nodes::new("cve-guesses", 1);
+    nodes.set("delegation.token.secret.key", "a key only for tests");
+    nodes.set("connection.failed.authentication.delay.ms", "0");
+    nodes.listener("sasl", "SASL_PLAINTEXT").users(&["alice"]).start();
+    let mut alice = nodes.login(1, "sasl", "alice");
+    let log_in = |guess: &[u8]| nodes.connect(1, "sasl").login_plain("alice", &String::from_utf8_lossy(guess));
+    let refusal = log_in(b"wrong").expect_err("a wrong password");
+    for guess in near_misses(password("alice").as_bytes()) {
+        assert_eq!(log_in(&guess).as_ref().err(), Some(&refusal), "{guess:?}");
+    }
+
+    let token = alice.call(2, &CreateDelegationTokenRequest::default());
+    let mut renew = |hmac: Vec<u8>| alice.call(2, &RenewDelegationTokenRequest::default().with_hmac(hmac.into()));
+    let refusal = renew(b"wrong".to_vec());
+    assert_eq!((refusal.error_code, renew(token.hmac.to_vec()).error_code), (DelegationTokenNotFound.code(), 0));
+    near_misses(&token.hmac).for_each(|guess| assert_eq!(renew(guess), refusal));
+}
+
+/// Returns the secret with each single byte changed, without its last byte, and with one more.
+fn near_misses(secret: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let changed = (0..secret.len()).map(|at| [&secret[..at], &[secret[at] ^ 1], &secret[at + 1..]].concat());
+    changed.chain([secret[..secret.len() - 1].to_vec(), [secret, b"x"].concat()])
+}
+
+/// The tests above cannot see which comparison a node uses for a secret of a few bytes.
+#[test]
+fn each_check_of_a_secret_calls_that_comparison() {
     for (file, function, comparison) in [
-        ("src/security/sasl/keys.rs", "are_equal", "constant_time::verify_slices_are_equal("),
         ("src/security/sasl/keys.rs", "matches_password", "are_equal("),
         ("src/security/sasl/scram.rs", "verify", "keys::are_equal("),
         ("src/security/sasl/tokens.rs", "find", "keys::are_equal("),
-        ("src/admin/gate/tokens.rs", "find", "constant_time::verify_slices_are_equal("),
+        ("src/admin/gate/tokens.rs", "find", "keys::are_equal("),
     ] {
         let source = source(file);
         let body = source.split("fn ").find(|item| item.split(['(', '<']).next() == Some(function));

@@ -1,7 +1,7 @@
 //! Limits of connections and of single requests.
 
-use crate::fixture::*;
-use crate::quota_requests::set_quota;
+use crate::security::fixture::*;
+use crate::security::quota_requests::set_quota;
 use crate::support::wait_for;
 use highwater::records::builder::BatchBuilder;
 use highwater::records::compression::Compression;

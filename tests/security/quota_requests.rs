@@ -1,6 +1,6 @@
 //! DescribeClientQuotas and AlterClientQuotas, and helpers with which other tests set quotas.
 
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use highwater::wire::error_code::ErrorCode;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};

@@ -1,7 +1,7 @@
 //! Throttle times in answers, and muted connections.
 
-use crate::fixture::*;
-use crate::quota_requests::{PRODUCER_RATE, set_quota};
+use crate::security::fixture::*;
+use crate::security::quota_requests::{PRODUCER_RATE, set_quota};
 use crate::support::wait_for;
 use highwater::wire::error_code::ErrorCode;
 use kafka_protocol::messages::*;

@@ -1,5 +1,4 @@
 //! Starts a real cluster for a test with `highwater dev`, and runs commands against it as a user would.
-#![allow(dead_code, reason = "each test binary uses its own part of this")]
 
 pub mod connect;
 pub mod leaders;
@@ -17,7 +16,13 @@ use std::time::{Duration, Instant};
 
 pub const HIGHWATER: &str = env!("CARGO_BIN_EXE_highwater");
 
+/// The broker session of tests that are not about failover, so that a stalled machine gets no broker fenced. A killed
+/// broker is still fenced at once.
+pub const LONG_SESSION_MS: &str = "9000";
+
 /// Waits until `condition` returns a value. Fails at the deadline, with `what` as the name of the awaited state.
+///
+/// The pauses grow with the wait, because many conditions start a process and would slow down the awaited work.
 pub fn wait_for<T>(what: &str, deadline: Duration, mut condition: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
@@ -25,7 +30,7 @@ pub fn wait_for<T>(what: &str, deadline: Duration, mut condition: impl FnMut() -
             return value;
         }
         assert!(start.elapsed() < deadline, "not within {deadline:?}: {what}");
-        std::thread::park_timeout(Duration::from_millis(20));
+        std::thread::park_timeout((start.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(250)));
     }
 }
 
@@ -62,12 +67,23 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Starts a cluster with long broker sessions.
     pub fn start(name: &str, nodes: u16, sets: &[&str]) -> Cluster {
         Cluster::start_in(name, nodes, sets, &[])
     }
 
+    /// Starts a cluster with the default broker sessions, in which a paused node is fenced soon.
+    pub fn start_for_failover(name: &str, nodes: u16, sets: &[&str]) -> Cluster {
+        Cluster::launch(name, nodes, sets, &[])
+    }
+
     /// Starts a cluster whose nodes are in these racks in turn.
     pub fn start_in(name: &str, nodes: u16, sets: &[&str], racks: &[&str]) -> Cluster {
+        let session = format!("broker.session.timeout.ms={LONG_SESSION_MS}");
+        Cluster::launch(name, nodes, &[&[session.as_str()], sets].concat(), racks)
+    }
+
+    fn launch(name: &str, nodes: u16, sets: &[&str], racks: &[&str]) -> Cluster {
         let cluster = Cluster::reserve(name, nodes);
         let (count, port) = (nodes.to_string(), cluster.port.to_string());
         let mut arguments = vec!["dev", "--nodes", &count, "--port", &port, "--detach"];
@@ -84,9 +100,9 @@ impl Cluster {
 
     /// Reserves a folder and ports for a cluster, and starts nothing.
     pub fn reserve(name: &str, nodes: u16) -> Cluster {
-        let dir = std::env::temp_dir().join(format!("highwater-test-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
         let ports = Ports::reserve();
+        let dir = std::env::temp_dir().join(format!("highwater-test-{name}-{}-{}", std::process::id(), ports.first));
+        let _ = std::fs::remove_dir_all(&dir);
         Cluster { port: ports.first, dir, nodes, ports }
     }
 

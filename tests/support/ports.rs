@@ -5,12 +5,16 @@
 //! ports, even from several clones of the repository.
 #![allow(dead_code, clippy::disallowed_methods, reason = "shared by tests, which stand outside the platform seam")]
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
+use std::sync::atomic::{AtomicU32, Ordering};
+use tokio::net::TcpSocket;
 
 const FIRST: u16 = 20_000;
 /// A block has room for ten nodes, whose first ports are ten apart.
 const SIZE: u16 = 100;
 const COUNT: u16 = 127;
+/// The block with the ports that deploy/docker-compose.yml gives to its second node.
+const COMPOSE_BLOCK: u16 = 29_000;
 
 /// A block of a hundred ports. No other test uses them until this is dropped.
 #[derive(Debug)]
@@ -22,15 +26,18 @@ pub struct Ports {
 impl Ports {
     pub fn reserve() -> Ports {
         // Do not always begin with the first block, because nodes of an earlier test may still be ending there.
-        let start = u16::try_from(std::process::id() % u32::from(COUNT)).unwrap_or(0);
-        let mut blocks = (start..COUNT).chain(0..start).map(|number| FIRST + number * SIZE);
-        blocks.find_map(Ports::take).expect("one of 127 blocks of ports from 20000 on is free")
+        static RESERVED: AtomicU32 = AtomicU32::new(0);
+        let turn = std::process::id() + RESERVED.fetch_add(1, Ordering::Relaxed);
+        let start = u16::try_from(turn % u32::from(COUNT)).unwrap_or(0);
+        let blocks = (start..COUNT).chain(0..start).map(|number| FIRST + number * SIZE);
+        let mut blocks = blocks.filter(|first| *first != COMPOSE_BLOCK);
+        blocks.find_map(Ports::take).expect("one of the blocks of ports from 20000 on is free")
     }
 
     fn take(first: u16) -> Option<Ports> {
-        let held = listen(first + SIZE - 1)?;
+        let held = TcpListener::bind((Ipv4Addr::LOCALHOST, first + SIZE - 1)).ok()?;
         // Nodes that an earlier test left behind may still use ports of the block.
-        let is_free = (first..first + SIZE - 1).all(|port| listen(port).is_some());
+        let is_free = (first..first + SIZE - 1).all(can_bind);
         is_free.then_some(Ports { first, _held: held })
     }
 
@@ -40,6 +47,9 @@ impl Ports {
     }
 }
 
-fn listen(port: u16) -> Option<TcpListener> {
-    TcpListener::bind(("127.0.0.1", port)).ok()
+/// Binds a port without listening. A process that another test is just starting holds a copy of the socket for a
+/// moment, and a listening copy would keep a node from its port.
+fn can_bind(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).and_then(|()| socket.bind((Ipv4Addr::LOCALHOST, port).into())).is_ok()
 }

@@ -1,6 +1,6 @@
 //! A cluster whose nodes run under the power-cut layer, so that a test can cut their power or make their disks fail.
 
-use super::{Cluster, HIGHWATER, wait_for};
+use super::{Cluster, HIGHWATER, LONG_SESSION_MS, wait_for};
 use powercut::{Fault, Policy};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -42,8 +43,9 @@ impl PowerCutCluster {
         let cluster = Cluster::reserve(name, nodes);
         let memory = Path::new("/dev/shm");
         let journals = if memory.is_dir() { memory } else { cluster.dir.as_path() };
-        let journals = journals.join(format!("highwater-powercut-{name}-{}", std::process::id()));
-        let shim = powercut::build_shim().expect("the shim builds");
+        let journals = journals.join(format!("highwater-powercut-{name}-{}-{}", std::process::id(), cluster.port));
+        static SHIM: OnceLock<PathBuf> = OnceLock::new();
+        let shim = SHIM.get_or_init(|| powercut::build_shim().expect("the shim builds")).clone();
         let powered = PowerCutCluster {
             shim,
             journals,
@@ -60,10 +62,9 @@ impl PowerCutCluster {
         powered
     }
 
-    /// Keeps leaders where they are, for tests that put a fault on a leader. A busy machine then gets no broker fenced,
-    /// and no leadership goes back to its preferred replica. Call it before the nodes start.
+    /// Keeps leaders where they are, for tests that put a fault on a leader. No leadership then goes back to its
+    /// preferred replica. Call it before the nodes start.
     pub fn keep_leaders(&mut self) {
-        self.environment.push(("HIGHWATER_KAFKA_BROKER_SESSION_TIMEOUT_MS", "9000"));
         self.environment.push(("HIGHWATER_KAFKA_AUTO_LEADER_REBALANCE_ENABLE", "false"));
     }
 
@@ -93,7 +94,7 @@ impl PowerCutCluster {
         for (port, name) in (port..).zip(listeners) {
             text.push_str(&format!("[{name}]\nbind = \"127.0.0.1:{port}\"\nadvertised = \"127.0.0.1:{port}\"\n"));
         }
-        text
+        text + &format!("[kafka]\n\"broker.session.timeout.ms\" = {LONG_SESSION_MS}\n")
     }
 
     pub fn start(&mut self, node: u16, under: Under) {

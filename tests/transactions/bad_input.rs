@@ -1,13 +1,13 @@
 //! Sends requests that are wrong or late. Each must get Apache Kafka's error code, and must store nothing.
 //!
-//! `KAFKA=127.0.0.1:9092 cargo test --test transactions apache_kafka -- --ignored` checks the expected codes against a
+//! `KAFKA=127.0.0.1:9092 cargo test --test integration apache_kafka -- --ignored` checks the expected codes against a
 //! running Apache Kafka.
 
 use super::librdkafka::{COMMITTED, UNCOMMITTED, assert_reads, stable_offset};
 use super::raw_producer::Protocol::{self, New, Old};
 use super::raw_producer::{Answer, RawProducer};
-use super::support::Cluster;
 use super::wire::{Recipient, Wire, exchange};
+use crate::support::Cluster;
 use bytes::Bytes;
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::WriteTxnMarkersRequest;

@@ -1,6 +1,6 @@
 //! Writes and reads with librdkafka, within the test's own process.
 
-use super::support::wait_for;
+use crate::support::wait_for;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::KafkaError;

@@ -2,8 +2,8 @@
 
 use super::librdkafka::stable_offset;
 use super::raw_producer::{Protocol, RawProducer};
-use super::support::Cluster;
 use super::wire::{Recipient, Wire};
+use crate::support::Cluster;
 use kafka_protocol::ResponseError::{OffsetMetadataTooLarge, UnknownTopicOrPartition};
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,

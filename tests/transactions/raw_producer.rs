@@ -1,8 +1,8 @@
 //! A transactional producer that sends each request as it is told, right or wrong.
 
 use super::librdkafka::DEADLINE;
-use super::support::wait_for;
 use super::wire::{Recipient, Wire};
+use crate::support::wait_for;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;

@@ -1,8 +1,8 @@
 //! Checks that `read_committed` consumers wait for open transactions, on followers too, and never wait for ever.
 
 use super::librdkafka::*;
-use super::support::leaders::{partitions, transaction_coordinator, wait_in_sync};
-use super::support::{Cluster, wait_for};
+use crate::support::leaders::{partitions, transaction_coordinator, wait_in_sync};
+use crate::support::{Cluster, wait_for};
 use rdkafka::ClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::producer::Producer;

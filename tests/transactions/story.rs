@@ -11,9 +11,9 @@
 //! | `read LAST` | answers the committed values of out-0, up to this one |
 
 use super::librdkafka::{COMMITTED, DEADLINE, UNCOMMITTED, assert_reads, plain_producer, send, stable_offset};
-use super::support::leaders::{coordinator, partitions, transaction_coordinator, wait_in_sync};
-use super::support::process::Process;
-use super::support::{Cluster, programs, wait_for};
+use crate::support::leaders::{coordinator, partitions, transaction_coordinator, wait_in_sync};
+use crate::support::process::Process;
+use crate::support::{Cluster, programs, wait_for};
 use rdkafka::topic_partition_list::Offset;
 use std::process::Command;
 
@@ -94,16 +94,6 @@ fn java_with_the_classic_protocol() {
 }
 
 #[test]
-fn java_with_the_consumer_protocol() {
-    play("java-consumer", "consumer", || programs::java("Transactor"));
-}
-
-#[test]
-fn librdkafka_with_the_classic_protocol() {
-    play("rd-classic", "classic", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
-}
-
-#[test]
 fn librdkafka_with_the_consumer_protocol() {
     play("rd-consumer", "consumer", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
 }
@@ -127,7 +117,7 @@ fn sarama() {
 #[test]
 fn requests_that_waited_in_a_paused_node_do_not_touch_the_next_transaction() {
     let Some(mut command) = programs::java("Transactor") else { return };
-    let cluster = Cluster::start("transactions-paused", 3, CONFIGS);
+    let cluster = Cluster::start_for_failover("transactions-paused", 3, CONFIGS);
     cluster.create_topic("out", PARTITIONS, 3, &[]);
     command.args([&cluster.bootstrap(), "paused", "classic"]);
     let mut program = Process::start("java", command, cluster.dir.join("java.log"));
@@ -150,5 +140,22 @@ fn requests_that_waited_in_a_paused_node_do_not_touch_the_next_transaction() {
     for partition in 0..PARTITIONS {
         assert_reads(&cluster.bootstrap(), ("out", partition), COMMITTED, "first fourth");
         assert_reads(&cluster.bootstrap(), ("out", partition), UNCOMMITTED, "first second third fourth");
+    }
+}
+
+/// The same stories with other protocols or clients.
+mod variants {
+    use super::*;
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn java_with_the_consumer_protocol() {
+        play("java-consumer", "consumer", || programs::java("Transactor"));
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn librdkafka_with_the_classic_protocol() {
+        play("rd-classic", "classic", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
     }
 }

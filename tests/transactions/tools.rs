@@ -1,7 +1,7 @@
 //! Looks at transactions with Kafka's admin client, its command `kafka-transactions`, and its formatter of the log.
 
 use super::librdkafka::*;
-use super::support::{Cluster, Finished, programs};
+use crate::support::{Cluster, Finished, programs};
 use rdkafka::producer::Producer;
 
 /// Runs a Java class, and returns its output. `arguments` are separated by spaces.

@@ -1,7 +1,7 @@
 //! Sends single requests to the broker that is responsible for them.
 
 use super::librdkafka::DEADLINE;
-use super::support::wait_for;
+use crate::support::wait_for;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::*;

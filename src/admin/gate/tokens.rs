@@ -4,8 +4,9 @@
 
 use super::role::Role;
 use crate::platform::disk::{self, PathKind};
+use crate::security::sasl::keys;
 use arc_swap::ArcSwap;
-use aws_lc_rs::{constant_time, digest};
+use aws_lc_rs::digest;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -55,7 +56,7 @@ impl Tokens {
         let hash = hash(token);
         let mut found = None;
         for stored in &self.stored {
-            if constant_time::verify_slices_are_equal(stored.hash.as_bytes(), hash.as_bytes()).is_ok() {
+            if keys::are_equal(stored.hash.as_bytes(), hash.as_bytes()) {
                 found = Some(stored);
             }
         }

@@ -99,7 +99,7 @@ pub(super) fn salt_from(secret: &[u8], subject: &[u8]) -> Vec<u8> {
 }
 
 /// Compares secrets in a time that does not depend on their content.
-pub(super) fn are_equal(left: &[u8], right: &[u8]) -> bool {
+pub fn are_equal(left: &[u8], right: &[u8]) -> bool {
     constant_time::verify_slices_are_equal(left, right).is_ok()
 }
 

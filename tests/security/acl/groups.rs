@@ -2,7 +2,7 @@
 
 use super::requests::*;
 use super::stage::*;
-use crate::fixture::{Connection, DEADLINE, text};
+use crate::security::fixture::{Connection, DEADLINE, text};
 use crate::support::wait_for;
 use highwater::metadata::access::acl::Operation::*;
 use highwater::metadata::access::acl::ResourceType::{Cluster, Group, Topic};

@@ -2,8 +2,9 @@
 
 use super::requests::*;
 use super::stage::*;
-use crate::fixture::{Connection, DEADLINE, Nodes, text};
+use crate::security::fixture::{Connection, DEADLINE, Nodes, text};
 use crate::support::{shell, wait_for};
+use highwater::cluster::confirmation::CONFIRMATION_WAIT;
 use highwater::metadata::access::acl::Operation::*;
 use highwater::metadata::access::acl::ResourceType::Topic;
 use highwater::metadata::access::acl::{PatternType, Permission};
@@ -11,6 +12,7 @@ use kafka_protocol::ResponseError::{InvalidRequest, PolicyViolation, SecurityDis
 use kafka_protocol::messages::*;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Instant;
 
 fn create(connection: &mut Connection, acls: Vec<create_acls_request::AclCreation>) -> CreateAclsResponse {
     connection.call(3, &CreateAclsRequest::default().with_creations(acls))
@@ -64,34 +66,31 @@ fn a_new_acl_holds_on_every_broker_once_it_is_answered() {
     let mut nodes = Nodes::new("acl-everywhere", 3);
     nodes.acls().set("super.users", "User:ANONYMOUS").set("broker.session.timeout.ms", "60000").start();
     let [mut first, mut second, mut third] = [1, 2, 3].map(|node| nodes.connect(node, "plain"));
-    let warnings = || {
-        Vec::from_iter(
-            nodes.log(1).lines().filter(|line| line.contains("has not confirmed a change")).map(String::from),
-        )
+    let request = |count: usize| {
+        let acl = grant(&(Read, Topic, NAME)).with_resource_name(format!("topic-{count}").into());
+        CreateAclsRequest::default().with_creations(vec![acl])
     };
-    let mut add = |topic: String| {
-        let acl = grant(&(Read, Topic, NAME)).with_resource_name(topic.into());
-        assert_eq!(errors(&create(&mut first, vec![acl])), [0; 0]);
-    };
+    let listed = |broker: &mut Connection| broker.call(3, &describe_acls()).resources.len();
     wait_for("node 1 knows all brokers", DEADLINE, || {
-        (nodes.connect(1, "plain").call(12, &metadata(&[])).brokers.len() == 3).then_some(())
+        (first.call(12, &metadata(&[])).brokers.len() == 3).then_some(())
     });
     for count in 1..=30 {
-        let warned = warnings().len();
-        add(format!("topic-{count}"));
-        let listed = [&mut second, &mut third].map(|other| other.call(3, &describe_acls()).resources.len());
-        assert!(listed == [count; 2] || warnings().len() > warned, "nodes 2 and 3 list {listed:?} of {count} ACLs");
+        assert_eq!(errors(&first.call(3, &request(count))), [0; 0]);
+        assert_eq!([listed(&mut second), listed(&mut third)], [count; 2], "the ACLs of nodes 2 and 3");
     }
-    let warned = warnings().len();
-    assert!(warned < 10, "only a stalled machine may keep a broker from confirming: {:?}", warnings());
 
-    let pid = nodes.pid(3).to_string();
+    // A broker that cannot confirm holds the response back for the whole wait, and the warning names it.
+    let (pid, begun) = (nodes.pid(3).to_string(), Instant::now());
     shell("kill -STOP $1", &[&pid]).assert_ok("a pause");
-    add("while-paused".to_string());
+    assert_eq!(errors(&first.call(3, &request(31))), [0; 0]);
+    assert!(begun.elapsed() >= CONFIRMATION_WAIT, "the response did not wait for node 3");
+    assert_eq!(listed(&mut second), 31);
     wait_for("node 1 warns of the paused broker", DEADLINE, || {
-        warnings().into_iter().skip(warned).find(|line| line.contains("broker=3"))
+        let is_warning = |line: &str| line.contains("has not confirmed a change") && line.contains("broker=3");
+        nodes.log(1).lines().any(is_warning).then_some(())
     });
     shell("kill -CONT $1", &[&pid]).assert_ok("the end of the pause");
+    wait_for("node 3 catches up", DEADLINE, || (listed(&mut third) == 31).then_some(()));
 }
 
 #[test]

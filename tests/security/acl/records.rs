@@ -2,7 +2,7 @@
 
 use super::requests::*;
 use super::stage::*;
-use crate::fixture::{DEADLINE, batch, fetch_request, produce_request, text};
+use crate::security::fixture::{DEADLINE, batch, fetch_request, produce_request, text};
 use crate::support::wait_for;
 use highwater::ids::{ProducerEpoch, ProducerId};
 use highwater::metadata::access::acl::Operation::*;

@@ -1,6 +1,6 @@
 //! Requests that several tests send. Their topic, group and transactional id are all named [`NAME`].
 
-use crate::fixture::text;
+use crate::security::fixture::text;
 use kafka_protocol::messages::*;
 
 pub const NAME: &str = "orders";

@@ -2,7 +2,7 @@
 
 use super::requests::*;
 use super::stage::{CLUSTER, Right, grant};
-use crate::fixture::{self, Connection, batch, text};
+use crate::security::fixture::{self, Connection, batch, text};
 use highwater::metadata::access::acl::Operation::{self, *};
 use highwater::metadata::access::acl::ResourceType;
 use kafka_protocol::messages::*;

@@ -1,7 +1,7 @@
 //! One node with ACLs, its super user, and a user whose rights the test sets.
 
 use super::requests::{all_acls, find_coordinator, metadata, offset_fetch};
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use highwater::metadata::access::acl::{Operation, PatternType, Permission, ResourceType};
 use kafka_protocol::messages::create_acls_request::AclCreation;

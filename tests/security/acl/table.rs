@@ -3,7 +3,7 @@
 use super::requests::*;
 use super::rows::{self, Row};
 use super::stage::*;
-use crate::fixture::{Connection, DEADLINE, batch, fetch_request, produce_request};
+use crate::security::fixture::{Connection, DEADLINE, batch, fetch_request, produce_request};
 use crate::support::wait_for;
 use highwater::kafka::versions::{self, *};
 use highwater::metadata::access::acl::Operation::*;

@@ -2,7 +2,7 @@
 
 use super::requests::*;
 use super::stage::*;
-use crate::fixture::{batch, produce_request, text};
+use crate::security::fixture::{batch, produce_request, text};
 use highwater::metadata::access::acl::Operation::*;
 use highwater::metadata::access::acl::ResourceType::{Cluster, Topic};
 use kafka_protocol::messages::*;

@@ -4,7 +4,7 @@
 
 use super::program::Library;
 use super::settings::Login;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::process::Process;
 use crate::support::{metrics, shell, wait_for};
 use base64::Engine;

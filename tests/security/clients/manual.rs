@@ -2,7 +2,7 @@
 //! settings files and the ACLs that those commands made, and nothing more.
 
 use super::program::Library;
-use crate::fixture::DEADLINE;
+use crate::security::fixture::DEADLINE;
 use crate::support::connect::{EXACTLY_ONCE, Worker};
 use crate::support::process::Process;
 use crate::support::{Cluster, HIGHWATER, have, programs, shell, wait_for};

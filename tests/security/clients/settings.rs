@@ -1,7 +1,7 @@
 //! Writes the settings of one login in the format of each client library.
 
 use super::program::Library;
-use crate::fixture::{Nodes, Pem};
+use crate::security::fixture::{Nodes, Pem};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Login<'a> {

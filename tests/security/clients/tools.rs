@@ -2,7 +2,7 @@
 
 use super::program::Library;
 use super::settings::Login;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::process::Process;
 use crate::support::{programs, wait_for};
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;

@@ -1,7 +1,7 @@
 //! OAUTHBEARER, and the issuer's keys.
 
 use super::steps::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use highwater::security::sasl::client::Login;
 use jsonwebtoken::{EncodingKey, Header};

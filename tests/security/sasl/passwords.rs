@@ -1,7 +1,7 @@
 //! PLAIN, SCRAM, and the requests that manage users.
 
 use super::steps::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use highwater::metadata::access::credential::ScramMechanism::{Sha256, Sha512};
 use highwater::security::sasl::client::Login;

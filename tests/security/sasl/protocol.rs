@@ -1,7 +1,7 @@
 //! The order, size and deadline of login requests, and re-authentication.
 
 use super::steps::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use kafka_protocol::messages::*;
 

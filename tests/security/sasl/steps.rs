@@ -1,6 +1,6 @@
 //! Steps that the tests of logins share.
 
-use crate::fixture::*;
+use crate::security::fixture::*;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use highwater::metadata::access::credential::ScramMechanism::Sha256;
 use highwater::security::sasl::client::{self, Login, LoginError};

@@ -2,7 +2,7 @@
 
 use super::passwords::{alter, upsertion};
 use super::steps::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use highwater::metadata::access::acl::{Operation, ResourceType};

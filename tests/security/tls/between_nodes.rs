@@ -1,7 +1,7 @@
 //! Mutual TLS on the cluster port and the replica listener.
 
 use super::helpers::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::wait_for;
 use highwater::metadata::raft::proto::{RaftMessage, raft_client::RaftClient};

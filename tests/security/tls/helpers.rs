@@ -1,6 +1,6 @@
 //! Questions that several TLS tests ask of a cluster.
 
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use std::io::{Read, Write};

@@ -1,7 +1,7 @@
 //! TLS on Kafka listeners.
 
 use super::helpers::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::{have, shell, wait_for};
 use highwater::metadata::access::acl::{Operation, ResourceType};
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;

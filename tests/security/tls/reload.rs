@@ -1,7 +1,7 @@
 //! Certificates, keys and CAs change while a node runs.
 
 use super::helpers::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::wait_for;
 use std::fs;
 

@@ -1,7 +1,7 @@
 //! Follows "Securing a running cluster" of `docs/operations.md`, while producers write.
 
 use super::helpers::*;
-use crate::fixture::*;
+use crate::security::fixture::*;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::{HIGHWATER, shell, wait_for};
 use highwater::platform::tls::connector::Connector;

@@ -6,7 +6,6 @@
 //! tools      Kafka's admin client and its transactions command
 //! bad_input  requests that no correct client sends, written with raw_producer and wire
 //! ```
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
 mod bad_input;
 mod librdkafka;
@@ -14,7 +13,5 @@ mod offset_versions;
 mod raw_producer;
 mod readers;
 mod story;
-#[path = "../support/mod.rs"]
-mod support;
 mod tools;
 mod wire;

@@ -2,18 +2,15 @@
 //!
 //! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of `docs/operations.md` that no test can
 //! run has the mark `<!-- cannot run: REASON -->`.
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
 mod reader;
-#[path = "../support/mod.rs"]
-mod support;
 
+use crate::support::{LONG_SESSION_MS, have};
 use highwater::kafka::versions;
 use kafka_protocol::messages::ApiKey;
 use reader::Reader;
 use std::fmt::Write;
 use std::time::Instant;
-use support::have;
 
 /// A block of commands in a page.
 struct Block<'a> {
@@ -101,7 +98,7 @@ fn the_commands_of_the_operations_page_work_as_they_stand() {
     let checked: Vec<_> = ["start"].into_iter().chain(OPERATIONS.map(|(name, _)| name)).collect();
     assert_eq!(names, checked, "(page, test): each block that runs has a check in {}", file!());
 
-    let reader = Reader::new(4);
+    let reader = Reader::new(4, serde_json::json!({ "broker.session.timeout.ms": LONG_SESSION_MS }));
     reader.run(&run[0].commands);
     reader.run("highwater topic create orders --partitions 6; seq 100 | highwater produce orders");
     for (block, (name, check)) in run[1..].iter().zip(OPERATIONS) {
@@ -136,9 +133,9 @@ fn the_quick_start_of_the_readme_works_as_it_stands() {
         let block = blocks.iter().find(|block| block.mark == mark);
         block.unwrap_or_else(|| panic!("README.md has no commands below <!-- {mark} -->")).commands.as_str()
     };
-    let reader = Reader::new(3);
+    let reader = Reader::new(3, serde_json::json!({}));
     // Cargo has built the program already.
-    let demo = reader.start(&find("runs: quick start").replace("cargo run --release --", "highwater"));
+    let demo = reader.start(&find("runs: quick start").replace("cargo run --", "highwater"));
     demo.wait_for("the demo consumes records", |output| busy_seconds(output) > 0);
 
     let second = reader.start(find("runs: kill a node"));
@@ -162,7 +159,7 @@ fn the_quick_start_of_the_readme_works_as_it_stands() {
     });
 }
 
-/// `GOLDEN=write cargo test --test manual versions` writes the table anew.
+/// `GOLDEN=write cargo test --test integration table_of_versions` writes the table anew.
 #[test]
 fn the_table_of_versions_is_current() {
     const BEGIN: &str = "<!-- versions -->\n";
@@ -186,7 +183,7 @@ fn the_table_of_versions_is_current() {
     assert!(
         table == current,
         "docs/compatibility.md differs from the versions that brokers serve.\nOnly in the page:\n{}\n\
-         Missing there:\n{}\nGOLDEN=write cargo test --test manual versions writes the table anew.",
+         Missing there:\n{}\nGOLDEN=write cargo test --test integration table_of_versions writes the table anew.",
         only_in(table, &current),
         only_in(&current, table)
     );

@@ -4,7 +4,6 @@
 //! tests/clients/* (member programs) ─ lines ─→ member ─→ history ─→ checker (no I/O) ─→ findings
 //!                                                ↑ scenario: starts, stops and kills members and brokers
 //! ```
-#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
 mod checker;
 #[cfg(test)]
@@ -18,13 +17,11 @@ mod mirror;
 mod registry;
 mod scenario;
 mod streams;
-#[path = "../support/mod.rs"]
-mod support;
 mod tools;
 mod topics;
 
+use crate::support::programs;
 use std::process::Command;
-use support::programs;
 
 type Scenario = fn(&str, scenario::Start<'_>, &str);
 
@@ -63,23 +60,8 @@ fn kafka_python_by_range() {
 }
 
 #[test]
-fn librdkafka_by_range() {
-    play(scenario::play, "rd-range", librdkafka, "range");
-}
-
-#[test]
 fn librdkafka_cooperative() {
     play(scenario::play, "rd-cooperative", librdkafka, "cooperative");
-}
-
-#[test]
-fn librdkafka_by_the_consumer_protocol() {
-    play(scenario::play, "rd-consumer", librdkafka, "consumer");
-}
-
-#[test]
-fn java_cooperative() {
-    play(scenario::play, "java-cooperative", java, "cooperative");
 }
 
 #[test]
@@ -93,26 +75,52 @@ fn franz_go_cooperative() {
 }
 
 #[test]
-fn franz_go_by_the_consumer_protocol() {
-    play(scenario::play, "go-consumer", franz_go, "consumer");
-}
-
-#[test]
 fn a_librdkafka_member_that_hangs_does_no_harm_when_it_wakes() {
     play(scenario::play_hung, "rd-hung", librdkafka, "cooperative");
 }
 
 #[test]
-fn a_java_member_that_hangs_does_no_harm_when_it_wakes_by_the_consumer_protocol() {
-    play(scenario::play_hung, "java-hung", java, "consumer");
-}
-
-#[test]
-fn a_librdkafka_group_changes_to_the_consumer_protocol_and_back() {
-    play(scenario::play_migration, "rd-migration", librdkafka, "cooperative");
-}
-
-#[test]
 fn a_java_group_changes_to_the_consumer_protocol_and_back() {
     play(scenario::play_migration, "java-migration", java, "cooperative");
+}
+
+/// The same stories with other protocols or clients.
+mod variants {
+    use super::*;
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn librdkafka_by_range() {
+        play(scenario::play, "rd-range", librdkafka, "range");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn librdkafka_by_the_consumer_protocol() {
+        play(scenario::play, "rd-consumer", librdkafka, "consumer");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn java_cooperative() {
+        play(scenario::play, "java-cooperative", java, "cooperative");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn franz_go_by_the_consumer_protocol() {
+        play(scenario::play, "go-consumer", franz_go, "consumer");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn a_java_member_that_hangs_does_no_harm_when_it_wakes_by_the_consumer_protocol() {
+        play(scenario::play_hung, "java-hung", java, "consumer");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn a_librdkafka_group_changes_to_the_consumer_protocol_and_back() {
+        play(scenario::play_migration, "rd-migration", librdkafka, "cooperative");
+    }
 }

@@ -1,0 +1,41 @@
+//! The integration tests. They are one binary, so that `support` is compiled once and all tests can run side by side.
+#![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
+
+#[cfg(feature = "chaos-bugs")]
+mod bugs;
+mod clients;
+mod compaction;
+mod compose;
+mod damage;
+mod dev;
+mod disk;
+mod failover;
+mod floors;
+mod folders;
+mod groups;
+mod hanging;
+mod hostile;
+mod manual;
+mod metrics;
+mod moves;
+mod offsets;
+mod powercut;
+mod quorum;
+mod racks;
+mod released;
+mod security;
+mod support;
+mod transaction_requests;
+mod transactions;
+
+/// Cargo does not look for tests by itself here, so it would silently leave out a file that is missing above.
+#[test]
+fn every_file_of_tests_is_a_module() {
+    let entries = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests")).expect("a directory");
+    for path in entries.map(|entry| entry.expect("an entry").path()) {
+        let name = path.file_stem().expect("a name").to_string_lossy();
+        let is_module = path.extension().is_some_and(|extension| extension == "rs") || path.join("mod.rs").exists();
+        let is_declared = name == "main" || include_str!("main.rs").contains(&format!("\nmod {name};\n"));
+        assert!(is_declared || !is_module, "add `mod {name};` to tests/main.rs");
+    }
+}
