@@ -31,13 +31,16 @@ finish() {
 
 # Cargo compares only the times of files, so it could take the code of another clone for this one's.
 forget_other_clone() {
-  local note=$CARGO_TARGET_DIR/clone
-  [ "$(cat "$note" 2>/dev/null)" = "$PWD" ] || cargo clean --locked --quiet --workspace
-  echo "$PWD" >"$note"
+  local note=$CARGO_TARGET_DIR/clone clone
+  clone="$PWD $(stat -c '%i %W' .)"
+  [ "$(cat "$note" 2>/dev/null)" = "$clone" ] || cargo clean --locked --quiet --workspace
+  echo "$clone" >"$note"
 }
 
 report_failure() {
   local code=$?
+  # No installation or build may go on into the next run.
+  wait
   [ "$code" -eq 0 ] || printf '\n=== FAILED with %s: %s (%s s); logs are in %s\n' "$code" "$now" "$SECONDS" "$logs"
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 /// Break a real cluster while clients use it, then check that they saw nothing wrong.
 ///
-/// As root, each node gets its own network namespace, so that the network between nodes can be cut. Without root all
-/// nodes use loopback, and faults of the network are left out.
+/// As root, each node gets its own network namespace, so that the network between nodes can be cut. Without root or
+/// `ip` all nodes use loopback, and faults of the network are left out. Cuts also need iptables.
 ///
 /// Exit codes: 0 no anomaly (with --bug: the bug was caught), 1 an anomaly (with --bug: the bug was not caught), 2 the
 /// run itself failed.

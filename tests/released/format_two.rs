@@ -165,12 +165,20 @@ fn topics_of(nodes: &FixedNodes, user: &str, mechanism: ScramMechanism) -> BTree
     metadata.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect()
 }
 
-/// Checks that a stored transactional id goes on with a new producer.
+/// Checks that a stored transactional id goes on with a new producer. It is the id whose transaction was open, because
+/// the other one expires a week after the release.
 pub fn check_writes(nodes: &FixedNodes) {
-    let payer = transactional(nodes, "payer");
-    payer.begin_transaction().expect("begun");
-    send(&payer, "payments", "key", "committed-later");
-    payer.commit_transaction(DEADLINE).expect("committed");
+    let describe = || wait_for("the id is known", DEADLINE, || nodes.try_json(&["txn", "describe", "unfinished"]));
+    let stored = wait_for("the open transaction is aborted", DEADLINE, || {
+        Some(describe()).filter(|id| id["state"] == "CompleteAbort")
+    });
+    let producer = transactional(nodes, "unfinished");
+    producer.begin_transaction().expect("begun");
+    send(&producer, "payments", "key", "committed-later");
+    producer.commit_transaction(DEADLINE).expect("committed");
+    let continued = describe();
+    assert_eq!(continued["producer_id"], stored["producer_id"]);
+    assert!(continued["producer_epoch"].as_i64() > stored["producer_epoch"].as_i64(), "{stored}, then {continued}");
     wait_for("the new transaction can be read", DEADLINE, || {
         let mut lines = BTreeSet::new();
         records(nodes, "payments", 0, &mut lines);

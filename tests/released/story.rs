@@ -35,7 +35,7 @@ const FORMAT_TWO_COMMANDS: [&[&str]; 6] = [
     &["user", "list"],
     &["acl", "list"],
     &["txn", "list"],
-    &["txn", "describe", "payer"],
+    &["txn", "describe", "unfinished"],
     &["txn", "find-hanging"],
 ];
 const TOPIC: i8 = 2;

@@ -158,13 +158,14 @@ fn a_config_request_cannot_make_a_node_read_a_file() {
 #[test]
 fn the_comparison_of_secrets_reads_on_after_the_first_difference() {
     // The allocator takes blocks of this size from the kernel, which maps each page only at its first use.
-    let [mut guess, secret] = [(); 2].map(|()| vec![0_u8; 64 << 20]);
+    let [mut guess, secret] = [(); 2].map(|()| vec![0_u8; 256 << 20]);
     guess[0] = 1;
-    let last_byte = secret.last().expect("not empty");
+    // A huge page of a neighbouring block may cover the very end.
+    let late_byte = &secret[250 << 20];
     assert!(std::hint::black_box(&guess) != std::hint::black_box(&secret));
-    assert!(!is_mapped(last_byte), "an ordinary comparison stops at the first difference");
+    assert!(!is_mapped(late_byte), "an ordinary comparison stops at the first difference");
     assert!(!keys::are_equal(&guess, &secret));
-    assert!(is_mapped(last_byte), "the comparison of secrets stopped early");
+    assert!(is_mapped(late_byte), "the comparison of secrets stopped early");
 }
 
 /// Whether the page of this byte has been used.
