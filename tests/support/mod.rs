@@ -173,6 +173,18 @@ impl Cluster {
             arguments.extend(["--config", config]);
         }
         self.cli(1, &arguments).assert_ok("topic create");
+        self.wait_served(name);
+    }
+
+    /// Waits until the leader of each partition has opened its log. A topic's creation is answered before that, and a
+    /// test that writes its own requests does not retry as clients do.
+    pub fn wait_served(&self, topic: &str) {
+        wait_for(&format!("the leaders serve {topic}"), Duration::from_secs(90), || {
+            let described = self.cli(1, &["topic", "describe", topic, "-o", "json"]).stdout();
+            let described: serde_json::Value = serde_json::from_str(&described).ok()?;
+            let mut partitions = described["partitions"].as_array()?.iter();
+            partitions.all(|partition| partition["offsets"]["told_by_leader"] == true).then_some(())
+        });
     }
 }
 

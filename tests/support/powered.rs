@@ -207,6 +207,7 @@ impl PowerCutCluster {
             (created.ok() || created.stderr().contains("exists")).then_some(())
         });
         self.wait_in_sync(name);
+        self.cluster.wait_served(name);
     }
 
     /// Returns (leader, ISR) for each partition, as a client sees them.
