@@ -77,6 +77,7 @@ impl Metrics {
         write_groups(&page, &self.groups.get().map(Coordinator::gauges).unwrap_or_default());
         write_transactions(&page, self.transactions.get());
         crate::quota::counts::write(&page);
+        crate::telemetry::limits::write(&page);
         write_quorum(&page, &self.quorum.status());
         match process::usage() {
             Ok(usage) => write_process(&page, usage),

@@ -282,6 +282,12 @@ pub static QUOTA_THROTTLE_TIME: Metric =
         .by("quota", QUOTAS);
 pub static CONNECTIONS_REFUSED: Metric =
     counter("highwater_connections_refused_total", "connections", "Connections that were refused by a limit.");
+pub static LIMIT_USAGE: Metric =
+    gauge("highwater_limit_usage_ratio", "ratio", "The highest fill level of a limit in the last minute or two.")
+        .of(&["limit"]);
+pub static LIMIT_REFUSALS: Metric =
+    counter("highwater_limit_refusals_total", "refusals", "Times that a limit refused or displaced something.")
+        .of(&["limit"]);
 
 // Logins.
 
@@ -336,7 +342,7 @@ pub static TLS_HANDSHAKE_FAILURES: Metric = counter(
 );
 
 /// All metrics, in the order of `docs/metrics.md`.
-pub static ALL: [&Metric; 71] = [
+pub static ALL: &[&Metric] = &[
     &PARTITIONS_LED,
     &PARTITIONS_UNDER_REPLICATED,
     &PARTITIONS_UNDER_MIN_ISR,
@@ -392,6 +398,8 @@ pub static ALL: [&Metric; 71] = [
     &QUOTA_THROTTLES,
     &QUOTA_THROTTLE_TIME,
     &CONNECTIONS_REFUSED,
+    &LIMIT_USAGE,
+    &LIMIT_REFUSALS,
     &LOGINS,
     &REAUTHENTICATIONS,
     &LOGIN_FAILURES,

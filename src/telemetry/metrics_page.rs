@@ -39,14 +39,14 @@ impl Page {
 
     /// Sets the metric for one value of each open label, in the order of its labels.
     pub fn set_with_labels<const N: usize>(&self, metric: &'static Metric, values: [&str; N], value: u64) {
-        assert_eq!(metric.open.len(), N, "a value for each label of {}", metric.name);
-        let labels = metric
-            .open
-            .iter()
-            .zip(values)
-            .map(|(name, value)| Label::new(*name, value.to_string()))
-            .collect::<Vec<_>>();
-        self.put(metric, Key::from_parts(metric.name, labels), value);
+        self.put(metric, key_with_labels(metric, values), value);
+    }
+
+    /// As [`Page::set_with_labels`], for a gauge that is no whole number.
+    pub fn set_ratio<const N: usize>(&self, metric: &'static Metric, values: [&str; N], ratio: f64) {
+        let metadata = Metadata::new(module_path!(), Level::INFO, None);
+        self.recorder.describe_gauge(KeyName::from_const_str(metric.name), None, metric.help.into());
+        self.recorder.register_gauge(&key_with_labels(metric, values), &metadata).set(ratio);
     }
 
     fn put(&self, metric: &'static Metric, key: Key, value: u64) {
@@ -79,6 +79,12 @@ impl Page {
         }
         page
     }
+}
+
+fn key_with_labels<const N: usize>(metric: &'static Metric, values: [&str; N]) -> Key {
+    assert_eq!(metric.open.len(), N, "a value for each label of {}", metric.name);
+    let labels = metric.open.iter().zip(values).map(|(name, value)| Label::new(*name, value.to_string()));
+    Key::from_parts(metric.name, labels.collect::<Vec<_>>())
 }
 
 #[cfg(test)]

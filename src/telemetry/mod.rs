@@ -2,6 +2,7 @@
 
 pub mod former_names;
 pub mod health;
+pub mod limits;
 pub mod log_levels;
 pub mod metrics;
 pub mod metrics_page;

@@ -1,0 +1,104 @@
+//! The limits that Kafka lacks: how near this node is to each, and how often each has refused.
+//!
+//! The module that enforces a limit owns its config, and reports here.
+
+use super::metrics::{LIMIT_REFUSALS, LIMIT_USAGE};
+use super::metrics_page::Page;
+use crate::platform::clock;
+use parking_lot::Mutex;
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+/// The gauge shows the highest usage of this period and of the one before, so that no scrape misses a peak.
+const PERIOD: Duration = Duration::from_secs(60);
+/// The least time between two log lines of one limit.
+const LOG_EVERY: Duration = Duration::from_secs(10);
+
+pub static TRANSACTIONAL_IDS: Limit = Limit::new("highwater.transaction.state.max.bytes");
+pub static TRANSACTION_PARTITIONS: Limit = Limit::new("highwater.transaction.partitions.max.bytes");
+pub static PARTITION_PRODUCERS: Limit = Limit::new("highwater.partition.producers.max");
+
+static ALL: &[&Limit] = &[&TRANSACTIONAL_IDS, &TRANSACTION_PARTITIONS, &PARTITION_PRODUCERS];
+
+pub struct Limit {
+    /// The config that sets the limit. It is also the value of the label `limit`.
+    config: &'static str,
+    state: Mutex<State>,
+}
+
+struct State {
+    period_began: Option<Instant>,
+    /// The highest usage in the present period and in the one before, from 0 to 1.
+    peaks: [f64; 2],
+    refusals: u64,
+    logged_at: Option<Instant>,
+}
+
+impl Limit {
+    const fn new(config: &'static str) -> Limit {
+        let state = State { period_began: None, peaks: [0.0; 2], refusals: 0, logged_at: None };
+        Limit { config, state: Mutex::new(state) }
+    }
+
+    /// Notes the fill level of one of the things that the limit bounds. A level that lasts must be noted again at least
+    /// once a minute, or before each scrape.
+    pub fn note_usage(&self, used: usize, max: usize) {
+        self.state.lock().note(used as f64 / max.max(1) as f64, clock::now());
+    }
+
+    /// Counts and logs a refusal. `refused` names the object and says what happened to it.
+    pub fn note_refusal(&self, refused: impl Display) {
+        let (mut state, now) = (self.state.lock(), clock::now());
+        state.note(1.0, now);
+        state.refusals += 1;
+        if state.logged_at.is_none_or(|at| now.duration_since(at) >= LOG_EVERY) {
+            state.logged_at = Some(now);
+            let refusals = state.refusals;
+            drop(state);
+            tracing::warn!(refusals, "{refused}; raise {} if this is regular use", self.config);
+        }
+    }
+}
+
+impl State {
+    /// Returns the highest recent usage.
+    fn note(&mut self, usage: f64, now: Instant) -> f64 {
+        let age = now.saturating_duration_since(*self.period_began.get_or_insert(now));
+        if age >= PERIOD {
+            self.peaks = [0.0, if age < 2 * PERIOD { self.peaks[0] } else { 0.0 }];
+            self.period_began = Some(now);
+        }
+        self.peaks[0] = self.peaks[0].max(usage.min(1.0));
+        self.peaks[0].max(self.peaks[1])
+    }
+}
+
+pub fn write(page: &Page) {
+    for limit in ALL {
+        let mut state = limit.state.lock();
+        page.set_ratio(&LIMIT_USAGE, [limit.config], state.note(0.0, clock::now()));
+        page.set_with_labels(&LIMIT_REFUSALS, [limit.config], state.refusals);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peak_is_shown_for_at_least_one_period() {
+        let (limit, start) = (Limit::new("a.limit"), clock::now());
+        let usage_at = |seconds, usage| limit.state.lock().note(usage, start + Duration::from_secs(seconds));
+        assert_eq!([usage_at(0, 0.25), usage_at(59, 7.0), usage_at(119, 0.5)], [0.25, 1.0, 1.0]);
+        assert_eq!([usage_at(180, 0.0), usage_at(400, 0.0)], [0.5, 0.0]);
+    }
+
+    #[test]
+    fn the_documentation_names_every_limit() {
+        for limit in ALL {
+            let name = format!("`{}`", limit.config);
+            assert!(include_str!("../../docs/metrics.md").contains(&name), "{name} in docs/metrics.md");
+            assert!(include_str!("../../docs/configuration.md").contains(&name), "{name} in docs/configuration.md");
+        }
+    }
+}
