@@ -71,8 +71,6 @@ pub enum GroupError {
     FencedProducer,
     #[error("the producer's transaction ended before the offsets were written")]
     TransactionEnded,
-    #[error("the client may not describe this group")]
-    GroupDenied,
     #[error("the client may not describe a topic that it named")]
     TopicDenied,
 }

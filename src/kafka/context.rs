@@ -25,8 +25,8 @@ pub struct Services {
     pub state: KafkaState,
 }
 
-/// The context of one request. Handlers are `async fn name(context: &RequestContext, request: XRequest) -> XResponse`
-/// with kafka-protocol's structs. They set fields by `version`, because encoding fails if the version lacks a field.
+/// The context of one request. Handlers are `async fn name(&RequestContext, Authorized<XRequest>) -> XResponse` with
+/// kafka-protocol's structs. They set fields by `version`, because encoding fails if the version lacks a field.
 #[derive(Clone)]
 pub struct RequestContext {
     pub services: Arc<Services>,

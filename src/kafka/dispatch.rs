@@ -1,13 +1,14 @@
 //! Calls the handler that a request's header asks for, and encodes its answer as a frame.
 
-use super::authorize::verdict::{self, Authorize};
+use super::authorize::produce::AuthorizedProduce;
+use super::authorize::verdict;
 use super::context::RequestContext;
 use super::handlers::{acls, cluster, configs, credentials, fetch, groups, produce, quotas, topics, transactions};
 use super::login::without_sasl;
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::Reply;
 use super::versions::{self, *};
-use crate::wire::codec::{self, Header};
+use crate::wire::codec::{Header, decode_request as decode};
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use std::sync::atomic::Ordering;
@@ -53,7 +54,7 @@ pub fn start(
     Ok(match key {
         PRODUCE => {
             let request = decode::<ProduceRequest>(key, version, body)?;
-            produce::progress::begin(&context, &header, request, progress)
+            produce::progress::begin(&context, &header, AuthorizedProduce::check(&context, request), progress)
         }
         FETCH => {
             let request = decode::<FetchRequest>(key, version, body)?;
@@ -91,7 +92,11 @@ pub fn start(
         ADD_OFFSETS_TO_TXN => later!(AddOffsetsToTxnRequest, transactions::add::offsets),
         END_TXN => {
             let request = decode::<EndTxnRequest>(key, version, body)?;
-            Started::Later(Box::pin(transactions::end::handle(context, header, request)))
+            Started::Later(Box::pin(async move {
+                let ended =
+                    verdict::try_answer(&context, request, |request| transactions::end::handle(&context, request));
+                ended.await.map_or_else(Outcome::Close, |response| Outcome::reply(&header, &response))
+            }))
         }
         OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
         DESCRIBE_ACLS => later!(DescribeAclsRequest, acls::requests::describe),
@@ -155,11 +160,6 @@ pub fn start(
         REMOVE_RAFT_VOTER => later!(RemoveRaftVoterRequest, cluster::quorum::remove),
         other => return Err(CloseReason::UnknownApi(other)),
     })
-}
-
-/// Decodes a request. The bound keeps an API from being served before `authorize/` says which rights it needs.
-fn decode<Q: Authorize>(key: i16, version: i16, body: Bytes) -> Result<Q, codec::CodecError> {
-    codec::decode_request(key, version, body)
 }
 
 /// Answers a request in a version that is not served. A client that opens with a newer ApiVersions than ours learns

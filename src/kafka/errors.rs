@@ -122,7 +122,6 @@ pub fn group(error: &GroupError) -> i16 {
         GroupError::UnreleasedInstance => Code::UnreleasedInstanceId,
         GroupError::UnsupportedAssignor => Code::UnsupportedAssignor,
         GroupError::StaleMemberEpoch => Code::StaleMemberEpoch,
-        GroupError::GroupDenied => Code::GroupAuthorizationFailed,
         GroupError::TopicDenied => Code::TopicAuthorizationFailed,
         GroupError::InvalidRegex => Code::InvalidRegularExpression,
         GroupError::SubscribedToTopic => Code::GroupSubscribedToTopic,

@@ -7,7 +7,7 @@
 //! - `connection` begins requests in order and within bounds, and writes their answers in the same order.
 //! - `login` lets a client of a SASL listener prove its user before any other request.
 //! - `dispatch` decodes a request and calls its handler. `versions` lists the APIs and versions that are served.
-//! - `authorize` checks a request against the ACLs before its handler runs. It asks the `rights` of the client.
+//! - `authorize` checks a request against the ACLs before its handler runs. Its types are the proof of that.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
 //! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
 //! - `throttle` charges requests to their client's quotas.
@@ -33,7 +33,6 @@ mod outcome;
 mod producer_owners;
 mod repeated;
 mod reply;
-mod rights;
 pub mod state;
 mod throttle;
 mod throttle_state;

@@ -23,6 +23,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("kafka::handlers::init_producer_id", "transaction::producer_ids"),
     ("kafka::handlers::quorum", "kafka::handlers::cluster::quorum"),
     ("kafka::handlers::topics", "kafka::handlers::intents"),
+    ("kafka::rights", "kafka::authorize::rights"),
     ("log::damage", "log::known_damage"),
     ("log::partition_log", "log::close"),
     ("log::partition_log", "log::folder::context"),

@@ -1,8 +1,8 @@
-//! The requests that need a right on the cluster.
+//! The requests that need a right on the cluster, or no right at all.
 
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial};
 use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{Alter, Describe};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
@@ -10,6 +10,18 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 };
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::*;
+
+macro_rules! names_no_resource {
+    ($($request:ty),+) => {$(
+        impl Authorize for $request {
+            fn authorize(&mut self, _: &Rights<'_>) -> Verdict<Self::Response> {
+                Verdict::Passed
+            }
+        }
+    )+};
+}
+
+names_no_resource!(ApiVersionsRequest, SaslHandshakeRequest, SaslAuthenticateRequest);
 
 /// Every client may learn the brokers.
 impl Authorize for DescribeClusterRequest {

@@ -1,8 +1,8 @@
 //! The rights to read and change configs.
 
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
 use crate::kafka::handlers::configs::resource::{GROUP, TOPIC};
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::*;

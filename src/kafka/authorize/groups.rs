@@ -1,20 +1,30 @@
 //! The rights to join, see and delete groups.
 
+use super::proof::Scope;
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{Delete, Describe, Read};
+use crate::security::acl::permissions::Permissions;
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::*;
+use std::sync::Arc;
 
 impl Authorize for JoinGroupRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<JoinGroupResponse> {
         Verdict::whole(rights.require(Read, Resource::Group(&self.group_id)), |code| {
             JoinGroupResponse::default().with_error_code(code)
         })
+    }
+}
+
+impl Scope<JoinGroupRequest> {
+    /// Returns the permissions by which a group limits the topics that it assigns to this member.
+    pub fn into_member_permissions(self) -> Option<Arc<Permissions>> {
+        self.permissions
     }
 }
 
@@ -52,6 +62,13 @@ impl Authorize for ConsumerGroupHeartbeatRequest {
         Verdict::whole(checked, |code| {
             ConsumerGroupHeartbeatResponse::default().with_error_code(code).with_error_message(Some(denial()))
         })
+    }
+}
+
+impl Scope<ConsumerGroupHeartbeatRequest> {
+    /// Returns the permissions by which a group limits the pattern of this member.
+    pub fn into_member_permissions(self) -> Option<Arc<Permissions>> {
+        self.permissions
     }
 }
 

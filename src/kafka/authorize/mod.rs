@@ -1,4 +1,4 @@
-//! Checks each request against the client's rights, before its handler sees it.
+//! Checks each request against the ACLs. No other part of this module can ask them.
 //!
 //! ```text
 //! request ─→ Authorize::authorize ─┬→ Refused: the handler never runs ─────────────────────────────┬→ response
@@ -6,16 +6,26 @@
 //!                                  └→ Amended: denied items are taken out ─→ handler ─→ their rows ┘
 //! ```
 //!
-//! `dispatch` decodes only types that implement `Authorize`, so a new API does not compile without a decision. Rights
-//! are checked by name and before any lookup, so a denial never tells whether the resource exists. `elsewhere` lists
-//! the requests that need no right, or whose handlers check them.
+//! Handlers take the types of `proof`, which only this module can make. So a new API does not compile without a rule.
+//! ACLs are checked by name and before any lookup, so a denial never tells whether the resource exists.
+//!
+//! Produce and Fetch wait, and the ACLs may change meanwhile. `produce` checks a request again after each wait, and
+//! `fetch` checks a topic for each read.
 
+mod access;
 mod cluster;
 mod configs;
-mod elsewhere;
+mod coordinators;
+pub mod fetch;
 mod groups;
+mod offset_fetch;
 mod offsets;
 mod partitions;
+pub mod produce;
+pub mod proof;
+mod rights;
+mod tokens;
+mod topic_pages;
 mod topics;
 mod transactions;
 pub mod verdict;

@@ -1,8 +1,9 @@
 //! The rights to commit and delete the offsets of a group.
 
+use super::proof::Scope;
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, name_of_topic, take_denied};
 use crate::kafka::handlers::groups::offset_requests::BY_ID;
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{Delete, Read, Write};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -58,6 +59,13 @@ impl Authorize for TxnOffsetCommitRequest {
             return Verdict::Refused(TxnOffsetCommitResponse::default().with_topics(denied));
         }
         Verdict::amend(move |response: &mut TxnOffsetCommitResponse, _| response.topics.extend(denied))
+    }
+}
+
+impl Scope<TxnOffsetCommitRequest> {
+    /// Whether a coordinator must confirm that the producer id belongs to the transactional id.
+    pub fn needs_owner(&self) -> bool {
+        self.permissions.is_some()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The rights to ask a broker about the logs of partitions, and to shorten them.
 
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

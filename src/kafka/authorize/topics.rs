@@ -1,11 +1,13 @@
 //! The rights to see, create, grow and delete topics.
 
 use super::cluster::limit_operations;
+use super::proof::{Permitted, Scope};
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, name_of_topic, take_denied};
+use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::operations::NOT_ASKED;
 use crate::kafka::names::topic_name;
-use crate::kafka::rights::Rights;
 use crate::metadata::access::acl::Operation::{Alter, Delete, Describe, DescribeConfigs};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -19,7 +21,6 @@ use kafka_protocol::messages::*;
 /// From this version of Metadata on, the name of a topic may be null.
 const WITH_NULL_NAME: i16 = 12;
 
-/// The handler checks the right to create a missing topic.
 impl Authorize for MetadataRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<MetadataResponse> {
         let check = |topic: &MetadataRequestTopic| match &topic.name {
@@ -42,6 +43,15 @@ impl Authorize for MetadataRequest {
             response.topics.extend(denied);
             limit_operations(&mut response.cluster_authorized_operations, rights);
         })
+    }
+}
+
+impl Scope<MetadataRequest> {
+    /// Splits missing topics into those that the client may create, and the others.
+    pub fn creatable(&self, context: &RequestContext, names: Vec<String>) -> (Permitted<Vec<String>>, Vec<String>) {
+        let rights = Rights { context, permissions: self.permissions.clone() };
+        let (allowed, denied) = names.into_iter().partition(|name| rights.may_create_topic(name));
+        (Permitted(allowed), denied)
     }
 }
 
@@ -100,7 +110,14 @@ impl Authorize for DeleteTopicsRequest {
         if rights.may_quietly(Delete, Resource::Cluster) {
             return Verdict::Passed;
         }
+        let image = rights.context.services.quorum.image();
         let by_name = |name: &str| {
+            // Describe is enough to learn that a topic is missing. The handler must not get its name, because the
+            // topic might exist by then.
+            let may_delete = rights.may_quietly(Delete, Resource::Topic(name));
+            if !may_delete && rights.sees_topic(name) && image.topic_by_name(name).is_none() {
+                return Err(Code::UnknownTopicOrPartition);
+            }
             rights.require(Delete, Resource::Topic(name))?;
             rights.require(Describe, Resource::Topic(name))
         };
@@ -112,7 +129,11 @@ impl Authorize for DeleteTopicsRequest {
         let mut denied =
             take_denied(&mut self.topic_names, |name| by_name(name), |name, code| row(Some(name.clone()), code));
         denied.extend(take_denied(&mut self.topics, check, |topic, code| {
-            row(topic.name.clone(), code).with_topic_id(topic.topic_id)
+            let visible_name = || {
+                let name = name_of_topic(rights, topic.topic_id).ok()?;
+                rights.sees_topic(&name).then(|| topic_name(&name))
+            };
+            row(topic.name.clone().or_else(visible_name), code).with_topic_id(topic.topic_id)
         }));
         Verdict::amend(|response: &mut DeleteTopicsResponse, _| response.responses.extend(denied))
     }

@@ -1,16 +1,20 @@
 //! The rights to get a producer id, to run transactions and to see them.
 
+use super::proof::Scope;
+use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
 use crate::group::topic::is_internal;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::transactions::add::FOR_BROKERS;
-use crate::kafka::rights::Rights;
-use crate::metadata::access::acl::Operation::{Describe, IdempotentWrite, Read, Write};
+use crate::metadata::access::acl::Operation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
 use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
 use kafka_protocol::messages::*;
 
 impl Authorize for InitProducerIdRequest {
@@ -63,6 +67,51 @@ impl Authorize for AddOffsetsToTxnRequest {
             .require(Write, Resource::TransactionalId(&self.transactional_id))
             .and_then(|()| rights.require(Read, Resource::Group(&self.group_id)));
         Verdict::whole(checked, |code| AddOffsetsToTxnResponse::default().with_error_code(code))
+    }
+}
+
+impl Authorize for EndTxnRequest {
+    fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<EndTxnResponse> {
+        Verdict::whole(rights.require(Write, Resource::TransactionalId(&self.transactional_id)), |code| {
+            EndTxnResponse::default().with_error_code(code)
+        })
+    }
+}
+
+impl Authorize for WriteTxnMarkersRequest {
+    fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<WriteTxnMarkersResponse> {
+        if rights.may_quietly(ClusterAction, Resource::Cluster) {
+            return Verdict::Passed;
+        }
+        Verdict::whole(rights.require(Alter, Resource::Cluster), |code| {
+            let row = WritableTxnMarkerPartitionResult::default().with_error_code(code);
+            let markers = self.markers.iter().map(|marker| {
+                let topics = marker.topics.iter().map(|topic| {
+                    let rows = topic.partition_indexes.iter().map(|index| row.clone().with_partition_index(*index));
+                    WritableTxnMarkerTopicResult::default()
+                        .with_name(topic.name.clone())
+                        .with_partitions(rows.collect())
+                });
+                WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics.collect())
+            });
+            WriteTxnMarkersResponse::default().with_markers(markers.collect())
+        })
+    }
+}
+
+impl Authorize for ListTransactionsRequest {
+    fn authorize(&mut self, _: &Rights<'_>) -> Verdict<ListTransactionsResponse> {
+        Verdict::amend(|response: &mut ListTransactionsResponse, rights| {
+            let listed = &mut response.transaction_states;
+            listed.retain(|row| rights.may_quietly(Describe, Resource::TransactionalId(&row.transactional_id)));
+        })
+    }
+}
+
+impl Scope<ListTransactionsRequest> {
+    /// Whether the client's pattern may run over this id. Its time would tell something about a hidden one.
+    pub fn sees(&self, transactional_id: &str) -> bool {
+        self.allows(Describe, Resource::TransactionalId(transactional_id))
     }
 }
 

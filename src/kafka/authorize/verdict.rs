@@ -1,10 +1,14 @@
 //! The check of one request, and its outcomes.
 
+use super::proof::Authorized;
+use super::rights::Rights;
 use crate::ids::TopicId;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
-use crate::kafka::rights::Rights;
+use futures::FutureExt;
 use kafka_protocol::protocol::{Request, StrBytes};
+use std::convert::Infallible;
+use std::mem;
 use uuid::Uuid;
 
 pub trait Authorize: Request {
@@ -24,20 +28,30 @@ type Amendment<R> = Box<dyn FnOnce(&mut R, &Rights<'_>) + Send>;
 /// Answers a request with `handler`, as far as the client's rights go.
 pub async fn answer<Q: Authorize, F: Future<Output = Q::Response>>(
     context: &RequestContext,
-    mut request: Q,
-    handler: impl FnOnce(Q) -> F,
+    request: Q,
+    handler: impl FnOnce(Authorized<Q>) -> F,
 ) -> Q::Response {
-    let rights = context.rights();
+    let Ok(response) = try_answer(context, request, |request| handler(request).map(Ok::<_, Infallible>)).await;
+    response
+}
+
+/// As [`answer`], for a handler that may end without a response.
+pub async fn try_answer<Q: Authorize, E, F: Future<Output = Result<Q::Response, E>>>(
+    context: &RequestContext,
+    mut request: Q,
+    handler: impl FnOnce(Authorized<Q>) -> F,
+) -> Result<Q::Response, E> {
+    let rights = Rights::of(context);
     let amendment = match (!rights.is_unlimited()).then(|| request.authorize(&rights)) {
         None | Some(Verdict::Passed) => None,
-        Some(Verdict::Refused(response)) => return response,
+        Some(Verdict::Refused(response)) => return Ok(response),
         Some(Verdict::Amended(amendment)) => Some(amendment),
     };
-    let mut response = handler(request).await;
+    let mut response = handler(Authorized::new(request, rights.permissions.clone())).await?;
     if let Some(amend) = amendment {
         amend(&mut response, &rights);
     }
-    response
+    Ok(response)
 }
 
 impl<R> Verdict<R> {
@@ -62,6 +76,28 @@ pub(super) fn take_denied<T, Row>(
     rows
 }
 
+/// The rows of denied items with their places in the request, for a response that keeps the order of its request.
+pub(super) struct DeniedRows<Row>(Vec<(usize, Row)>);
+
+impl<Row> DeniedRows<Row> {
+    /// Removes the items for which `refusal` returns a row.
+    pub fn take<T>(items: &mut Vec<T>, refusal: impl Fn(&T) -> Option<Row>) -> DeniedRows<Row> {
+        let (mut rows, mut places) = (Vec::new(), 0..);
+        items.retain(|item| places.next().zip(refusal(item)).map(|row| rows.push(row)).is_none());
+        DeniedRows(rows)
+    }
+
+    /// Puts the rows between those of the handler, which has one for each remaining item.
+    pub fn put_into(self, rows: &mut Vec<Row>) {
+        let mut allowed = mem::take(rows).into_iter();
+        for (place, row) in self.0 {
+            rows.extend(allowed.by_ref().take(place - rows.len()));
+            rows.push(row);
+        }
+        rows.extend(allowed);
+    }
+}
+
 /// Returns the name of a topic. An unknown id must not reach the handler, whose newer image might know it.
 pub(super) fn name_of_topic(rights: &Rights<'_>, id: Uuid) -> Result<String, Code> {
     let image = rights.context.services.quorum.image();
@@ -71,4 +107,20 @@ pub(super) fn name_of_topic(rights: &Rights<'_>, id: Uuid) -> Result<String, Cod
 /// Returns the error message of a denial.
 pub(super) fn denial() -> StrBytes {
     StrBytes::from_static_str("authorization failed; the broker's log names the missing right")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denied_rows_return_to_their_places() {
+        for denied_bits in 0..32 {
+            let mut items = vec![0, 1, 2, 3, 4];
+            let denied = DeniedRows::take(&mut items, |item| ((denied_bits >> item) & 1 == 1).then_some(*item));
+            assert!(items.iter().all(|item| (denied_bits >> item) & 1 == 0));
+            denied.put_into(&mut items);
+            assert_eq!(items, [0, 1, 2, 3, 4]);
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The handlers of all requests, grouped by subject. `dispatch.rs` shows which function answers which API.
 //!
 //! ```text
-//! RequestContext, XRequest ─→ handler ─┬→ the metadata image ────────────────┐
+//! Authorized<XRequest> ─────→ handler ─┬→ the metadata image ────────────────┐
 //!                                      ├→ intents ─→ the controller ─────────┼─→ XResponse
 //!                                      └→ partitions and groups of this node ┘
 //! ```

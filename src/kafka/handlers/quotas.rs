@@ -1,15 +1,14 @@
 //! DescribeClientQuotas and AlterClientQuotas.
 
 use super::intents::submit_valid;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::text;
-use crate::metadata::access::acl::Operation;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::access::quota::QuotaEntity;
 use crate::metadata::intent::{Intent, IntentAnswer};
 use crate::quota::entity::{self, Filter, InvalidQuota, NameMatch};
-use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     alter_client_quotas_request as asked, alter_client_quotas_response as altered,
@@ -25,14 +24,15 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
 
-pub async fn describe(context: &RequestContext, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeClientQuotasRequest>,
+) -> DescribeClientQuotasResponse {
     let response = DescribeClientQuotasResponse::default().with_error_message(None).with_entries(None);
-    let filter = authorize(context, Operation::DescribeConfigs).and_then(|()| {
-        filter(&request).map_err(|error| match error {
-            // Kafka's code: a later version may know the type.
-            InvalidQuota::UnknownType(_) => ErrorReply::new(Code::UnsupportedVersion, error.to_string()),
-            _ => invalid(error),
-        })
+    let filter = filter(&request).map_err(|error| match error {
+        // Kafka's code: a later version may know the type.
+        InvalidQuota::UnknownType(_) => ErrorReply::new(Code::UnsupportedVersion, error.to_string()),
+        _ => invalid(error),
     });
     let filter = match filter {
         Ok(filter) => filter,
@@ -65,10 +65,12 @@ fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, InvalidQu
     Filter::new(components.collect::<Result<_, _>>()?, request.strict)
 }
 
-pub async fn alter(context: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let (authorized, mut seen) = (authorize(context, Operation::AlterConfigs), HashSet::new());
-    let changes =
-        request.entries.iter().map(|entry| authorized.clone().and_then(|()| change(entry, &mut seen).map_err(invalid)));
+pub async fn alter(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AlterClientQuotasRequest>,
+) -> AlterClientQuotasResponse {
+    let mut seen = HashSet::new();
+    let changes = request.entries.iter().map(|entry| change(entry, &mut seen).map_err(invalid));
     let results = submit_valid(changes.collect(), async |changes| {
         if request.validate_only {
             return Ok(IntentAnswer::Done);
@@ -99,13 +101,6 @@ fn change(entry: &asked::EntryData, seen: &mut HashSet<QuotaEntity>) -> Result<A
         return Err(InvalidQuota::Repeated("this entity".into()));
     }
     Ok(AccessChange::SetQuotas { entity, values })
-}
-
-fn authorize(context: &RequestContext, operation: Operation) -> Result<(), ErrorReply> {
-    if context.may(operation, Resource::Cluster) {
-        return Ok(());
-    }
-    Err(ErrorReply::new(Code::ClusterAuthorizationFailed, format!("this needs the right {operation:?} on the cluster")))
 }
 
 fn invalid(error: InvalidQuota) -> ErrorReply {

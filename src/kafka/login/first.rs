@@ -5,6 +5,7 @@
 use super::conversation::Conversation;
 use super::error::LoginFailure;
 use super::session::Session;
+use crate::kafka::authorize::verdict;
 use crate::kafka::context::RequestContext;
 use crate::kafka::handlers::cluster::api_versions;
 use crate::kafka::outcome::{CloseReason, Outcome};
@@ -114,7 +115,9 @@ async fn answer_api_versions(context: &RequestContext, header: Header, body: Byt
         return Ok(Outcome::reply(&Header { version: 0, ..header }, &api_versions::unsupported(false)));
     }
     let request = codec::decode_request(API_VERSIONS, version, body)?;
-    Ok(Outcome::reply(&header, &api_versions::handle(&RequestContext { version, ..context.clone() }, request).await))
+    let context = RequestContext { version, ..context.clone() };
+    let response = verdict::answer(&context, request, |request| api_versions::handle(&context, request)).await;
+    Ok(Outcome::reply(&header, &response))
 }
 
 async fn write(writer: &mut (impl AsyncWrite + Unpin), reply: Reply) -> io::Result<()> {

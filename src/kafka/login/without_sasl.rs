@@ -1,5 +1,6 @@
 //! Answers SASL requests on listeners without SASL, so that a misconfigured client fails at once.
 
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::names::text;
@@ -7,11 +8,11 @@ use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-pub async fn handshake(_: &RequestContext, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
+pub async fn handshake(_: &RequestContext, _: Authorized<SaslHandshakeRequest>) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(Code::IllegalSaslState.code())
 }
 
-pub async fn authenticate(_: &RequestContext, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
+pub async fn authenticate(_: &RequestContext, _: Authorized<SaslAuthenticateRequest>) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse::default()
         .with_error_code(Code::IllegalSaslState.code())
         .with_error_message(Some(text("this listener takes no logins; check the port and security.protocol")))

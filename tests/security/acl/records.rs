@@ -84,6 +84,13 @@ fn nobody_writes_into_the_transaction_of_another_id() {
     let added = alice.call(3, &add_partitions(&[NAME, "__consumer_offsets"]));
     assert_eq!(errors(&added), [TOPIC_DENIED, OperationNotAttempted.code()]);
 
+    stage.grant_only(&[(Write, Topic, "other")]);
+    for id in [None, Some("")] {
+        let mut request = produce(id, 2);
+        request.topic_data.extend(produce_request("other", batch(b"x")).topic_data);
+        assert_eq!(errors(&stage.alice.call(9, &request)), [TRANSACTION_DENIED], "{id:?}, before any topic's error");
+    }
+
     stage.grant_only(&[(Describe, ResourceType::TransactionalId, "theirs"), (Describe, Topic, NAME)]);
     assert_eq!(stage.alice.call(0, &ListTransactionsRequest::default()).transaction_states.len(), 1);
     let described =

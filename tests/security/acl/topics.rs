@@ -33,6 +33,20 @@ fn answers_hold_only_the_clients_topics_and_operations() {
     assert_eq!((page.topics.len(), page.topics[0].topic_authorized_operations), (1, operations));
     assert_eq!(page.next_cursor.unwrap().topic_name.as_str(), "zoo");
 
+    let mut page_from = |cursor: &str, partition_index, names: &[&str]| {
+        use describe_topic_partitions_request::{Cursor, TopicRequest};
+        let request = message!(DescribeTopicPartitionsRequest {
+            topics: names.iter().map(|name| message!(TopicRequest { name: text(name) })).collect(),
+            cursor: Some(message!(Cursor { topic_name: text(cursor), partition_index: partition_index }))
+        });
+        let rows = alice.call(0, &request).topics.into_iter();
+        let rows = rows.map(|row| format!("{}:{}:{}", row.name.unwrap().0, row.error_code, row.partitions.len()));
+        rows.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(page_from("secret", 5, &["zoo", "secret", NAME, "secret"]), "zoo:0:1 secret:29:0");
+    assert_eq!(page_from("secret", 0, &["secret", NAME]), "secret:29:0");
+    assert_eq!(page_from("other", 0, &["secret", "zoo"]), "secret:42:0 zoo:42:0");
+
     let mut produce = produce_request("secret", batch(b"x"));
     produce
         .topic_data
@@ -67,4 +81,20 @@ fn automatic_creation_needs_the_right_to_create() {
     assert_eq!(errors(&stage.alice.call(5, &delete)), [TOPIC_DENIED]);
     let left: Vec<_> = stage.admin.call(5, &delete).responses.iter().map(|topic| topic.error_code).collect();
     assert_eq!(left, [0, 3], "alice has deleted only her topic");
+}
+
+#[test]
+fn describe_is_enough_to_learn_that_a_topic_to_delete_is_missing() {
+    let mut stage = Stage::start("acl-delete-missing");
+    let id = stage.create_topic(NAME);
+    stage.grant_only(&[(Describe, Topic, NAME), (Describe, Topic, "missing")]);
+    for (name, code) in [("missing", 3), (NAME, TOPIC_DENIED), ("hidden", TOPIC_DENIED)] {
+        let old = message!(DeleteTopicsRequest { topic_names: vec![text(name)] });
+        let topic = message!(delete_topics_request::DeleteTopicState { name: Some(text(name)) });
+        let new = message!(DeleteTopicsRequest { topics: vec![topic] });
+        assert_eq!(errors(&[stage.alice.call(5, &old), stage.alice.call(6, &new)]), [code], "{name}");
+    }
+    let by_id = message!(delete_topics_request::DeleteTopicState { name: None, topic_id: id });
+    let row = stage.alice.call(6, &message!(DeleteTopicsRequest { topics: vec![by_id] })).responses.remove(0);
+    assert_eq!((row.error_code, row.name), (TOPIC_DENIED, Some(text(NAME))));
 }

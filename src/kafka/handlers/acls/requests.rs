@@ -1,15 +1,15 @@
 //! Answers the three requests about ACLs.
 
 use super::fields;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{catch_up, submit_valid};
 use crate::kafka::names::text;
-use crate::metadata::access::acl::{Acl, Operation};
+use crate::metadata::access::acl::Acl;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::intent::Intent;
 use crate::security::acl::filter::AclFilter;
-use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -24,8 +24,11 @@ const CHANGES_MAX: usize = 10_000;
 
 type Selection = Result<Vec<Acl>, ErrorReply>;
 
-pub async fn describe(context: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
-    let filter = admit(context, Operation::Describe, 1).and_then(|()| fields::describe_filter(request));
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeAclsRequest>,
+) -> DescribeAclsResponse {
+    let filter = admit(context, 1).and_then(|()| fields::describe_filter(request));
     let selected = select(context, vec![filter], usize::MAX).await.pop().expect("each filter has a result");
     let (code, message) = error_fields(&selected);
     let acls = selected.unwrap_or_default();
@@ -50,9 +53,12 @@ pub async fn describe(context: &RequestContext, request: DescribeAclsRequest) ->
         .with_resources(resources.collect())
 }
 
-pub async fn create(context: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
+pub async fn create(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<CreateAclsRequest>,
+) -> CreateAclsResponse {
     let row = |(code, message)| AclCreationResult::default().with_error_code(code).with_error_message(message);
-    let admitted = admit(context, Operation::Alter, request.creations.len());
+    let admitted = admit(context, request.creations.len());
     if admitted.is_err() {
         return CreateAclsResponse::default().with_results(vec![row(error_fields(&admitted)); request.creations.len()]);
     }
@@ -60,9 +66,12 @@ pub async fn create(context: &RequestContext, request: CreateAclsRequest) -> Cre
     CreateAclsResponse::default().with_results(submit(context, changes).await.into_iter().map(row).collect())
 }
 
-pub async fn delete(context: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub async fn delete(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DeleteAclsRequest>,
+) -> DeleteAclsResponse {
     let row = |(code, message)| DeleteAclsFilterResult::default().with_error_code(code).with_error_message(message);
-    let admitted = match admit(context, Operation::Alter, request.filters.len()) {
+    let admitted = match admit(context, request.filters.len()) {
         Ok(()) => catch_up(context).await,
         refused => refused,
     };
@@ -92,14 +101,10 @@ pub async fn delete(context: &RequestContext, request: DeleteAclsRequest) -> Del
     DeleteAclsResponse::default().with_filter_results(rows.collect())
 }
 
-/// Checks that ACLs are on, that the client has this right on the cluster, and that the request is not too large.
-fn admit(context: &RequestContext, operation: Operation, items: usize) -> Result<(), ErrorReply> {
+/// Checks that ACLs are on, and that the request is not too large.
+fn admit(context: &RequestContext, items: usize) -> Result<(), ErrorReply> {
     if context.services.state.authorizer.is_none() {
         return Err(ErrorReply::new(Code::SecurityDisabled, "ACLs are off; set authorizer.class.name=standard"));
-    }
-    if !context.may(operation, Resource::Cluster) {
-        let message = format!("this request needs the right {operation:?} on the cluster");
-        return Err(ErrorReply::new(Code::ClusterAuthorizationFailed, message));
     }
     if items > CHANGES_MAX { Err(too_many()) } else { Ok(()) }
 }

@@ -2,6 +2,7 @@
 //! begun. DescribeLogDirs shows its progress.
 
 use crate::ids::TopicPartition;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::errors::Code;
 use crate::log::error::MoveError;
@@ -12,7 +13,10 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsRe
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub async fn handle(context: &RequestContext, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AlterReplicaLogDirsRequest>,
+) -> AlterReplicaLogDirsResponse {
     let services = context.services.clone();
     // The free space of each target is measured. The task fails only when the node is stopping.
     let results = tokio::task::spawn_blocking(move || alter_all(&services, &request)).await;

@@ -1,6 +1,7 @@
 //! ApiVersions: tells clients which APIs, versions and features are served.
 
 use super::features;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::names::text;
@@ -12,7 +13,10 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 /// From this version on, the client names its software (KIP-511) and is told the features (KIP-584).
 const WITH_SOFTWARE: i16 = 3;
 
-pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ApiVersionsRequest>,
+) -> ApiVersionsResponse {
     answer(context.version, context.is_replica_listener, &request, &context.services.quorum.image())
 }
 

@@ -1,6 +1,7 @@
 //! DescribeCluster, UnregisterBroker.
 
 use crate::ids::BrokerId;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::{ListenerRef, controller_for_clients};
 use crate::kafka::errors::{Code, ErrorReply};
@@ -18,7 +19,10 @@ use std::time::Duration;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub async fn describe(context: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeClusterRequest>,
+) -> DescribeClusterResponse {
     let image = context.services.quorum.image();
     answer(&image, ListenerRef::of(context), context.services.config.node_id, context.version, &request)
 }
@@ -27,7 +31,10 @@ pub async fn describe(context: &RequestContext, request: DescribeClusterRequest)
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Forgets a broker that is not alive, if other brokers hold its data. Partitions that name it keep naming it.
-pub async fn unregister(context: &RequestContext, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
+pub async fn unregister(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<UnregisterBrokerRequest>,
+) -> UnregisterBrokerResponse {
     let intent = Intent::UnregisterBroker { broker: BrokerId(request.broker_id.0), force: true };
     let answer = context.services.controller.submit(intent, TIMEOUT).await;
     let response = UnregisterBrokerResponse::default().with_error_message(None);

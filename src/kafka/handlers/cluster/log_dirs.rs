@@ -4,6 +4,7 @@
 //! A broker answers only for replicas that it has itself: kafka-reassign-partitions and
 //! kafka-log-dirs ask each broker for its own.
 
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::errors::Code;
 use crate::kafka::names::{text, topic_name};
@@ -30,7 +31,10 @@ pub const WITH_CORDONED: i16 = 5;
 /// Stands for bytes of the file system that are not known.
 const UNKNOWN: i64 = -1;
 
-pub async fn describe(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeLogDirsRequest>,
+) -> DescribeLogDirsResponse {
     let services = context.services.clone();
     // The kernel may have to ask the disk for the size of the file system.
     let read = tokio::task::spawn_blocking(move || describe_folders(&services, &request));

@@ -3,6 +3,7 @@
 
 use crate::config::node::host_and_port;
 use crate::ids::{BrokerId, DirectoryId, RaftIndex};
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::body_reader::{BodyError, BodyReader};
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
@@ -36,7 +37,10 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const UNKNOWN: i64 = -1;
 
-pub async fn describe(context: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeQuorumRequest>,
+) -> DescribeQuorumResponse {
     match context.services.controller.submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await {
         Ok(IntentAnswer::Quorum(report)) => described(context.version, &request, &report),
         Ok(other) => {
@@ -148,7 +152,10 @@ fn decode_add_v1(body: &[u8]) -> Result<AddRaftVoterRequest, BodyError> {
 
 /// Adds a voter. The addresses in the request are not used, because the voter told the controller its own when it
 /// joined.
-pub async fn add(context: &RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
+pub async fn add(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AddRaftVoterRequest>,
+) -> AddRaftVoterResponse {
     let change =
         VoterChange::Add { node: BrokerId(request.voter_id), directory: directory(request.voter_directory_id) };
     let (code, message) = match check_cluster(context, request.cluster_id.as_deref()) {
@@ -158,7 +165,10 @@ pub async fn add(context: &RequestContext, request: AddRaftVoterRequest) -> AddR
     AddRaftVoterResponse::default().with_error_code(code).with_error_message(message.as_deref().map(text))
 }
 
-pub async fn remove(context: &RequestContext, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
+pub async fn remove(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<RemoveRaftVoterRequest>,
+) -> RemoveRaftVoterResponse {
     let change = VoterChange::Remove {
         node: BrokerId(request.voter_id),
         directory: directory(request.voter_directory_id),

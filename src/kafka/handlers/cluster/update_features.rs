@@ -2,6 +2,7 @@
 //! true or refused. As in Kafka, one refused update refuses the whole request.
 
 use super::features;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::names::text;
@@ -12,7 +13,10 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 /// The last version whose answer names each feature.
 const WITH_RESULTS: i16 = 1;
 
-pub async fn update(context: &RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub async fn update(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<UpdateFeaturesRequest>,
+) -> UpdateFeaturesResponse {
     answer(context.version, &request)
 }
 

@@ -7,6 +7,7 @@ use crate::config::definition::{self, Definition, Kind, items};
 use crate::config::dynamic::is_dynamic;
 use crate::config::{group, topic};
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::outcomes;
@@ -30,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn handle(
     context: &RequestContext,
-    request: IncrementalAlterConfigsRequest,
+    Authorized { request, .. }: Authorized<IncrementalAlterConfigsRequest>,
 ) -> IncrementalAlterConfigsResponse {
     let results = results(context, &request.resources, request.validate_only).await;
     response(&request.resources, &results)

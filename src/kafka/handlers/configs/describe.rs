@@ -4,6 +4,7 @@ use super::broker_loggers;
 use super::resource::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_is_me};
 use super::view::{self, DescribedConfig};
 use crate::config::node::NodeConfig;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::{is_valid_topic, text};
@@ -16,7 +17,10 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-pub async fn handle(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeConfigsRequest>,
+) -> DescribeConfigsResponse {
     let services = &context.services;
     let levels = log_levels::of_this_process();
     answer(&services.quorum.image(), &services.config, levels, context.version, request)

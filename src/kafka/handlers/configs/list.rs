@@ -1,6 +1,7 @@
 //! ListConfigResources: the resources that can have configs. Its version 0 is the former ListClientMetricsResources.
 
 use super::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::names::text;
@@ -11,7 +12,10 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 
 const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-pub async fn handle(context: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ListConfigResourcesRequest>,
+) -> ListConfigResourcesResponse {
     answer(&context.services.quorum.image(), context.version, &request.resource_types)
 }
 

@@ -6,6 +6,7 @@
 use super::alter::{definitions, results, target};
 use super::resource::{BROKER_LOGGER, DELETE, SET};
 use crate::config::dynamic::is_dynamic;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::text;
@@ -19,7 +20,10 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use std::collections::BTreeSet;
 
-pub async fn handle(context: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AlterConfigsRequest>,
+) -> AlterConfigsResponse {
     let image = context.services.quorum.image();
     let changes: Vec<Result<Incremental, ErrorReply>> =
         request.resources.iter().map(|resource| incremental(&image, resource)).collect();

@@ -1,19 +1,18 @@
 //! Creates, renews, expires and describes delegation tokens (KIP-48, KIP-373).
 
+use crate::kafka::authorize::proof::{Authorized, Permitted};
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::intents::{catch_up, outcomes};
 use crate::kafka::names::text;
-use crate::metadata::access::acl::Operation;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::access::credential::DelegationToken;
 use crate::metadata::access::principal::Principal;
 use crate::metadata::intent::Intent;
 use crate::platform::clock;
-use crate::security::acl::resource::Resource;
 use crate::security::identity::Proof;
 use crate::security::sasl::keys;
-use crate::security::sasl::tokens::{TokenRules, is_managed_by};
+use crate::security::sasl::tokens::TokenRules;
 use bytes::Bytes;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -31,7 +30,10 @@ const WITH_REQUESTER: i16 = 3;
 const RENEWERS_MAX: usize = 32;
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 
-pub async fn create(context: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
+pub async fn create(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<CreateDelegationTokenRequest>,
+) -> CreateDelegationTokenResponse {
     let response = CreateDelegationTokenResponse::default();
     match issue(context, &request).await {
         Ok(token) => response
@@ -48,7 +50,10 @@ pub async fn create(context: &RequestContext, request: CreateDelegationTokenRequ
     }
 }
 
-pub async fn renew(context: &RequestContext, request: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse {
+pub async fn renew(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<RenewDelegationTokenRequest>,
+) -> RenewDelegationTokenResponse {
     let renewed = async {
         let token = find_managed(context, request.hmac).await?;
         let expiry_ms = rules(context)?.renewed_expiry_ms(&token, request.renew_period_ms, clock::wall_ms());
@@ -59,12 +64,15 @@ pub async fn renew(context: &RequestContext, request: RenewDelegationTokenReques
 }
 
 /// Lets a token expire after a period, but no later than a renewal could. A negative period removes it at once.
-pub async fn expire(context: &RequestContext, request: ExpireDelegationTokenRequest) -> ExpireDelegationTokenResponse {
+pub async fn expire(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ExpireDelegationTokenRequest>,
+) -> ExpireDelegationTokenResponse {
     let expired = async {
         let token = find_managed(context, request.hmac).await?;
         let now_ms = clock::wall_ms();
         if request.expiry_time_period_ms < 0 {
-            return submit(context, AccessChange::RemoveToken { id: token.id }).await.map(|()| now_ms);
+            return submit(context, AccessChange::RemoveToken { id: token.into_inner().id }).await.map(|()| now_ms);
         }
         let latest_ms = rules(context)?.renewed_expiry_ms(&token, i64::MAX, now_ms);
         let expiry_ms = latest_ms.min(now_ms.saturating_add(request.expiry_time_period_ms));
@@ -76,10 +84,10 @@ pub async fn expire(context: &RequestContext, request: ExpireDelegationTokenRequ
 
 pub async fn describe(
     context: &RequestContext,
-    request: DescribeDelegationTokenRequest,
+    authorized: Authorized<DescribeDelegationTokenRequest>,
 ) -> DescribeDelegationTokenResponse {
     let own = context.clone();
-    let listed = context.services.logins.workers.run(context.peer.ip(), move || list(&own, &request)).await;
+    let listed = context.services.logins.workers.run(context.peer.ip(), move || list(&own, &authorized)).await;
     match listed.unwrap_or(Err(Code::RequestTimedOut)) {
         Ok(tokens) => DescribeDelegationTokenResponse::default().with_tokens(tokens),
         Err(code) => DescribeDelegationTokenResponse::default().with_error_code(code.code()),
@@ -87,7 +95,7 @@ pub async fn describe(
 }
 
 /// Returns the rules, if this client may ask about tokens. The holder of a token may not, or it could stay for ever.
-fn rules(context: &RequestContext) -> Result<&TokenRules, Code> {
+pub fn rules(context: &RequestContext) -> Result<&TokenRules, Code> {
     match context.identity.proof {
         Proof::None | Proof::DelegationToken => Err(Code::DelegationTokenRequestNotAllowed),
         Proof::Certificate | Proof::Sasl => {
@@ -103,13 +111,7 @@ async fn issue(
     let (rules, requester) = (rules(context)?, &context.identity.principal);
     let passwords = || context.services.quorum.image().access.users.get(&requester.name).cloned();
     let passwords_before = passwords();
-    let owner = match request.owner_principal_name.as_deref() {
-        None | Some("") => requester.clone(),
-        Some(name) => user(request.owner_principal_type.as_deref().unwrap_or_default(), name)?,
-    };
-    if owner != *requester && !context.may(Operation::CreateTokens, Resource::User(&owner.to_string())) {
-        return Err(Code::DelegationTokenAuthorizationFailed);
-    }
+    let owner = owner_of(context, request)?;
     if request.renewers.len() > RENEWERS_MAX {
         return Err(Code::InvalidRequest);
     }
@@ -129,6 +131,14 @@ async fn issue(
     Ok(described(&token, rules, context.version))
 }
 
+/// Returns the principal that is to own a new token.
+pub fn owner_of(context: &RequestContext, request: &CreateDelegationTokenRequest) -> Result<Principal, Code> {
+    match request.owner_principal_name.as_deref() {
+        None | Some("") => Ok(context.identity.principal.clone()),
+        Some(name) => user(request.owner_principal_type.as_deref().unwrap_or_default(), name),
+    }
+}
+
 fn user(kind: &str, name: &str) -> Result<Principal, Code> {
     if kind != Principal::USER {
         return Err(Code::InvalidPrincipalType);
@@ -136,17 +146,18 @@ fn user(kind: &str, name: &str) -> Result<Principal, Code> {
     keys::check_user_name(name).map(|()| Principal::user(name)).map_err(|_| Code::InvalidRequest)
 }
 
-async fn find_managed(context: &RequestContext, hmac: Bytes) -> Result<DelegationToken, Code> {
+async fn find_managed(context: &RequestContext, hmac: Bytes) -> Result<Permitted<DelegationToken>, Code> {
     let rules = rules(context)?.clone();
     catch_up(context).await.map_err(|error| error.code)?;
     let image = context.services.quorum.image();
     let found =
         context.services.logins.workers.run(context.peer.ip(), move || rules.find(&image.access, &hmac).cloned()).await;
     let token = found.ok_or(Code::RequestTimedOut)?.ok_or(Code::DelegationTokenNotFound)?;
-    is_managed_by(&token, &context.identity.principal).then_some(token).ok_or(Code::DelegationTokenOwnerMismatch)
+    Permitted::managed(context, token)
 }
 
-async fn set_expiry(context: &RequestContext, token: DelegationToken, expiry_ms: i64) -> Result<i64, Code> {
+async fn set_expiry(context: &RequestContext, token: Permitted<DelegationToken>, expiry_ms: i64) -> Result<i64, Code> {
+    let token = token.into_inner();
     if token.expiry_ms <= clock::wall_ms() {
         return Err(Code::DelegationTokenExpired);
     }
@@ -169,7 +180,7 @@ async fn submit(context: &RequestContext, change: AccessChange) -> Result<(), Co
 
 fn list(
     context: &RequestContext,
-    request: &DescribeDelegationTokenRequest,
+    Authorized { request, scope }: &Authorized<DescribeDelegationTokenRequest>,
 ) -> Result<Vec<DescribedDelegationToken>, Code> {
     let (rules, image) = (rules(context)?, context.services.quorum.image());
     let owners = request.owners.iter().flatten();
@@ -179,12 +190,7 @@ fn list(
         let mut managers = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
         request.owners.is_none() || managers.any(|manager| wanted.contains(manager))
     };
-    let is_visible = |token: &&DelegationToken| {
-        is_managed_by(token, &context.identity.principal)
-            || context.may_quietly(Operation::Describe, Resource::DelegationToken(&token.id))
-            || context.may_quietly(Operation::DescribeTokens, Resource::User(&token.owner.to_string()))
-    };
-    let tokens = image.access.tokens.values().filter(is_wanted).filter(is_visible);
+    let tokens = scope.visible_tokens(context, &image.access).filter(is_wanted);
     Ok(tokens.map(|token| described(token, rules, context.version)).collect())
 }
 

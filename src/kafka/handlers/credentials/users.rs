@@ -1,16 +1,15 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554).
 
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{catch_up, submit_valid};
 use crate::kafka::names::text;
-use crate::metadata::access::acl::Operation;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
 use crate::metadata::image::access::Access;
 use crate::metadata::intent::Intent;
 use crate::platform::threads;
-use crate::security::acl::resource::Resource;
 use crate::security::sasl::keys::{self, InvalidCredential};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -31,14 +30,9 @@ type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion>);
 
 pub async fn describe(
     context: &RequestContext,
-    request: DescribeUserScramCredentialsRequest,
+    Authorized { request, .. }: Authorized<DescribeUserScramCredentialsRequest>,
 ) -> DescribeUserScramCredentialsResponse {
     let response = DescribeUserScramCredentialsResponse::default().with_error_message(None);
-    if !context.may(Operation::Describe, Resource::Cluster) {
-        return response
-            .with_error_code(Code::ClusterAuthorizationFailed.code())
-            .with_error_message(Some(text("describing users needs the right Describe on the cluster")));
-    }
     let image = context.services.quorum.image();
     let mut mentions = BTreeMap::<&str, usize>::new();
     for user in request.users.iter().flatten() {
@@ -69,7 +63,7 @@ fn describe_user(access: &Access, user: &str, mentions: usize) -> DescribeUserSc
 
 pub async fn alter(
     context: &RequestContext,
-    request: AlterUserScramCredentialsRequest,
+    Authorized { request, .. }: Authorized<AlterUserScramCredentialsRequest>,
 ) -> AlterUserScramCredentialsResponse {
     let mut by_user = BTreeMap::<&str, Vec<Alteration>>::new();
     for deletion in &request.deletions {
@@ -78,10 +72,7 @@ pub async fn alter(
     for upsertion in &request.upsertions {
         by_user.entry(upsertion.name.as_str()).or_default().push((upsertion.mechanism, Some(upsertion)));
     }
-    let changes = if !context.may(Operation::Alter, Resource::Cluster) {
-        let message = "changing users needs the right Alter on the cluster";
-        vec![Err(ErrorReply::new(Code::ClusterAuthorizationFailed, message)); by_user.len()]
-    } else if !request.deletions.is_empty()
+    let changes = if !request.deletions.is_empty()
         && let Err(error) = catch_up(context).await
     {
         vec![Err(error); by_user.len()]

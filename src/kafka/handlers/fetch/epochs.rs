@@ -1,6 +1,7 @@
 //! OffsetForLeaderEpoch: where an epoch ends in the leader's log (KIP-101, KIP-320).
 
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
 use crate::replica::error::PartitionError;
@@ -8,7 +9,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPa
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-pub async fn handle(context: &RequestContext, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<OffsetForLeaderEpochRequest>,
+) -> OffsetForLeaderEpochResponse {
     // Version 2 has no replica id. The crate's default then means "not a replica".
     let forged = context.version >= 3 && request.replica_id.0 >= 0 && !context.is_replica_listener;
     let image = context.services.quorum.image();

@@ -7,25 +7,22 @@
 //! ```
 
 use super::round::{Failure, FetchRound, FetchRules, Limit};
-use super::session::{DiskReadOutcome, Entry, PendingRead, Session, TopicKey};
+use super::session::{DiskReadOutcome, Entry, PendingRead, Session};
 use crate::ids::*;
+use crate::kafka::authorize::fetch::FetchGate;
 use crate::kafka::budget::{Budget, Lease};
 use crate::kafka::context::RequestContext;
 use crate::kafka::disk_reads::{NoResult, ReaderKind};
 use crate::kafka::endpoints::ListenerRef;
 use crate::kafka::errors::{self, Code};
-use crate::kafka::rights::Rights;
 use crate::log::reader::{Chunk, Remaining};
-use crate::metadata::access::acl::Operation;
 use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
 use crate::platform::clock;
 use crate::platform::disk::Reach;
 use crate::replica::error::PartitionError;
 use crate::replica::partition::Partition;
 use crate::replica::request::{FollowerState, ReadOutcome, ReadRequest};
 use crate::replica::watcher::Watcher;
-use crate::security::acl::resource::Resource;
 use futures::FutureExt;
 use std::future::pending;
 use std::slice;
@@ -189,9 +186,8 @@ impl Gathering<'_> {
             .as_deref()
             .map(|rack| brokers_in(&image, rack, ListenerRef::of(self.context)))
             .unwrap_or_default();
-        let rights = self.context.rights();
-        // The partitions of a topic mostly follow each other, and then share one decision.
-        let mut last_check: Option<(TopicKey, Result<(), Failure>)> = None;
+        let mut gate = FetchGate::new(self.context);
+        let check_bytes = if gate.acl_revision().is_some() { CHECK_BYTES } else { 0 };
         let mut unbroken = 0;
         for token in tokens {
             if unbroken >= UNBROKEN_BYTES_MAX {
@@ -200,13 +196,9 @@ impl Gathering<'_> {
             }
             let before = round.bytes();
             round.read(session, slice::from_ref(token), |token, entry, limit| {
-                if !rights.is_unlimited() {
-                    unbroken += CHECK_BYTES;
-                    last_check.take_if(|(topic, _)| *topic != entry.topic);
-                    let check = || (entry.topic.clone(), check_right(&rights, &image, &entry.topic));
-                    last_check.get_or_insert_with(check).1.clone()?;
-                }
-                self.read_one(&image, &near, token, entry, limit, watcher)
+                unbroken += check_bytes;
+                let partition = self.partition(&mut gate, &image, entry)?;
+                self.read_one(&partition, &near, token, entry, limit, watcher)
             });
             unbroken += round.bytes().saturating_sub(before);
         }
@@ -214,18 +206,17 @@ impl Gathering<'_> {
 
     fn read_one(
         &self,
-        image: &Image,
+        partition: &Arc<Partition>,
         near: &[BrokerId],
         token: u32,
         entry: &mut Entry,
         limit: Limit,
         watcher: Option<&Arc<Watcher>>,
     ) -> Result<ReadOutcome, Failure> {
-        let partition = self.partition(image, entry)?;
         // Subscribe before the read, so that no change falls in between.
-        if let Some(watcher) = watcher.filter(|_| !std::ptr::eq(entry.watched.as_ptr(), Arc::as_ptr(&partition))) {
+        if let Some(watcher) = watcher.filter(|_| !std::ptr::eq(entry.watched.as_ptr(), Arc::as_ptr(partition))) {
             partition.watch(watcher, token);
-            entry.watched = Arc::downgrade(&partition);
+            entry.watched = Arc::downgrade(partition);
         }
         let request = self.request(entry, limit);
         if let Some(elsewhere) = partition.redirect(&request, near) {
@@ -234,8 +225,12 @@ impl Gathering<'_> {
         partition.read_within(Reach::PageCache, &request).map_err(|error| failure(partition.id, &error))
     }
 
-    fn partition(&self, image: &Image, entry: &Entry) -> Result<Arc<Partition>, Failure> {
-        let topic = find_topic(image, &entry.topic, entry.partition)?;
+    /// Finds the partition of an entry, if the client may read it.
+    fn partition(&self, gate: &mut FetchGate<'_>, image: &Image, entry: &Entry) -> Result<Arc<Partition>, Failure> {
+        let topic = gate.topic(image, &entry.topic).map_err(missing_partition)?;
+        if !usize::try_from(entry.partition).is_ok_and(|index| index < topic.partitions.len()) {
+            return Err(missing_partition(Code::UnknownTopicOrPartition));
+        }
         let id = TopicPartition::new(topic.id, entry.partition);
         self.context.services.local_partitions.get(id).ok_or_else(|| failure(id, &PartitionError::NotHosted))
     }
@@ -290,7 +285,8 @@ impl Gathering<'_> {
         }
         // Errors of this partition were answered before the read. An error here only means that things have changed
         // since.
-        let partition = self.partition(&self.context.services.quorum.image(), entry).ok()?;
+        let image = self.context.services.quorum.image();
+        let partition = self.partition(&mut FetchGate::new(self.context), &image, entry).ok()?;
         let (id, request) = (partition.id, self.request(entry, limit));
         if let Some(pending_read) =
             session.pending_read.take_if(|one| (one.token, one.partition, one.position) == (token, id, position))
@@ -371,8 +367,7 @@ impl Gathering<'_> {
         let Some(limit) = round.limit_in_place(session, token) else { return };
         let image = self.context.services.quorum.image();
         round.replace(session, token, limit, |entry| {
-            check_right(&self.context.rights(), &image, &entry.topic)?;
-            let partition = self.partition(&image, entry)?;
+            let partition = self.partition(&mut FetchGate::new(self.context), &image, entry)?;
             let failed = |error: PartitionError| failure(partition.id, &error);
             // The node is stopping, so its clients must find the next leader.
             let (outcome, _held) = read.map_err(|_| failed(PartitionError::NotHosted))?;
@@ -408,33 +403,9 @@ pub(super) fn brokers_in(image: &Image, rack: &str, listener: ListenerRef<'_>) -
     near.map(|(id, _)| *id).collect()
 }
 
-/// Checks that the client may read a topic. Every read is checked, so a parked fetch gets no records after its right
-/// is gone.
-fn check_right(rights: &Rights<'_>, image: &Image, topic: &TopicKey) -> Result<(), Failure> {
-    let name = match topic {
-        _ if rights.is_unlimited() => return Ok(()),
-        TopicKey::Name(name) => name.as_str(),
-        TopicKey::Id(id) => &image.topic(*id).ok_or_else(|| missing_partition(Code::UnknownTopicId))?.name,
-    };
-    rights.require(Operation::Read, Resource::Topic(name)).map_err(missing_partition)
-}
-
 /// Returns the failure of a partition that does not exist.
 pub(super) fn missing_partition(code: Code) -> Failure {
     Failure { code, id: None, hint: None, log_start: Offset(-1) }
-}
-
-pub(super) fn find_topic<'a>(image: &'a Image, topic: &TopicKey, partition: i32) -> Result<&'a Arc<Topic>, Failure> {
-    let topic = match topic {
-        TopicKey::Name(name) => {
-            image.topic_by_name(name).ok_or_else(|| missing_partition(Code::UnknownTopicOrPartition))?
-        }
-        TopicKey::Id(id) => image.topic(*id).ok_or_else(|| missing_partition(Code::UnknownTopicId))?,
-    };
-    match usize::try_from(partition) {
-        Ok(index) if index < topic.partitions.len() => Ok(topic),
-        _ => Err(missing_partition(Code::UnknownTopicOrPartition)),
-    }
 }
 
 pub(super) fn failure(id: TopicPartition, error: &PartitionError) -> Failure {

@@ -10,6 +10,7 @@ use super::session::{FetchPosition, Session, TopicKey};
 use super::session_cache::{BorrowedSession, EPOCH_FIRST, EPOCH_NONE, SessionCache};
 use crate::config::general::RACK_AWARE_SELECTOR;
 use crate::ids::*;
+use crate::kafka::authorize::fetch::FetchGate;
 use crate::kafka::budget::Lease;
 use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
@@ -105,8 +106,8 @@ pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> (Fet
     let session = held.session();
     let refused = update(session, context.version, &request);
     // After a change of the ACLs all partitions are read, so that the consumer learns of a lost right on idle ones too.
-    if let Some(permissions) = context.rights().permissions
-        && std::mem::replace(&mut session.acl_revision, permissions.key.revision) != permissions.key.revision
+    if let Some(revision) = FetchGate::new(context).acl_revision()
+        && std::mem::replace(&mut session.acl_revision, revision) != revision
     {
         session.sweep(usize::MAX);
     }

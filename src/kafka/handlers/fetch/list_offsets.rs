@@ -1,6 +1,7 @@
 //! ListOffsets: finds an offset by its place in the log or by time.
 
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::disk_reads::ReaderKind;
 use crate::kafka::errors::{self, Code};
@@ -63,7 +64,10 @@ impl Named {
     }
 }
 
-pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ListOffsetsRequest>,
+) -> ListOffsetsResponse {
     let version = context.version;
     let committed = version >= 2 && request.isolation_level == READ_COMMITTED;
     let image = context.services.quorum.image();

@@ -5,6 +5,7 @@ use crate::group::classic::Description;
 use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
 use crate::group::error::GroupError;
 use crate::group::overview::Listing;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::handlers::operations::GROUP_OPERATIONS;
@@ -31,7 +32,10 @@ fn code<T>(outcome: &Result<T, GroupError>) -> i16 {
     outcome.as_ref().err().map_or(0, errors::group)
 }
 
-pub async fn join(context: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+pub async fn join(
+    context: &RequestContext,
+    Authorized { request, scope }: Authorized<JoinGroupRequest>,
+) -> JoinGroupResponse {
     let member = request.member_id.clone();
     let asked = Join {
         group: request.group_id.to_string(),
@@ -39,7 +43,7 @@ pub async fn join(context: &RequestContext, request: JoinGroupRequest) -> JoinGr
         instance: owned(request.group_instance_id.as_ref()),
         client_id: context.client_id.clone(),
         client_host: format!("/{}", context.peer.ip()),
-        permissions: context.rights().permissions,
+        permissions: scope.into_member_permissions(),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: if context.version >= 1 { request.rebalance_timeout_ms } else { -1 },
         protocol_type: request.protocol_type.to_string(),
@@ -86,7 +90,10 @@ fn join_response(version: i16, asked_by: StrBytes, outcome: Result<Joined, Group
     }
 }
 
-pub async fn sync(context: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
+pub async fn sync(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<SyncGroupRequest>,
+) -> SyncGroupResponse {
     let asked = SyncGroup {
         group: request.group_id.to_string(),
         member: request.member_id.to_string(),
@@ -112,14 +119,20 @@ fn sync_response(version: i16, outcome: Result<Synced, GroupError>) -> SyncGroup
         .with_assignment(synced.assignment)
 }
 
-pub async fn heartbeat(context: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
+pub async fn heartbeat(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<HeartbeatRequest>,
+) -> HeartbeatResponse {
     let instance = request.group_instance_id.as_deref();
     let groups = &context.services.groups;
     let outcome = groups.heartbeat(&request.group_id, &request.member_id, instance, request.generation_id);
     HeartbeatResponse::default().with_error_code(code(&outcome))
 }
 
-pub async fn leave(context: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub async fn leave(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<LeaveGroupRequest>,
+) -> LeaveGroupResponse {
     let leaving: Vec<Leaver> = if context.version >= 3 {
         let member = |member: &leave_group_request::MemberIdentity| Leaver {
             member: member.member_id.to_string(),
@@ -153,7 +166,10 @@ fn leave_response(
     response.with_members(members.collect())
 }
 
-pub async fn describe(context: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeGroupsRequest>,
+) -> DescribeGroupsResponse {
     let groups = first_of_each(request.groups, Clone::clone);
     let described = groups.into_iter().map(|group| {
         let outcome = context.services.groups.describe(&group);
@@ -199,7 +215,10 @@ fn described_group(
     if with_operations && version >= 3 { described.with_authorized_operations(GROUP_OPERATIONS) } else { described }
 }
 
-pub async fn list(context: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn list(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ListGroupsRequest>,
+) -> ListGroupsResponse {
     let lower = |filter: &[StrBytes]| filter.iter().map(|name| name.to_lowercase()).collect::<Vec<_>>();
     let states = lower(&request.states_filter);
     let types = lower(&request.types_filter);
@@ -223,7 +242,10 @@ fn list_response(version: i16, listing: Listing, states: &[String], types: &[Str
     ListGroupsResponse::default().with_error_code(error).with_groups(groups.collect())
 }
 
-pub async fn delete(context: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn delete(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DeleteGroupsRequest>,
+) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
         let outcome = context.services.groups.delete(&group).await;

@@ -5,6 +5,7 @@ use crate::group::consumer::requests::{Heartbeat, HeartbeatAnswer};
 use crate::group::consumer::{Description, MemberDescription};
 use crate::group::error::GroupError;
 use crate::ids::TopicId;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
@@ -31,13 +32,16 @@ fn text(value: impl Into<String>) -> StrBytes {
 
 pub async fn heartbeat(
     context: &RequestContext,
-    request: ConsumerGroupHeartbeatRequest,
+    authorized: Authorized<ConsumerGroupHeartbeatRequest>,
 ) -> ConsumerGroupHeartbeatResponse {
-    let beat = beat(context, request);
+    let beat = beat(context, authorized);
     response(context.services.groups.consumer_heartbeat(beat).await)
 }
 
-fn beat(context: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> Heartbeat {
+fn beat(
+    context: &RequestContext,
+    Authorized { request, scope }: Authorized<ConsumerGroupHeartbeatRequest>,
+) -> Heartbeat {
     let owned = |value: Option<StrBytes>| value.map(|value| value.to_string());
     let joins_without_id = context.version < WITH_OWN_ID && request.member_id.is_empty() && request.member_epoch == 0;
     let partitions = request.topic_partitions.map(|topics| {
@@ -65,7 +69,7 @@ fn beat(context: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> Hea
         owned: partitions,
         client_id: context.client_id.clone(),
         client_host: format!("/{}", context.peer.ip()),
-        permissions: context.rights().permissions,
+        permissions: scope.into_member_permissions(),
     }
 }
 
@@ -92,7 +96,7 @@ fn response(outcome: Result<HeartbeatAnswer, GroupError>) -> ConsumerGroupHeartb
 
 pub async fn describe(
     context: &RequestContext,
-    request: ConsumerGroupDescribeRequest,
+    Authorized { request, .. }: Authorized<ConsumerGroupDescribeRequest>,
 ) -> ConsumerGroupDescribeResponse {
     let image = context.services.quorum.image();
     let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };

@@ -2,18 +2,20 @@
 //! that was asked.
 
 use crate::group::error::GroupError;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
-use crate::metadata::access::acl::Operation;
-use crate::security::acl::resource::Resource;
 use crate::transaction::error::TransactionError;
 use crate::transaction::messages::code_of;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+/// The types of keys.
+pub const GROUP: i8 = 0;
+pub const TRANSACTION: i8 = 1;
+/// From this version on, a request may name several keys.
+pub const WITH_SEVERAL_KEYS: i16 = 4;
 
 #[derive(Debug, thiserror::Error)]
 enum FindError {
@@ -21,8 +23,6 @@ enum FindError {
     Group(#[from] GroupError),
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    #[error("the client may not describe this transactional id")]
-    TransactionDenied,
 }
 
 impl FindError {
@@ -30,7 +30,6 @@ impl FindError {
         match self {
             FindError::Group(error) => errors::group(error),
             FindError::Transaction(error) => code_of(*error).code(),
-            FindError::TransactionDenied => errors::Code::TransactionalIdAuthorizationFailed.code(),
         }
     }
 }
@@ -43,8 +42,11 @@ struct CoordinatorAddress {
     port: u16,
 }
 
-pub async fn handle(context: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let keys = if context.version >= 4 { request.coordinator_keys } else { vec![request.key] };
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<FindCoordinatorRequest>,
+) -> FindCoordinatorResponse {
+    let keys = if context.version >= WITH_SEVERAL_KEYS { request.coordinator_keys } else { vec![request.key] };
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
         let outcome = find(context, request.key_type, &key).await;
@@ -55,10 +57,6 @@ pub async fn handle(context: &RequestContext, request: FindCoordinatorRequest) -
 
 async fn find(context: &RequestContext, key_type: i8, key: &str) -> Result<CoordinatorAddress, FindError> {
     let broker = match key_type {
-        GROUP if !context.may(Operation::Describe, Resource::Group(key)) => return Err(GroupError::GroupDenied.into()),
-        TRANSACTION if !context.may(Operation::Describe, Resource::TransactionalId(key)) => {
-            return Err(FindError::TransactionDenied);
-        }
         GROUP => context.services.groups.locate(key).await?,
         TRANSACTION => context.services.transactions.locate(key).await?,
         _ => return Err(GroupError::UnsupportedCoordinator.into()),
@@ -89,7 +87,7 @@ fn response(version: i16, found: Vec<(StrBytes, Result<CoordinatorAddress, FindE
         }
     });
     let coordinators: Vec<Coordinator> = coordinators.collect();
-    if version >= 4 {
+    if version >= WITH_SEVERAL_KEYS {
         return FindCoordinatorResponse::default().with_coordinators(coordinators);
     }
     let only = coordinators.into_iter().next().unwrap_or_default();

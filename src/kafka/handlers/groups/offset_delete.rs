@@ -2,6 +2,7 @@
 
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::DeletedOffsets;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::repeated::each_partition_once;
@@ -11,7 +12,10 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 
 type Asked = Vec<(TopicName, Vec<i32>)>;
 
-pub async fn delete(context: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub async fn delete(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<OffsetDeleteRequest>,
+) -> OffsetDeleteResponse {
     let image = context.services.quorum.image();
     let mut asked: Asked = request
         .topics

@@ -8,6 +8,8 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest}
 
 /// The version that this file decodes.
 pub const BY_ID: i16 = 10;
+/// From this version on, an OffsetFetch may name several groups.
+pub const BY_GROUP: i16 = 8;
 
 /// Decodes the body after the header.
 pub fn decode_commit_v10(body: &[u8]) -> Parsed<OffsetCommitRequest> {

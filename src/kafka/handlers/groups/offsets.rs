@@ -1,15 +1,15 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
+use super::offset_requests::BY_GROUP;
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::{Committed, FetchedOffsets, OffsetCommit, OffsetWrite};
 use crate::ids::TopicId;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::repeated::{each_partition_once, first_of_each};
-use crate::metadata::access::acl::Operation;
 use crate::metadata::image::Image;
 use crate::platform::clock;
-use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -23,10 +23,11 @@ use uuid::Uuid;
 const BY_ID: i16 = 10;
 /// From this version on, members of the consumer protocol commit offsets (KIP-848).
 const WITH_EPOCHS: i16 = 9;
-/// From this version on, a request may name several groups.
-const BY_GROUP: i16 = 8;
 
-pub async fn commit(context: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub async fn commit(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<OffsetCommitRequest>,
+) -> OffsetCommitResponse {
     let image = context.services.quorum.image();
     let groups = &context.services.groups;
     let now_ms = clock::wall_ms();
@@ -129,7 +130,10 @@ struct FetchedTopic {
     partitions: Vec<(i32, Result<Option<Committed>, GroupError>)>,
 }
 
-pub async fn fetch(context: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub async fn fetch(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<OffsetFetchRequest>,
+) -> OffsetFetchResponse {
     let stable = request.require_stable;
     if context.version < BY_GROUP {
         let topics = request
@@ -166,10 +170,6 @@ async fn fetch_group(
     asked: Option<AskedTopics>,
     stable: bool,
 ) -> GroupOutcome {
-    let rights = context.rights();
-    if !rights.may(Operation::Describe, Resource::Group(group)) {
-        return Err((GroupError::GroupDenied, asked.unwrap_or_default()));
-    }
     let groups = &context.services.groups;
     if let Err(error) = groups
         .wait_for_current_offsets(group, stable)
@@ -180,16 +180,12 @@ async fn fetch_group(
     }
     let image = context.services.quorum.image();
     let Some(mut asked) = asked else {
-        let mut found = groups.fetch_offsets(group, None, stable).map_err(|error| (error, Vec::new()))?;
-        found.retain(|(name, _)| rights.sees_topic(name));
+        let found = groups.fetch_offsets(group, None, stable).map_err(|error| (error, Vec::new()))?;
         return Ok(found_topics(&image, context.version, found));
     };
     each_partition_once(&mut asked, |(name, id, _)| (name.clone(), *id), |(.., partitions)| partitions);
-    let allowed = |name: String| {
-        rights.may(Operation::Describe, Resource::Topic(&name)).then_some(name).ok_or(GroupError::TopicDenied)
-    };
     let names: Vec<Result<String, GroupError>> =
-        asked.iter().map(|(name, id, _)| topic_name(&image, context.version, name, *id).and_then(allowed)).collect();
+        asked.iter().map(|(name, id, _)| topic_name(&image, context.version, name, *id)).collect();
     let wanted: Vec<(String, Vec<i32>)> = names
         .iter()
         .zip(&asked)

@@ -4,6 +4,7 @@ use super::offsets::check_offset;
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
 use crate::ids::{ProducerEpoch, ProducerId};
+use crate::kafka::authorize::proof::{Authorized, Scope};
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::handlers::transactions::codes;
@@ -22,7 +23,10 @@ const ADDS_PARTITION: i16 = 5;
 /// Verifications of one request. Another one is needed if a marker of the producer's previous transaction came between.
 const VERIFICATIONS_MAX: usize = 3;
 
-pub async fn handle(context: &RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, scope }: Authorized<TxnOffsetCommitRequest>,
+) -> TxnOffsetCommitResponse {
     let (image, now_ms) = (context.services.quorum.image(), clock::wall_ms());
     let mut commit = OffsetCommit {
         group: request.group_id.to_string(),
@@ -56,7 +60,7 @@ pub async fn handle(context: &RequestContext, request: TxnOffsetCommitRequest) -
     }
     let producer = Producer { id: ProducerId(request.producer_id.0), epoch: ProducerEpoch(request.producer_epoch) };
     if !commit.offsets.is_empty()
-        && let Err(code) = verify_and_commit(context, &request.transactional_id, producer, &commit).await
+        && let Err(code) = verify_and_commit(context, &scope, &request.transactional_id, producer, &commit).await
     {
         let rows = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         rows.filter(|row| row.error_code == 0).for_each(|row| row.error_code = code);
@@ -67,6 +71,7 @@ pub async fn handle(context: &RequestContext, request: TxnOffsetCommitRequest) -
 /// Fails with the error code for all offsets.
 async fn verify_and_commit(
     context: &RequestContext,
+    scope: &Scope<TxnOffsetCommitRequest>,
     transactional_id: &str,
     producer: Producer,
     commit: &OffsetCommit,
@@ -76,7 +81,7 @@ async fn verify_and_commit(
         GroupError::Loading if version < KNOWS_LOADING => errors::group(&GroupError::NotAvailable),
         error => errors::group(&error),
     };
-    let owners = (!context.rights().is_unlimited()).then_some(&services.state.producer_owners);
+    let owners = scope.needs_owner().then_some(&services.state.producer_owners);
     for _ in 0..VERIFICATIONS_MAX {
         let place = services.groups.transaction_place(&commit.group, producer.id, producer.epoch).map_err(code)?;
         let is_owner = owners.is_none_or(|owners| owners.is_confirmed(transactional_id, producer.id));

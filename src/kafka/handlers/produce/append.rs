@@ -6,13 +6,12 @@ use super::records::{Prepared, Refusal, UncheckedRecords};
 use super::verification::{Denial, Unverified, Verifications};
 use crate::group::topic::is_internal;
 use crate::ids::*;
+use crate::kafka::authorize::produce::{AuthorizedProduce, BY_ID, Denied};
 use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
 use crate::kafka::errors::{self, Code};
 use crate::kafka::names::text;
 use crate::kafka::outcome::{CloseReason, Outcome, Started};
-use crate::kafka::rights::Rights;
-use crate::metadata::access::acl::Operation;
 use crate::metadata::image::Image;
 use crate::metadata::image::topics::Topic;
 use crate::platform::clock;
@@ -21,21 +20,18 @@ use crate::records::validate::ValidBatches;
 use crate::replica::error::{LeaderHint, PartitionError};
 use crate::replica::partition::Partition;
 use crate::replica::request::{AppendOutcome, HighWatermarkWait};
-use crate::security::acl::resource::Resource;
 use crate::wire::codec::Header;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// From this version on, requests name topics by id.
-const BY_ID: i16 = 13;
 const WITH_LEADER: i16 = 10;
 const WITH_MESSAGE: i16 = 8;
 const WITH_LOG_START: i16 = 5;
@@ -110,15 +106,13 @@ struct ProduceResults {
 
 /// Returns a short wait if a produce with acks=0 arrives before its partitions are open here. Its producer cannot be
 /// told to retry, and it may have learned of a new topic from another broker a moment before this one did.
-pub fn wait_for_opening(context: &RequestContext, request: &ProduceRequest) -> Option<BoxFuture<'static, ()>> {
-    if request.acks != 0 {
+pub fn wait_for_opening(context: &RequestContext, request: &AuthorizedProduce) -> Option<BoxFuture<'static, ()>> {
+    if request.acks() != 0 {
         return None;
     }
     let services = context.services.clone();
     let version = context.version;
-    let (rights, image) = (context.rights(), services.quorum.image());
-    let wanted = request.topic_data.iter().filter(|topic| is_permitted(&rights, &image, request, topic));
-    let wanted: Vec<TopicProduceData> = wanted.cloned().collect();
+    let wanted: Vec<TopicProduceData> = request.awaitable_topics().cloned().collect();
     let all_here = move || {
         let image = services.quorum.image();
         let leader_by_replica = |id| services.local_partitions.get(id).and_then(|partition| partition.known_leader());
@@ -160,39 +154,36 @@ fn will_lead_soon(
 pub fn start(
     context: &RequestContext,
     header: &Header,
-    request: ProduceRequest,
+    request: AuthorizedProduce,
     prepared: Vec<Option<Prepared>>,
     mut verifications: Verifications,
 ) -> Started {
     let mut prepared = prepared.into_iter();
     let mut places = 0..;
     let image = context.services.quorum.image();
-    let acks = request.acks;
-    let records = request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
+    let acks = request.acks();
+    let records = request.topics().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
     let (bytes, begun) = (records.map(|records| records.len()).sum(), Instant::now());
-    let deadline = begun + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let rights = context.rights();
-    let is_transaction_denied = transaction_resource(&request).is_some_and(|id| !rights.may(Operation::Write, id));
-    let refused = || match acks {
-        _ if is_transaction_denied => Some(Failure::TransactionDenied),
-        -1..=1 => None,
-        _ => Some(Failure::Acks),
+    let deadline = begun + Duration::from_millis(u64::try_from(request.timeout_ms()).unwrap_or(0));
+    let refused = |denied| match denied {
+        Some(Denied::TransactionalId) => Some(Failure::TransactionDenied),
+        Some(Denied::NoTransactionalId) => Some(Failure::Unverified(Unverified::NoTransactionalId)),
+        _ if !(-1..=1).contains(&acks) => Some(Failure::Acks),
+        Some(Denied::Topic) => Some(Failure::TopicDenied),
+        Some(Denied::UnknownTopicId) => Some(Failure::UnknownTopicId),
+        None => None,
     };
-    let mut topics = Vec::with_capacity(request.topic_data.len());
-    for mut topic in request.topic_data {
+    let decided = request.into_topics(context);
+    let mut topics = Vec::with_capacity(decided.len());
+    for (mut topic, denied) in decided {
         let known = find(&image, context.version, &topic);
-        // A missing topic is denied like one that exists (KAFKA-19234).
-        let is_denied = !rights.is_unlimited()
-            && topic_resource(&image, context.version, &topic)
-                .is_some_and(|topic| !rights.may(Operation::Write, topic));
         let partitions = std::mem::take(&mut topic.partition_data);
         let rows = partitions.into_iter().map(|data| {
             let index = data.index;
             let id = known.map(|known| TopicPartition::new(known.id, index));
             let (prepared, place) = (prepared.next().flatten(), places.next().unwrap_or_default());
-            let outcome = match (refused(), known) {
+            let outcome = match (refused(denied), known) {
                 (Some(failure), _) => Err(failure),
-                (None, _) if is_denied => Err(Failure::TopicDenied),
                 (None, Some(known)) => appendable(context, &image, known, data, prepared)
                     .and_then(|(partition, batches)| Ok(verifications.append(place, &partition, &batches, acks)?)),
                 (None, None) if context.version >= BY_ID => Err(Failure::UnknownTopicId),
@@ -224,31 +215,6 @@ pub fn start(
 
 pub(super) fn find<'a>(image: &'a Image, version: i16, topic: &TopicProduceData) -> Option<&'a Arc<Topic>> {
     if version >= BY_ID { image.topic(TopicId(topic.topic_id)) } else { image.topic_by_name(&topic.name) }
-}
-
-/// Whether the ACLs let a produce write to one of its topics. Other topics get no work and no wait, because a delay
-/// would tell whether they exist. [`start`] makes the final decision, and reports it.
-pub(super) fn is_permitted(
-    rights: &Rights<'_>,
-    image: &Image,
-    request: &ProduceRequest,
-    topic: &TopicProduceData,
-) -> bool {
-    if rights.is_unlimited() {
-        return true;
-    }
-    let resources = [transaction_resource(request), topic_resource(image, rights.context.version, topic)];
-    resources.into_iter().flatten().all(|resource| rights.may_quietly(Operation::Write, resource))
-}
-
-/// Some clients send an empty id in place of none. No coordinator confirms a transactional batch with an empty id.
-fn transaction_resource(request: &ProduceRequest) -> Option<Resource<'_>> {
-    request.transactional_id.as_ref().filter(|id| !id.is_empty()).map(|id| Resource::TransactionalId(id))
-}
-
-/// Returns `None` for an unknown topic id.
-fn topic_resource<'a>(image: &'a Image, version: i16, topic: &'a TopicProduceData) -> Option<Resource<'a>> {
-    Some(Resource::Topic(if version >= BY_ID { find(image, version, topic)?.name.as_str() } else { &topic.name }))
 }
 
 /// Returns the partition that a produce may append to, if this broker hosts it.

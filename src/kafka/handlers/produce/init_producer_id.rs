@@ -1,6 +1,7 @@
 //! InitProducerId, for idempotent and transactional producers.
 
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::transactions::codes;
@@ -13,7 +14,10 @@ const WITH_FENCED: i16 = 4;
 /// Answers InitProducerId. Without a transactional id a producer always gets a fresh id, even if it sends one. This
 /// broker does not know whether the id that was sent is the producer's own, and an epoch handed out twice would let two
 /// producers write as one. A producer that recovers raises its own epoch (KIP-360).
-pub async fn handle(context: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<InitProducerIdRequest>,
+) -> InitProducerIdResponse {
     if let Some(id) = &request.transactional_id {
         return transactional(context, id, &request).await;
     }

@@ -4,12 +4,12 @@
 
 use super::append;
 use crate::ids::TopicPartition;
+use crate::kafka::authorize::produce::AuthorizedProduce;
 use crate::kafka::context::RequestContext;
 use crate::kafka::state::REQUEST_BYTES_MAX;
 use crate::platform::clock;
 use crate::replica::partition::pacing;
 use futures::future::BoxFuture;
-use kafka_protocol::messages::ProduceRequest;
 use std::time::{Duration, Instant};
 
 /// The longest delay. Clients give a request up after 30 s or more, and the replicas still have to acknowledge it.
@@ -19,7 +19,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// time at which the produce begins in any case.
 pub fn wait(
     context: &RequestContext,
-    request: &ProduceRequest,
+    request: &AuthorizedProduce,
     until: &mut Option<Instant>,
 ) -> Option<BoxFuture<'static, ()>> {
     let (services, now) = (&context.services, clock::now());
@@ -31,8 +31,7 @@ pub fn wait(
     }
     let image = services.quorum.image();
     let mut behind = Vec::new();
-    let rights = context.rights();
-    for data in request.topic_data.iter().filter(|data| append::is_permitted(&rights, &image, request, data)) {
+    for data in request.topics() {
         let Some(topic) = append::find(&image, context.version, data) else { continue };
         let ids = data.partition_data.iter().map(|partition| TopicPartition::new(topic.id, partition.index));
         let partitions = ids.filter_map(|id| services.local_partitions.get(id));
@@ -42,8 +41,8 @@ pub fn wait(
         return None;
     }
     // A client that waits for an answer has set a timeout. Half of it is left for the acknowledgement.
-    let given = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)) / 2;
-    let longest = if request.acks == 0 { WAIT_MAX } else { given.min(WAIT_MAX) };
+    let given = Duration::from_millis(u64::try_from(request.timeout_ms()).unwrap_or(0)) / 2;
+    let longest = if request.acks() == 0 { WAIT_MAX } else { given.min(WAIT_MAX) };
     let until = *until.get_or_insert(now + longest);
     Some(Box::pin(pacing::wait_for_replicas(behind, until.saturating_duration_since(now))))
 }

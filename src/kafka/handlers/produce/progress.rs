@@ -15,12 +15,12 @@ use super::records::{Prepared, UncheckedRecords};
 use super::verification::Verifications;
 use super::{growth, pace};
 use crate::ids::TopicPartition;
+use crate::kafka::authorize::produce::AuthorizedProduce;
 use crate::kafka::context::RequestContext;
 use crate::kafka::outcome::Started;
 use crate::kafka::throttle::{Meter, charged};
 use crate::transaction::types::Producer;
 use crate::wire::codec::Header;
-use kafka_protocol::messages::ProduceRequest;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -42,7 +42,12 @@ pub enum Progress {
 }
 
 /// Begins a produce, or continues one that had to wait.
-pub fn begin(context: &RequestContext, header: &Header, request: ProduceRequest, progress: &mut Progress) -> Started {
+pub fn begin(
+    context: &RequestContext,
+    header: &Header,
+    request: AuthorizedProduce,
+    progress: &mut Progress,
+) -> Started {
     let mut until = match std::mem::take(progress) {
         Progress::New => match wait_for_opening(context, &request) {
             Some(wait) => {
@@ -96,7 +101,7 @@ pub fn begin(context: &RequestContext, header: &Header, request: ProduceRequest,
 fn verify_and_append(
     context: &RequestContext,
     header: &Header,
-    request: ProduceRequest,
+    request: AuthorizedProduce,
     prepared: Vec<Option<Prepared>>,
     progress: &mut Progress,
 ) -> Started {
@@ -113,37 +118,32 @@ fn verify_and_append(
     }))
 }
 
-fn take_guards(context: &RequestContext, request: &ProduceRequest, prepared: &[Option<Prepared>]) -> Verifications {
+fn take_guards(context: &RequestContext, request: &AuthorizedProduce, prepared: &[Option<Prepared>]) -> Verifications {
     let (services, mut verifications) = (&context.services, Verifications::default());
-    let id = request.transactional_id.as_ref().map(|id| id.as_str());
-    let is_limited = id.is_some() && !context.rights().is_unlimited();
-    let partitions =
-        request.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data.index)));
-    for (place, ((topic, index), prepared)) in partitions.zip(prepared).enumerate() {
-        if let Some(Ok(batches)) = prepared
+    let (id, needs_owner) = (request.transactional_id(), request.needs_owner());
+    for (place, (allowed, prepared)) in request.partitions().zip(prepared).enumerate() {
+        if let Some((topic, data)) = allowed
+            && let Some(Ok(batches)) = prepared
             && let Some(batch) = batches.headers().find(|batch| batch.is_transactional())
             && let Some(topic) = append::find(&services.quorum.image(), context.version, topic)
-            && let Some(partition) = services.local_partitions.get(TopicPartition::new(topic.id, index))
+            && let Some(partition) = services.local_partitions.get(TopicPartition::new(topic.id, data.index))
         {
             let producer = Producer { id: batch.producer_id, epoch: batch.producer_epoch };
             verifications.needs_owner |=
-                is_limited && !id.is_some_and(|id| services.state.producer_owners.is_confirmed(id, producer.id));
+                needs_owner && !id.is_some_and(|id| services.state.producer_owners.is_confirmed(id, producer.id));
             verifications.add(place, id, producer, &partition);
         }
     }
     verifications
 }
 
-fn unchecked_partitions(context: &RequestContext, request: &ProduceRequest) -> Vec<Option<UncheckedRecords>> {
+fn unchecked_partitions(context: &RequestContext, request: &AuthorizedProduce) -> Vec<Option<UncheckedRecords>> {
     let image = context.services.quorum.image();
-    let is_refused = !(-1..=1).contains(&request.acks);
-    let (rights, mut unchecked) = (context.rights(), Vec::new());
-    for topic in &request.topic_data {
-        let is_wanted = !is_refused && append::is_permitted(&rights, &image, request, topic);
-        let partitions = topic.partition_data.iter();
-        unchecked.extend(partitions.map(|data| is_wanted.then(|| unchecked_records(context, &image, topic, data))?));
-    }
-    unchecked
+    let is_wanted = (-1..=1).contains(&request.acks());
+    let partitions = request.partitions().map(|allowed| allowed.filter(|_| is_wanted));
+    partitions
+        .map(|allowed| allowed.and_then(|(topic, data)| unchecked_records(context, &image, topic, data)))
+        .collect()
 }
 
 /// Prepares all batches on this thread. Returns `None` if a batch grows too much for that.

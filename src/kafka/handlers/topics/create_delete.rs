@@ -7,6 +7,7 @@
 use super::mutation_quota;
 use crate::config::{definition, topic};
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::configs::view::{self, DescribedConfig};
@@ -37,7 +38,10 @@ fn named_twice() -> ErrorReply {
     ErrorReply::new(Code::InvalidRequest, "the request names this topic more than once")
 }
 
-pub async fn create(context: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub async fn create(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<CreateTopicsRequest>,
+) -> CreateTopicsResponse {
     let services = &context.services;
     let counts = count_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let items = request
@@ -145,7 +149,10 @@ struct NamedTopic {
     id: Uuid,
 }
 
-pub async fn delete(context: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub async fn delete(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DeleteTopicsRequest>,
+) -> DeleteTopicsResponse {
     let services = &context.services;
     let image = services.quorum.image();
     let named: Vec<NamedTopic> = if context.version >= 6 {
@@ -220,7 +227,10 @@ fn deleted(
     row
 }
 
-pub async fn create_partitions(context: &RequestContext, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+pub async fn create_partitions(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<CreatePartitionsRequest>,
+) -> CreatePartitionsResponse {
     let services = &context.services;
     let counts = count_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let items = request

@@ -8,6 +8,7 @@
 
 use crate::group::topic::is_internal;
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::errors::{self, Code};
 use crate::kafka::handlers::intents::timeout;
@@ -46,7 +47,10 @@ enum State {
     Deleted(Offset),
 }
 
-pub async fn delete(context: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub async fn delete(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DeleteRecordsRequest>,
+) -> DeleteRecordsResponse {
     let deadline = clock::now() + timeout(request.timeout_ms);
     let services = context.services.clone();
     // Each log start is written to the disk, and one request may name thousands.

@@ -7,15 +7,14 @@
 use super::metadata::image_after_fencing;
 use crate::group::topic::is_internal;
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::ListenerRef;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::operations::TOPIC_OPERATIONS;
 use crate::kafka::names::{is_valid_topic, topic_name};
-use crate::metadata::access::acl::Operation;
 use crate::metadata::image::Image;
 use crate::metadata::image::topics::{Partition, Topic};
-use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -28,21 +27,10 @@ const PARTITIONS_MAX: usize = 2_000;
 
 pub async fn handle(
     context: &RequestContext,
-    request: DescribeTopicPartitionsRequest,
+    Authorized { request, scope }: Authorized<DescribeTopicPartitionsRequest>,
 ) -> DescribeTopicPartitionsResponse {
     let image = image_after_fencing(&context.services).await;
-    let rights = context.rights();
-    let is_visible = |name: &str| match request.topics.is_empty() {
-        true => rights.sees_topic(name),
-        false => rights.may(Operation::Describe, Resource::Topic(name)),
-    };
-    let mut response = page(&image, ListenerRef::of(context), &request, is_visible);
-    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
-        if let Some(name) = &topic.name {
-            topic.topic_authorized_operations = rights.operations(Resource::Topic(name));
-        }
-    }
-    response
+    page(&image, ListenerRef::of(context), &request, |name| scope.sees(name))
 }
 
 /// The first partition that the client asks for.
@@ -73,11 +61,7 @@ fn page(
         // Hidden topics are left out before the page is cut, so that the cursor never names one.
         rows(image, listener, &start, limit, names.filter(|name| is_visible(name)))
     } else {
-        let (visible, hidden): (Vec<&str>, Vec<&str>) =
-            asked.range(start.topic..).copied().partition(|name| is_visible(name));
-        let mut response = rows(image, listener, &start, limit, visible.into_iter());
-        response.topics.extend(hidden.into_iter().map(|name| failed(name, Code::TopicAuthorizationFailed)));
-        response
+        rows(image, listener, &start, limit, asked.range(start.topic..).copied())
     }
 }
 
@@ -127,7 +111,8 @@ fn cursor(topic: &str, partition: usize) -> Cursor {
     Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(partition)
 }
 
-fn failed(name: &str, code: Code) -> DescribeTopicPartitionsResponseTopic {
+/// Returns the row of a topic that is not described.
+pub fn failed(name: &str, code: Code) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(topic_name(name)))
         .with_error_code(code.code())

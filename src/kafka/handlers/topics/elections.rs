@@ -2,6 +2,7 @@
 //! is left.
 
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{submit_valid, timeout};
@@ -21,7 +22,10 @@ struct RequestedPartition {
     id: Option<TopicPartition>,
 }
 
-pub async fn elect(context: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub async fn elect(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<ElectLeadersRequest>,
+) -> ElectLeadersResponse {
     let services = &context.services;
     let election = if context.version >= 1 { request.election_type } else { PREFERRED };
     if election != PREFERRED && election != UNCLEAN {

@@ -7,6 +7,7 @@
 use super::mutation_quota;
 use crate::group::topic::is_internal;
 use crate::ids::*;
+use crate::kafka::authorize::proof::{Authorized, Permitted};
 use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::endpoints::{ListenerRef, controller_for_clients};
 use crate::kafka::errors::{self, Code};
@@ -55,7 +56,10 @@ enum RequestedTopic {
 /// The codes of missing topics that were not created, by name.
 type Failures = BTreeMap<String, Code>;
 
-pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(
+    context: &RequestContext,
+    Authorized { request, scope }: Authorized<MetadataRequest>,
+) -> MetadataResponse {
     let services = &context.services;
     let requested_topics = requested_topics(context.version, &request);
     let mut image = image_after_fencing(services).await;
@@ -64,8 +68,7 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
     if !creatable.is_empty() {
         let configs = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
         if request.allow_auto_topic_creation && configs.boolean("auto.create.topics.enable") {
-            let (allowed, denied): (Vec<_>, Vec<_>) =
-                creatable.into_iter().partition(|name| context.rights().may_create_topic(name));
+            let (allowed, denied) = scope.creatable(context, creatable);
             if !allowed.is_empty() {
                 failures = create(context, allowed).await;
             }
@@ -146,7 +149,8 @@ fn creatable(image: &Image, requested_topics: &RequestedTopics) -> Vec<String> {
         .collect()
 }
 
-async fn create(context: &RequestContext, mut names: Vec<String>) -> Failures {
+async fn create(context: &RequestContext, names: Permitted<Vec<String>>) -> Failures {
+    let mut names = names.into_inner();
     let postponed = names.split_off(mutation_quota::admit_automatic(context, names.len()));
     let postponed = postponed.into_iter().map(|name| (name, Code::LeaderNotAvailable));
     if names.is_empty() {

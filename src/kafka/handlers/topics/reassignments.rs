@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{submit_valid, timeout};
@@ -21,7 +22,7 @@ use kafka_protocol::messages::{
 
 pub async fn alter(
     context: &RequestContext,
-    request: AlterPartitionReassignmentsRequest,
+    Authorized { request, .. }: Authorized<AlterPartitionReassignmentsRequest>,
 ) -> AlterPartitionReassignmentsResponse {
     let services = &context.services;
     let keep_replication_factor = !request.allow_replication_factor_change;
@@ -84,7 +85,7 @@ fn altered(
 
 pub async fn list(
     context: &RequestContext,
-    request: ListPartitionReassignmentsRequest,
+    Authorized { request, .. }: Authorized<ListPartitionReassignmentsRequest>,
 ) -> ListPartitionReassignmentsResponse {
     listed(&context.services.quorum.image(), &request)
 }

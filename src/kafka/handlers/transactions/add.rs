@@ -1,6 +1,7 @@
 //! AddPartitionsToTxn and AddOffsetsToTxn.
 
 use super::codes;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
@@ -21,7 +22,10 @@ const WITH_FENCED: i16 = 2;
 /// From this version on, AddPartitionsToTxn holds many transactions, and only brokers may send it (KIP-890).
 pub const FOR_BROKERS: i16 = 4;
 
-pub async fn partitions(context: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+pub async fn partitions(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AddPartitionsToTxnRequest>,
+) -> AddPartitionsToTxnResponse {
     let response = AddPartitionsToTxnResponse::default();
     if context.version >= FOR_BROKERS {
         if !context.is_replica_listener {
@@ -55,7 +59,10 @@ async fn answer_leader(context: &RequestContext, asked: AddPartitionsToTxnTransa
     ))
 }
 
-pub async fn offsets(context: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
+pub async fn offsets(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<AddOffsetsToTxnRequest>,
+) -> AddOffsetsToTxnResponse {
     AddOffsetsToTxnResponse::default().with_error_code(code(context.version, add_offsets(context, request).await))
 }
 

@@ -1,14 +1,13 @@
 //! DescribeTransactions and ListTransactions (KIP-664), for the ids that this broker coordinates.
 
 use crate::group::consumer::regex::Pattern;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::names::{text, topic_name};
 use crate::kafka::repeated::first_of_each;
 use crate::kafka::throttle::{Meter, charged};
-use crate::metadata::access::acl::Operation;
 use crate::platform::clock;
-use crate::security::acl::resource::Resource;
 use crate::transaction::messages::{self, code_of};
 use crate::transaction::types::{Description, State, by_topic};
 use futures::stream::{self, StreamExt};
@@ -25,7 +24,10 @@ const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 /// The most ids of one request that wait for their records to be committed at the same time.
 const WAITING_MAX: usize = 1_000;
 
-pub async fn describe(context: &RequestContext, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<DescribeTransactionsRequest>,
+) -> DescribeTransactionsResponse {
     let ids = first_of_each(request.transactional_ids, Clone::clone);
     let rows = stream::iter(ids).map(|id| describe_one(context, id)).buffered(WAITING_MAX);
     DescribeTransactionsResponse::default().with_transaction_states(rows.collect().await)
@@ -46,7 +48,10 @@ async fn describe_one(context: &RequestContext, id: TransactionalId) -> Transact
         .with_topics(by_topic(&found.partitions).map(topic).collect())
 }
 
-pub async fn list(context: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
+pub async fn list(
+    context: &RequestContext,
+    Authorized { request, scope }: Authorized<ListTransactionsRequest>,
+) -> ListTransactionsResponse {
     let mut response = ListTransactionsResponse::default().with_unknown_state_filters(request.state_filters.clone());
     response
         .unknown_state_filters
@@ -65,11 +70,7 @@ pub async fn list(context: &RequestContext, request: ListTransactionsRequest) ->
         return response.with_error_code(Code::InvalidRegularExpression.code());
     };
     // The pattern never runs over a hidden id, because its time would tell something about that id.
-    let permissions = context.rights().permissions;
-    let is_wanted = move |found: &Description| {
-        let id = Resource::TransactionalId(&found.transactional_id);
-        permissions.as_ref().is_none_or(|permissions| permissions.allows(Operation::Describe, id)) && is_wanted(found)
-    };
+    let is_wanted = move |found: &Description| scope.sees(&found.transactional_id) && is_wanted(found);
     let (found, searched) = match context.services.transactions.list(is_wanted).await {
         Ok(listed) => listed,
         Err(error) => return response.with_error_code(code_of(error).code()),

@@ -2,6 +2,7 @@
 
 use super::producers::hosted;
 use crate::ids::*;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
 use crate::log::transactions::types::TransactionMarker;
@@ -26,7 +27,10 @@ const IMAGE_WAIT: Duration = Duration::from_secs(1);
 type Written = Result<Option<HighWatermarkWait>, Code>;
 
 /// Appends all markers first, so that they are replicated together. A marker counts once the high watermark covers it.
-pub async fn write(context: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+pub async fn write(
+    context: &RequestContext,
+    Authorized { request, .. }: Authorized<WriteTxnMarkersRequest>,
+) -> WriteTxnMarkersResponse {
     // With an older image, this leader could let a deposed coordinator verify a late batch. The sender tries again.
     if context.is_replica_listener && !context.services.quorum.await_applied(image_index(&request), IMAGE_WAIT).await {
         return WriteTxnMarkersResponse::default();

@@ -1,6 +1,7 @@
 //! DescribeProducers: the producers that a replica remembers, and their open transactions (KIP-664).
 
 use crate::ids::TopicPartition;
+use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
 use crate::kafka::repeated::each_partition_once;
@@ -9,7 +10,10 @@ use kafka_protocol::messages::describe_producers_response::{PartitionResponse, P
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use std::sync::Arc;
 
-pub async fn describe(context: &RequestContext, mut request: DescribeProducersRequest) -> DescribeProducersResponse {
+pub async fn describe(
+    context: &RequestContext,
+    Authorized { mut request, .. }: Authorized<DescribeProducersRequest>,
+) -> DescribeProducersResponse {
     each_partition_once(&mut request.topics, |topic| topic.name.clone(), |topic| &mut topic.partition_indexes);
     let mut response = DescribeProducersResponse::default();
     for topic in request.topics {

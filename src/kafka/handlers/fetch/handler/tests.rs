@@ -1,6 +1,6 @@
 use super::*;
 use crate::kafka::handlers::fetch::frame;
-use crate::kafka::handlers::fetch::gathering::{brokers_in, failure, find_topic};
+use crate::kafka::handlers::fetch::gathering::{brokers_in, failure};
 use crate::kafka::handlers::testing::{self, ORDERS};
 use crate::kafka::names::topic_name;
 use crate::kafka::versions::FETCH;
@@ -35,7 +35,7 @@ fn answered(version: i16) -> Vec<PartitionAnswer> {
         Err(failure(id(2), &PartitionError::NotLeader(newer))),
         Err(failure(id(1), &PartitionError::NotHosted)),
         Err(failure(id(0), &PartitionError::OutOfRange { asked: Offset(0), start: Offset(4), end: Offset(7) })),
-        Err(find_topic(&testing::image(), &key(version), 99).unwrap_err()),
+        Err(missing_partition(Code::UnknownTopicOrPartition)),
     ];
     let rows = (0..).zip(outcomes);
     rows.map(|(partition, outcome)| PartitionAnswer { topic: key(version), partition, outcome }).collect()

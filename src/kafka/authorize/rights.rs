@@ -1,7 +1,8 @@
-//! Tells handlers whether the client of a request may perform an operation, and reports denials.
+//! Tells whether the client of a request may perform an operation, and reports denials.
 
-use super::context::RequestContext;
-use super::errors::Code;
+use super::proof::Scope;
+use crate::kafka::context::RequestContext;
+use crate::kafka::errors::Code;
 use crate::metadata::access::acl::Operation;
 use crate::security::acl::denials;
 use crate::security::acl::permissions::Permissions;
@@ -11,40 +12,36 @@ use std::sync::Arc;
 /// A log line shows this many characters of a name that the client chose.
 const LOGGED_CHARS_MAX: usize = 256;
 
-/// The rights of a request's client at one moment. Take them anew after a wait.
+/// The rights of a request's client at one moment. Take them again after a wait.
 pub struct Rights<'a> {
-    pub context: &'a RequestContext,
+    pub(super) context: &'a RequestContext,
     /// `None` if the client may do everything: ACLs are off, or the client is a super user or another node.
-    pub permissions: Option<Arc<Permissions>>,
+    pub(super) permissions: Option<Arc<Permissions>>,
 }
 
-impl RequestContext {
-    pub fn rights(&self) -> Rights<'_> {
-        let authorizer = self.services.state.authorizer.as_ref().filter(|_| !self.is_replica_listener);
-        let permissions = authorizer.and_then(|authorizer| {
-            authorizer.permissions(&self.services.quorum.image().access, &self.identity.principal, self.peer.ip())
-        });
-        Rights { context: self, permissions }
-    }
-
-    /// As `Rights::may`, for a single question.
-    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.rights().may(operation, resource)
-    }
-
-    /// As `Rights::may_quietly`, for a single question.
-    pub fn may_quietly(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.rights().may_quietly(operation, resource)
+impl<Q> Scope<Q> {
+    /// Decides without a report, under the ACLs that the request was checked against.
+    pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.permissions.as_ref().is_none_or(|permissions| permissions.allows(operation, resource))
     }
 }
 
 impl Rights<'_> {
+    pub(super) fn of(context: &RequestContext) -> Rights<'_> {
+        let services = &context.services;
+        let authorizer = services.state.authorizer.as_ref().filter(|_| !context.is_replica_listener);
+        let permissions = authorizer.and_then(|authorizer| {
+            authorizer.permissions(&services.quorum.image().access, &context.identity.principal, context.peer.ip())
+        });
+        Rights { context, permissions }
+    }
+
     pub fn is_unlimited(&self) -> bool {
         self.permissions.is_none()
     }
 
     /// Whether the client may perform an operation that it asked for. A denial is logged and counted.
-    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let is_allowed = self.may_quietly(operation, resource);
         if !is_allowed {
             self.report_denial(operation, resource);
@@ -84,7 +81,7 @@ impl Rights<'_> {
         all.filter(|operation| self.may_quietly(**operation, resource)).map(|operation| 1 << *operation as i32).sum()
     }
 
-    fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
+    pub fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
         denials::count_one();
         let Some(left_out) = self.context.services.state.denial_log_limit.admit() else { return };
         let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();

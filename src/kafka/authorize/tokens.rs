@@ -1,0 +1,73 @@
+//! The permissions for delegation tokens. The owner, the requester and the renewers of a token need no ACL.
+
+use super::proof::{Permitted, Scope};
+use super::rights::Rights;
+use super::verdict::{Authorize, Verdict};
+use crate::kafka::context::RequestContext;
+use crate::kafka::errors::Code;
+use crate::kafka::handlers::credentials::tokens::{owner_of, rules};
+use crate::metadata::access::acl::Operation::{CreateTokens, Describe, DescribeTokens};
+use crate::metadata::access::credential::DelegationToken;
+use crate::metadata::image::access::Access;
+use crate::security::acl::resource::Resource;
+use crate::security::sasl::tokens::is_managed_by;
+use kafka_protocol::messages::*;
+
+impl Authorize for CreateDelegationTokenRequest {
+    fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<CreateDelegationTokenResponse> {
+        let context = rights.context;
+        // As in Kafka, these two errors come before a denial.
+        let checked = rules(context).and_then(|_| owner_of(context, self)).and_then(|owner| {
+            if owner == context.identity.principal {
+                return Ok(());
+            }
+            rights.require(CreateTokens, Resource::User(&owner.to_string()))
+        });
+        Verdict::whole(checked, |code| CreateDelegationTokenResponse::default().with_error_code(code))
+    }
+}
+
+/// The request names no token. Its scope lists the visible ones.
+impl Authorize for DescribeDelegationTokenRequest {
+    fn authorize(&mut self, _: &Rights<'_>) -> Verdict<DescribeDelegationTokenResponse> {
+        Verdict::Passed
+    }
+}
+
+impl Scope<DescribeDelegationTokenRequest> {
+    pub fn visible_tokens<'a>(
+        &self,
+        context: &RequestContext,
+        access: &'a Access,
+    ) -> impl Iterator<Item = &'a DelegationToken> {
+        access.tokens.values().filter(move |token| {
+            is_managed_by(token, &context.identity.principal)
+                || self.allows(Describe, Resource::DelegationToken(&token.id))
+                || self.allows(DescribeTokens, Resource::User(&token.owner.to_string()))
+        })
+    }
+}
+
+/// The request names its token by the HMAC, so the check follows the search: see [`Permitted::managed`].
+impl Authorize for RenewDelegationTokenRequest {
+    fn authorize(&mut self, _: &Rights<'_>) -> Verdict<RenewDelegationTokenResponse> {
+        Verdict::Passed
+    }
+}
+
+/// The request names its token by the HMAC, so the check follows the search: see [`Permitted::managed`].
+impl Authorize for ExpireDelegationTokenRequest {
+    fn authorize(&mut self, _: &Rights<'_>) -> Verdict<ExpireDelegationTokenResponse> {
+        Verdict::Passed
+    }
+}
+
+impl Permitted<DelegationToken> {
+    /// Checks that the client may renew or expire a token. Super users have no such permission of their own.
+    pub fn managed(context: &RequestContext, token: DelegationToken) -> Result<Self, Code> {
+        if !is_managed_by(&token, &context.identity.principal) {
+            return Err(Code::DelegationTokenOwnerMismatch);
+        }
+        Ok(Permitted(token))
+    }
+}
