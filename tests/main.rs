@@ -18,6 +18,7 @@ mod hostile;
 mod manual;
 mod metrics;
 mod moves;
+mod new_topics;
 mod offsets;
 mod powercut;
 mod quorum;

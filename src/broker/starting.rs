@@ -61,6 +61,7 @@ impl StartedParts {
         let channel: Arc<dyn ControllerChannel> = Arc::new(Channel::new(
             node.clone(),
             controller,
+            replica_client.local_replicas(),
             self.control.handle().clone(),
             self.control_stop.subscribe(),
         ));
@@ -244,6 +245,7 @@ impl StartedParts {
             folders: folders.clone(),
             flusher,
             controller,
+            replica_client.local_replicas(),
             config: replica_config(&self.config, self.tls.node_connector()),
             node: self.config.clone(),
         });

@@ -1,10 +1,11 @@
 //! Submits intents to the controller: directly on this node, or over gRPC. Retries where that is safe.
 
-use super::confirmation;
+use super::confirmation::{CONFIRMATION_WAIT, Change, Confirmation};
 use super::node::ClusterMember;
 use super::peers::{self, Pool};
 use super::proto::{SubmitRequest, submit_answer::Outcome};
 use super::split;
+use super::states::LocalReplicas;
 use crate::controller::controller::{Controller, PROPOSE_TIMEOUT};
 use crate::controller::error::ControllerError;
 use crate::controller::releases;
@@ -106,6 +107,7 @@ pub struct Channel {
 struct Inner {
     node: ClusterMember,
     controller: Arc<Controller>,
+    replicas: LocalReplicas,
     pool: Pool,
     stop: watch::Receiver<bool>,
 }
@@ -115,10 +117,11 @@ impl Channel {
     pub fn new(
         node: ClusterMember,
         controller: Arc<Controller>,
+        replicas: LocalReplicas,
         runtime: Handle,
         stop: watch::Receiver<bool>,
     ) -> Channel {
-        Channel { inner: Arc::new(Inner { node, controller, pool: Pool::default(), stop }), runtime }
+        Channel { inner: Arc::new(Inner { node, controller, replicas, pool: Pool::default(), stop }), runtime }
     }
 }
 
@@ -132,9 +135,9 @@ impl ControllerChannel for Channel {
 
 impl Inner {
     async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
-        let changes_access = matches!(intent, Intent::ChangeAccess(_));
+        let (change, deadline) = (Change::of(&intent), clock::now() + timeout);
         // The controller checks this too, but one of an older release could not even decode the intent.
-        if changes_access {
+        if change == Some(Change::Access) {
             releases::check_all_know_access(&self.node.quorum.image())
                 .map_err(|error| SubmitError::Refused(error.to_string()))?;
         }
@@ -143,10 +146,15 @@ impl Inner {
             () = stopped(&mut stop) => return Err(SubmitError::Stopping),
             result = self.submit_parts(intent, timeout) => result?,
         };
-        if changes_access {
+        if let Some(change) = change {
+            // The client must get its response before its own timeout.
+            let wait =
+                if change == Change::Access { CONFIRMATION_WAIT } else { CONFIRMATION_WAIT.min(left(deadline) / 2) };
+            let confirmation =
+                Confirmation { node: &self.node, replicas: &self.replicas, pool: &self.pool, change, index };
             tokio::select! {
                 () = stopped(&mut stop) => {}
-                () = confirmation::wait_for_brokers(&self.node, &self.pool, index) => {}
+                () = confirmation.wait_for_brokers(wait) => {}
             }
         }
         Ok(answer)

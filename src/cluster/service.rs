@@ -2,7 +2,7 @@
 
 use super::admission;
 use super::agreement::{Agreement, Finding};
-use super::confirmation::CONFIRMATION_WAIT;
+use super::confirmation::has_applied;
 use super::node::{ClusterMember, parse_uuid};
 use super::proto::*;
 use super::sessions::Sessions;
@@ -208,7 +208,8 @@ impl cluster_server::Cluster for ClusterService {
     ) -> Result<Response<AwaitAppliedAnswer>, Status> {
         let request = request.into_inner();
         self.node.cluster.check(&request.cluster_id)?;
-        if !self.node.quorum.await_applied(RaftIndex(request.raft_index), CONFIRMATION_WAIT).await {
+        let replicas = request.with_replicas.then_some(&self.replicas);
+        if !has_applied(&self.node, replicas, RaftIndex(request.raft_index)).await {
             return Err(Status::deadline_exceeded("the node's metadata is behind the controller's"));
         }
         Ok(Response::new(AwaitAppliedAnswer { cluster_id: self.node.cluster.text() }))

@@ -157,6 +157,10 @@ impl ReplicaClient {
         ReplicaClient { node, local, pool: Arc::default(), runtime }
     }
 
+    pub fn local_replicas(&self) -> LocalReplicas {
+        self.local.clone()
+    }
+
     /// Returns the address of a broker's cluster port.
     pub(super) fn address(&self, broker: BrokerId) -> Result<String, Status> {
         let image = self.node.quorum.image();

@@ -75,6 +75,12 @@ impl LocalPartitions {
         self.registry.ready.subscribe()
     }
 
+    /// Resolves once the replicas have followed the image of `index`: their logs are open, and its configs in force.
+    pub async fn until_followed(&self, index: RaftIndex) {
+        // This cannot fail, because the registry holds the sender.
+        let _ = self.registry.followed.subscribe().wait_for(|followed| *followed >= index).await;
+    }
+
     /// Returns once the controller relies on no replica that was lost with a log folder. Must be called after the
     /// registration and before `run`, which makes empty logs for such replicas.
     pub async fn report_lost_replicas(&self) {

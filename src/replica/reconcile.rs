@@ -379,6 +379,9 @@ impl Reconciler {
 
     async fn update_readiness(&mut self) {
         self.registry.opening.store(self.opening.len(), Ordering::Relaxed);
+        if self.opening.iter().all(|id| self.failed.contains(*id)) {
+            self.registry.followed.send_replace(self.image.index);
+        }
         if !self.registry.node.is_caught_up(&self.image) {
             return;
         }

@@ -33,6 +33,8 @@ pub(super) struct PartitionRegistry {
     pub config: Arc<NodeConfig>,
     pub listeners: RwLock<Vec<Arc<dyn LeadershipListener>>>,
     pub ready: watch::Sender<bool>,
+    /// The newest image that all replicas have followed. Their logs are open, or have failed to open.
+    pub followed: watch::Sender<RaftIndex>,
     /// High watermarks of the last run, for partitions whose logs are not open yet. Each checkpoint includes them.
     pub previous_high_watermarks: Mutex<BTreeMap<TopicPartition, Offset>>,
     /// How many logs could not be opened. While there are any, the node cannot stop cleanly.
@@ -61,6 +63,7 @@ impl PartitionRegistry {
             config,
             listeners: RwLock::default(),
             ready: watch::Sender::new(false),
+            followed: watch::Sender::new(RaftIndex(0)),
             previous_high_watermarks: Mutex::default(),
             failed_opens: AtomicUsize::new(0),
             opening: AtomicUsize::new(0),

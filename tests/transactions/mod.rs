@@ -14,4 +14,4 @@ mod raw_producer;
 mod readers;
 mod story;
 mod tools;
-mod wire;
+pub mod wire;

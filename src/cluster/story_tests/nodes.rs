@@ -184,9 +184,17 @@ async fn start_node(
     let controller = Arc::new(Controller::new(quorum, config.clone(), replica_client));
     let socket = network::listen(&config.cluster_listener.bind).await.unwrap();
     let timing = Timing::with_session(session);
-    server::start((socket, Default::default()), raft, node.clone(), controller.clone(), replicas, timing, stop.clone())
-        .unwrap();
-    let channel = Channel::new(node.clone(), controller, tokio::runtime::Handle::current(), stop.clone());
+    server::start(
+        (socket, Default::default()),
+        raft,
+        node.clone(),
+        controller.clone(),
+        replicas.clone(),
+        timing,
+        stop.clone(),
+    )
+    .unwrap();
+    let channel = Channel::new(node.clone(), controller, replicas, tokio::runtime::Handle::current(), stop.clone());
     let joining = node.clone();
     tokio::spawn(async move {
         formation::form(&joining, &config).await.unwrap();
