@@ -288,6 +288,9 @@ fn print_verdict(status: &Status, verdict: &Verdict, writable_ms: &[u32], args: 
         let [committed, aborted, unknown] = counts.transactions;
         status.print(&format!("transactions: {committed} committed, {aborted} aborted, {unknown} unknown"));
     }
+    if counts.client_hangs > 0 {
+        status.print(&format!("librdkafka hung in {} calls, and was replaced", counts.client_hangs));
+    }
     if let Some(worst) = writable_ms.iter().max() {
         let mut sorted = writable_ms.to_vec();
         sorted.sort_unstable();

@@ -3,7 +3,7 @@
 
 use super::verdict::{Anomaly, Kind, Verdict};
 use crate::history::table::Fate;
-use crate::history::transactions::{Readers, Transaction};
+use crate::history::transactions::{Readers, TIMEOUT_MS, Transaction};
 use crate::history::{History, Outcome, Place, Read, Reader, Value};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -22,6 +22,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
     let (seen, fates) = (&history.transactions, fates(history));
     let count = |fate| seen.all.iter().filter(|transaction| transaction.fate == fate).count();
     verdict.counts.transactions = [Fate::Committed, Fate::Aborted, Fate::Unknown].map(count);
+    verdict.counts.client_hangs = seen.all.iter().filter(|transaction| transaction.has_hung).count();
     let mut senders = HashMap::new();
     for (transaction, fate) in seen.all.iter().zip(&fates) {
         senders.extend(transaction.sends.iter().map(|send| (send.value, (transaction, *fate))));
@@ -36,6 +37,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for zombie in seen.all.iter().filter(|transaction| transaction.is_zombie_commit) {
         checker.report(Kind::ZombieCommit, format!("the commit of the {zombie} was accepted from a fenced producer"));
     }
+    checker.refusals();
     if seen.is_complete {
         checker.atomicity();
         checker.skips(&seen.committed, Kind::TornRead);
@@ -136,6 +138,17 @@ impl Checker<'_> {
                 _ => continue,
             };
             self.report(kind, format!("{}, sent by the {sender}", self.describe(reader, read)));
+        }
+    }
+
+    /// Checks that a producer was refused only after its timeout, or after another one took its id.
+    fn refusals(&mut self) {
+        for transaction in self.history.transactions.all.iter().filter(|transaction| !transaction.may_be_fenced) {
+            if let Some((at_ms, error)) = &transaction.refusal
+                && at_ms.saturating_sub(transaction.began_ms) < TIMEOUT_MS
+            {
+                self.report(Kind::NeedlessRefusal, format!("the {transaction} got {error} at {at_ms} ms"));
+            }
         }
     }
 

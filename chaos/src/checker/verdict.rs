@@ -29,6 +29,8 @@ pub enum Kind {
     PositionLost,
     /// An idempotent and patient producer got an error.
     ProducerFailed,
+    /// A transactional producer got a fatal or an abortable error before its timeout, and no other had its id.
+    NeedlessRefusal,
     /// An acknowledged commit is gone, so the group would start before it.
     CommitLost,
     /// No member read a record below the group's committed offset.
@@ -87,6 +89,7 @@ impl Kind {
             Kind::Corrupt => "corrupt",
             Kind::PositionLost => "position lost",
             Kind::ProducerFailed => "producer failed",
+            Kind::NeedlessRefusal => "needless refusal",
             Kind::CommitLost => "commit lost",
             Kind::CommitUnread => "committed unread",
             Kind::TwoOwners => "two owners",
@@ -120,6 +123,7 @@ impl Kind {
                 | Kind::Unreadable
                 | Kind::HungOwner
                 | Kind::ProducerFailed
+                | Kind::NeedlessRefusal
                 | Kind::NotCompacted
                 | Kind::HangingTransaction
         )
@@ -157,6 +161,8 @@ pub struct Counts {
     pub rows_left: usize,
     /// Transactions that were committed, aborted, and of unknown fate, as their producers saw it.
     pub transactions: [usize; 3],
+    /// Calls from which librdkafka never returned. Their producers were replaced.
+    pub client_hangs: usize,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -4,6 +4,9 @@ use super::table::{Fate, Row};
 use super::{Place, Read, Reader, Send};
 use std::collections::BTreeMap;
 
+/// The workers' transaction timeout. Some outages last longer, so that coordinators abort transactions of live producers.
+pub const TIMEOUT_MS: u32 = 8_000;
+
 #[derive(Clone, Debug)]
 pub struct Transaction {
     pub producer: u16,
@@ -21,6 +24,12 @@ pub struct Transaction {
     pub polls: Vec<Read>,
     /// The client's error, if the transaction did not end as planned.
     pub error: Option<String>,
+    /// When a broker first gave a fatal or an abortable error, and its name.
+    pub refusal: Option<(u32, String)>,
+    /// Another producer of the same id may have fenced this one.
+    pub may_be_fenced: bool,
+    /// The client library never returned from a call.
+    pub has_hung: bool,
 }
 
 impl Transaction {
@@ -35,7 +44,14 @@ impl Transaction {
             rows: Vec::new(),
             polls: Vec::new(),
             error: None,
+            refusal: None,
+            may_be_fenced: false,
+            has_hung: false,
         }
+    }
+
+    pub fn note_refusal(&mut self, error: String, now_ms: u32) {
+        self.refusal.get_or_insert((now_ms, error));
     }
 }
 

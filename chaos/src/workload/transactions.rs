@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! workers: poll a partition of `txn`, send to `txn` and `txn-table`, send the offset ─→ commit, abort, or be fenced
+//! epoch worker: sends to `txn` in the protocol of KIP-890 ─→ commit or abort
 //! quitter: sends, and leaves its transaction to the coordinator's timeout
 //! readers of `txn`: one with read_committed, one with read_uncommitted
 //! ```
@@ -12,10 +13,13 @@ use super::topics::TXN;
 use crate::history::Reader;
 use crate::history::table::Fate;
 use crate::history::transactions::{Readers, Transaction, TransactionHistory};
+use epoch_worker::EpochWorker;
 use std::thread::JoinHandle;
 use worker::Worker;
 
+mod epoch_worker;
 mod input;
+mod routes;
 mod session;
 mod worker;
 
@@ -42,6 +46,9 @@ impl Running {
             let (worker, input) = (Worker::new(number, setup, &transactions)?, input::Input::new(place, setup)?);
             threads.push(thread(number).spawn(move || worker.work(input))?);
         }
+        let number = FIRST_WORKER + u16::try_from(threads.len() - 1)?;
+        let worker = EpochWorker::new(number, setup, &transactions);
+        threads.push(thread(number).spawn(move || worker.work())?);
         let read = |isolation: Isolation| {
             reader::start(isolation.name(), isolation, &setup.places.topic_at_beginning(TXN.name), None, setup)
         };

@@ -143,3 +143,17 @@ fn a_run_that_goes_on_is_judged_only_by_its_reads() {
     };
     assert_eq!((found(&[0]), found(&[])), (0, 1));
 }
+
+#[test]
+fn a_refusal_needs_a_timeout_or_another_producer() {
+    let kinds = |at_ms, may_be_fenced| {
+        let mut refused = Transaction { may_be_fenced, ..Transaction::new(0, 1_000) };
+        refused.note_refusal("InvalidTxnState".into(), at_ms);
+        let (mut history, mut verdict) = (History::default(), Verdict::default());
+        history.transactions.all.push(refused);
+        super::check(&history, &mut verdict);
+        verdict.anomalies.iter().map(|anomaly| anomaly.kind).collect::<Vec<_>>()
+    };
+    assert_eq!(kinds(8_999, false), [Kind::NeedlessRefusal]);
+    assert_eq!([kinds(9_000, false), kinds(8_999, true)], [[], []]);
+}

@@ -4,7 +4,7 @@ use super::input::Input;
 use super::session::{CALL, Recorder, Session};
 use crate::chance::Random;
 use crate::history::table::Fate;
-use crate::history::transactions::Transaction;
+use crate::history::transactions::{TIMEOUT_MS, Transaction};
 use crate::history::{Outcome, Send, Value};
 use crate::workload::client;
 use crate::workload::setup::{Recorded, Setup};
@@ -16,11 +16,13 @@ use rdkafka::producer::Producer;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Some outages last longer than this, so that coordinators abort transactions whose producers are alive.
-const TIMEOUT_MS: &str = "8000";
 /// The quitter's transactions hold up the `read_committed` readers for this long.
 const QUITTER_TIMEOUT_MS: &str = "1500";
 const QUIT_EVERY_MS: u32 = 10_000;
+/// An InitProducerId that took this long may have been sent twice, and the lost copy may still fence its producer.
+const SLOW_START_MS: u32 = 3_000;
+/// TCP delivers the lost copy within this time, or never.
+const LATE_REQUEST_MS: u32 = 60_000;
 const PAUSE: Duration = Duration::from_millis(40);
 
 pub struct Worker {
@@ -33,28 +35,50 @@ pub struct Worker {
     sent: u64,
     /// The index of the present transaction in the history.
     index: usize,
+    /// Until this time an InitProducerId that the client gave up may arrive.
+    late_start_until_ms: u32,
 }
 
 impl Worker {
     pub fn new(number: u16, setup: &Setup, transactions: &Recorded<Vec<Transaction>>) -> anyhow::Result<Worker> {
         let name = format!("txn-{number}");
         let mut config = client::producer(&setup.bootstrap, &name);
-        config.set("transactional.id", &name).set("transaction.timeout.ms", TIMEOUT_MS);
+        config.set("transactional.id", &name).set("transaction.timeout.ms", TIMEOUT_MS.to_string());
         let log = setup.logs.of(&name, true, &mut config)?;
         let recorder = Recorder { transactions: transactions.clone(), setup: setup.clone(), log };
         let (chance, rows) =
             (Random::new(!u64::from(number)), Rows::new(number, setup.places.of_topic(TXN_TABLE.name)));
-        Ok(Worker { number, config, recorder, setup: setup.clone(), chance, rows, sent: 0, index: 0 })
+        Ok(Worker {
+            number,
+            config,
+            recorder,
+            setup: setup.clone(),
+            chance,
+            rows,
+            sent: 0,
+            index: 0,
+            late_start_until_ms: 0,
+        })
     }
 
     /// Runs transactions until the run ends. A producer that cannot go on is replaced.
     pub fn work(mut self, input: Input) {
         while self.setup.is_sending() {
-            match Session::open(&self.config, &self.recorder) {
+            match self.open() {
                 Ok(session) => self.work_with(session, &input),
                 Err(_) => std::thread::sleep(PAUSE),
             }
         }
+    }
+
+    fn open(&mut self) -> KafkaResult<Session> {
+        let began_ms = self.setup.clock.ms();
+        let session = Session::open(&self.config, &self.recorder);
+        let now_ms = self.setup.clock.ms();
+        if session.is_err() || now_ms - began_ms >= SLOW_START_MS {
+            self.late_start_until_ms = now_ms + LATE_REQUEST_MS;
+        }
+        session
     }
 
     fn work_with(&mut self, mut session: Session, input: &Input) {
@@ -66,8 +90,13 @@ impl Worker {
             }
             if let Err(error) = self.transact(&mut session, input) {
                 self.record(|transaction| transaction.error = Some(error.to_string()));
+                if let Some(refusal) = session.refusal_behind(&error) {
+                    self.record(|transaction| transaction.note_refusal(refusal, self.setup.clock.ms()));
+                }
                 let can_abort = matches!(&error, KafkaError::Transaction(error) if error.txn_requires_abort());
                 if !can_abort || session.producer.abort_transaction(CALL).is_err() {
+                    // The next producer fences this one, whose last sends may still be on their way.
+                    self.record(|transaction| transaction.may_be_fenced |= transaction.refusal.is_none());
                     return;
                 }
             }
@@ -86,7 +115,10 @@ impl Worker {
             self.record(|transaction| transaction.polls.extend(polls));
         }
         if let Some(last) = self.record(|transaction| transaction.polls.last().copied()) {
-            session.producer.send_offsets_to_transaction(&input.at(last.offset + 1)?, &input.group(), CALL)?;
+            session.send_offsets(input.at(last.offset + 1)?, input.group()).unwrap_or_else(|| {
+                self.record(|transaction| transaction.has_hung = true);
+                Err(KafkaError::Canceled)
+            })?;
         }
         self.send(session)?;
         match self.chance.between(0, 100) {
@@ -114,7 +146,8 @@ impl Worker {
     /// Lets a new producer take over the id. The old one goes on as a zombie, and tries to commit.
     fn fence(&mut self, session: &mut Session) -> KafkaResult<()> {
         session.flush();
-        let zombie = std::mem::replace(session, Session::open(&self.config, &self.recorder)?);
+        self.record(|transaction| transaction.may_be_fenced = true);
+        let zombie = std::mem::replace(session, self.open()?);
         let sent = if self.chance.one_in(2) { self.send(&zombie) } else { Ok(()) };
         let is_accepted = sent.and_then(|()| zombie.producer.commit_transaction(CALL)).is_ok();
         self.record(|transaction| transaction.is_zombie_commit = is_accepted);
@@ -124,6 +157,8 @@ impl Worker {
     /// Leaves a transaction open now and then. Its id is never used again, so only the timeout can end it.
     pub fn keep_quitting(mut self) {
         self.config.set("transaction.timeout.ms", QUITTER_TIMEOUT_MS).set("socket.timeout.ms", "1400");
+        // The coordinator fences it much sooner than the other workers.
+        self.late_start_until_ms = u32::MAX;
         let mut due_ms = self.setup.clock.ms() + QUIT_EVERY_MS;
         while self.setup.is_sending() {
             std::thread::sleep(PAUSE);
@@ -143,7 +178,11 @@ impl Worker {
     fn begin(&mut self, session: &Session) -> KafkaResult<()> {
         let mut transactions = self.recorder.transactions.lock();
         self.index = transactions.len();
-        transactions.push(Transaction::new(self.number, self.setup.clock.ms()));
+        let now_ms = self.setup.clock.ms();
+        transactions.push(Transaction {
+            may_be_fenced: now_ms < self.late_start_until_ms,
+            ..Transaction::new(self.number, now_ms)
+        });
         drop(transactions);
         session.producer.begin_transaction()
     }
