@@ -1,6 +1,6 @@
 //! Tests `highwater txn` and the metrics of transactions on three real nodes, whose logs hold hanging transactions.
 
-use crate::support::{Cluster, metrics, wait_for};
+use crate::support::{Cluster, Finished, leaders, metrics, programs, wait_for};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -68,7 +68,7 @@ fn committed(cluster: &Cluster, partition: i32) -> Vec<String> {
     values
 }
 
-fn txn(cluster: &Cluster, node: u16, words: &str) -> crate::support::Finished {
+fn txn(cluster: &Cluster, node: u16, words: &str) -> Finished {
     cluster.cli(node, &["txn"].into_iter().chain(words.split(' ')).collect::<Vec<_>>())
 }
 
@@ -150,10 +150,20 @@ fn hanging_transactions_are_found_shown_and_aborted_and_an_open_one_is_left_alon
     assert_refused(&cluster, "abort --topic orders --partition 0 --start-offset 0", "no open transaction");
     assert_refused(&cluster, "abort --topic orders --partition 0 --start-offset 4", "shop");
 
-    // Node 1 leads one of these at most, so it must forward a command.
     for partition in [0, 1] {
-        let answer = ask(&cluster, 1, &format!("abort --topic orders --partition {partition} --start-offset 1"));
-        assert_eq!(answer["aborted"]["producer_id"], STRANGER);
+        let words = format!("abort --topic orders --partition {partition} --start-offset 1");
+        match programs::java("org.apache.kafka.tools.TransactionsCommand").filter(|_| partition == 1) {
+            Some(mut java) => {
+                let output = java.args(["--bootstrap-server", &cluster.bootstrap()]).args(words.split(' ')).output();
+                Finished { command: words, output: output.expect("java starts") }.assert_ok("kafka-transactions");
+            }
+            None => {
+                // This node does not lead the partition, so it must forward the command.
+                let leader = leaders::partitions(&cluster, "orders").expect("metadata")[partition as usize].0;
+                let other = NODES.into_iter().find(|node| i32::from(*node) != leader).expect("another node");
+                assert_eq!(ask(&cluster, other, &words)["aborted"]["producer_id"], STRANGER);
+            }
+        }
         assert_eq!(committed(&cluster, partition), ["before", "after"]);
     }
     assert_eq!(hanging(&cluster, 2), [2]);

@@ -35,6 +35,7 @@ pub const CONFIG: LogConfig = LogConfig {
     max_message_bytes: 1 << 20,
     log_append_time: false,
     producer_id_expiration_ms: i64::MAX,
+    producers_max: 100_000,
     aborted_block_rows: 2_048,
 };
 

@@ -77,7 +77,8 @@ impl BrokersService {
             | IntentAnswer::Isr(_)
             | IntentAnswer::ProducerIds { .. }
             | IntentAnswer::Quorum(_)
-            | IntentAnswer::Voters(_) => Err(errors::of_mismatch()),
+            | IntentAnswer::Voters(_)
+            | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
         }
     }
 }

@@ -144,7 +144,8 @@ impl TopicsService {
             IntentAnswer::Isr(_)
             | IntentAnswer::ProducerIds { .. }
             | IntentAnswer::Quorum(_)
-            | IntentAnswer::Voters(_) => Err(errors::of_mismatch()),
+            | IntentAnswer::Voters(_)
+            | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
         }
     }
 

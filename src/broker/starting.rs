@@ -25,6 +25,7 @@ use crate::log::folder_set::FolderSet;
 use crate::log::folder_set::opening::FolderSetConfig;
 use crate::metadata::command::BrokerRegistration;
 use crate::metadata::intent::ControllerChannel;
+use crate::metadata::leadership_proof::LeadershipProof;
 use crate::metadata::quorum::{Quorum, QuorumConfig};
 use crate::metadata::raft::types::RaftNodeId;
 use crate::platform::{clock, network};
@@ -109,11 +110,13 @@ impl StartedParts {
         });
         // This cannot fail, because a node starts only once.
         let _ = local_groups.set(groups.clone());
+        let leadership = LeadershipProof::new(self.config.node_id, node.quorum.clone(), channel.clone());
         let transactions = transactions::Coordinator::start(transactions::CoordinatorParts {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
             controller: channel.clone(),
+            leadership: leadership.clone(),
             broker_epoch: self.epoch.subscribe(),
         });
         let hanging = Hanging::start(
@@ -122,7 +125,8 @@ impl StartedParts {
             local_partitions.clone(),
             self.ports_stop.subscribe(),
         );
-        let _ = local_transactions.set(TransactionParts { coordinator: transactions.clone(), hanging });
+        let _ =
+            local_transactions.set(TransactionParts { coordinator: transactions.clone(), hanging: hanging.clone() });
         let services = Arc::new(Services {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
@@ -130,6 +134,8 @@ impl StartedParts {
             controller: channel,
             groups,
             transactions,
+            hanging,
+            leadership,
             logins,
             state: KafkaState::new(&self.config),
         });
@@ -245,7 +251,6 @@ impl StartedParts {
             folders: folders.clone(),
             flusher,
             controller,
-            replica_client.local_replicas(),
             config: replica_config(&self.config, self.tls.node_connector()),
             node: self.config.clone(),
         });

@@ -83,6 +83,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::SetDraining { .. }
         | Intent::MoveAway { .. }
         | Intent::DescribeQuorum
+        | Intent::Barrier
         | Intent::ReportLoss { .. }
         | Intent::ReportDamage { .. } => true,
         Intent::CreateTopics { validate_only, .. } | Intent::CreatePartitions { validate_only, .. } => *validate_only,

@@ -55,6 +55,7 @@ pub fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::MoveAway { .. }
         | Intent::UnregisterBroker { .. }
         | Intent::DescribeQuorum
+        | Intent::Barrier
         | Intent::ChangeVoters(_)) => vec![whole],
     }
 }

@@ -213,11 +213,25 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "How often a leader looks for hanging transactions: open ones that no coordinator will end.",
     ),
     int(
+        "highwater.partition.producers.max",
+        "100000",
+        10,
+        1_000_000,
+        "The most idempotent producers that a partition remembers. Half of them may have an open transaction.",
+    ),
+    int(
+        "highwater.transaction.partitions.max.bytes",
+        "262144",
+        1_024,
+        786_432,
+        "The size of one transaction's list of partitions: 4 bytes for each, and the names of their topics.",
+    ),
+    int(
         "highwater.transaction.state.max.bytes",
         "1073741824",
         1_048_576,
         i64::MAX,
-        "Memory for the transactional ids of the whole cluster, about 300 bytes each. Beyond it new ids are refused.",
+        "Memory for the transactional ids of the whole cluster, about 300 bytes each. Beyond it idle ids expire early.",
     ),
     int(
         "leader.replication.throttled.rate",

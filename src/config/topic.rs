@@ -337,6 +337,7 @@ pub struct TopicConfig {
     pub flush_messages: i64,
     pub flush_ms: i64,
     pub producer_id_expiration_ms: i64,
+    pub producers_max: usize,
 }
 
 #[cfg(test)]

@@ -135,6 +135,11 @@ impl Controller {
                 }
                 Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
             },
+            Intent::Barrier => {
+                // Nodes of every release can apply this command.
+                let (index, _) = self.propose(Command::ChangeGroups { changes: Vec::new() }).await?;
+                Ok((index, IntentAnswer::Barrier(index)))
+            }
             Intent::DescribeQuorum => {
                 let report = QuorumReport::of(self.quorum.me(), &self.quorum.status(), clock::wall_ms());
                 Ok((image.index, IntentAnswer::Quorum(report)))

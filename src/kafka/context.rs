@@ -4,10 +4,12 @@ use super::state::KafkaState;
 use super::throttle_state::ThrottleState;
 use crate::config::node::NodeConfig;
 use crate::metadata::intent::ControllerChannel;
+use crate::metadata::leadership_proof::LeadershipProof;
 use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::identity::Identity;
 use crate::security::sasl::logins::Logins;
+use crate::transaction::hanging::Hanging;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -20,6 +22,8 @@ pub struct Services {
     pub controller: Arc<dyn ControllerChannel>,
     pub groups: crate::group::coordinator::Coordinator,
     pub transactions: crate::transaction::coordinator::Coordinator,
+    pub hanging: Hanging,
+    pub leadership: LeadershipProof,
     pub logins: Logins,
     /// State that this room keeps between requests; made by [`KafkaState::new`].
     pub state: KafkaState,

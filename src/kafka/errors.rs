@@ -75,7 +75,9 @@ pub fn append(error: &AppendError) -> Code {
         AppendError::InvalidProducerEpoch { .. } => Code::InvalidProducerEpoch,
         AppendError::CoordinatorFenced { .. } => Code::TransactionCoordinatorFenced,
         AppendError::OpenTransaction { .. } => Code::InvalidTxnState,
-        AppendError::TooManyTransactions { .. } => Code::PolicyViolation,
+        // Producers abort their transaction after this code, and go on in a new epoch.
+        AppendError::SequenceOfEndedTransaction { .. } => Code::UnknownProducerId,
+        AppendError::TooManyTransactions { .. } => Code::NotEnoughReplicas,
         // Only a follower's append fails like this, and it never answers a client.
         AppendError::NotContiguous { .. } => Code::UnknownServerError,
         AppendError::NoSpace | AppendError::Disk(_) | AppendError::Offline => Code::KafkaStorageError,

@@ -90,10 +90,6 @@ const fn both(key: i16, min: i16, max: i16) -> Api {
     Api { key, advertised_min: min, min, max, for_clients: true, for_replicas: true }
 }
 
-const fn replicas(key: i16, min: i16, max: i16) -> Api {
-    Api { key, advertised_min: min, min, max, for_clients: false, for_replicas: true }
-}
-
 /// Sorted by key.
 pub const TABLE: &[Api] = &[
     // librdkafka believes that a broker without Produce 0 cannot take compressed batches.
@@ -121,7 +117,7 @@ pub const TABLE: &[Api] = &[
     both(ADD_PARTITIONS_TO_TXN, 0, 5),
     client(ADD_OFFSETS_TO_TXN, 0, 4),
     client(END_TXN, 0, 5),
-    replicas(WRITE_TXN_MARKERS, 1, 1),
+    both(WRITE_TXN_MARKERS, 1, 1),
     client(TXN_OFFSET_COMMIT, 0, 5),
     client(DESCRIBE_ACLS, 1, 3),
     client(CREATE_ACLS, 1, 3),
@@ -218,7 +214,7 @@ mod tests {
             ]
         );
         assert!(find(PRODUCE, true).is_none());
-        assert!(find(WRITE_TXN_MARKERS, false).is_none());
+        assert!(find(WRITE_TXN_MARKERS, false).is_some());
     }
 
     #[test]

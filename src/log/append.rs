@@ -4,7 +4,7 @@
 
 use super::error::AppendError;
 use super::partition_log::PartitionLog;
-use super::producers::Staged;
+use super::producers::{Producers, Staged};
 use super::recent::BATCH_BYTES_MAX;
 use crate::ids::*;
 use crate::platform::disk;
@@ -64,6 +64,7 @@ impl PartitionLog {
         for batch in &records.batches {
             let header = BatchHeader { base_offset: next, leader_epoch: epoch, ..batch.header };
             let marker = marker_in(&header, batch.of(&records.bytes));
+            self.producers.admit_transaction(&header, self.config.producers_max, &self.folder)?;
             if let Some(original) = self.producers.stage(&mut staged, &header, marker, now_ms)? {
                 return Ok(Appended {
                     base_offset: original.base_offset,
@@ -87,7 +88,7 @@ impl PartitionLog {
         }
         self.write(&mut slices, &headers, now_ms)?;
         self.keep_recent(records, &headers, now_ms);
-        self.producers.commit(staged);
+        self.change_producers(|producers| producers.commit(staged));
         self.finish_append(headers[0].base_offset)?;
         let log_append_time_ms = if self.config.log_append_time { now_ms } else { -1 };
         Ok(Appended { base_offset: headers[0].base_offset, end_offset: next, log_append_time_ms, duplicate: false })
@@ -124,9 +125,11 @@ impl PartitionLog {
             let end = after.first().map_or(last.position + last.size, |next| next.position);
             let headers: Vec<BatchHeader> = together.iter().map(|batch| batch.header).collect();
             self.write(&mut [IoSlice::new(&records.bytes[from.position..end])], &headers, now_ms)?;
-            for batch in together {
-                self.producers.remember(&batch.header, marker_in(&batch.header, batch.of(&records.bytes)), now_ms);
-            }
+            self.change_producers(|producers| {
+                for batch in together {
+                    producers.remember(&batch.header, marker_in(&batch.header, batch.of(&records.bytes)), now_ms);
+                }
+            });
             self.finish_append(from.header.base_offset)?;
             rest = after;
         }
@@ -304,6 +307,15 @@ impl PartitionLog {
                 Ok(())
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Applies a change to the producers, and enforces their bound if it added one.
+    fn change_producers(&mut self, change: impl FnOnce(&mut Producers)) {
+        let before = self.producers.len();
+        change(&mut self.producers);
+        if self.producers.len() > before {
+            self.producers.keep_within(self.config.producers_max, &self.folder);
         }
     }
 

@@ -31,6 +31,8 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     pub log_append_time: bool,
     pub producer_id_expiration_ms: i64,
+    /// The most producers that the log remembers. Half of them may have an open transaction.
+    pub producers_max: usize,
     /// Rows in one file of the index of aborted transactions.
     pub aborted_block_rows: usize,
 }

@@ -15,6 +15,8 @@ pub enum AppendError {
     TooLarge { size: usize, limit: u32 },
     #[error("producer {producer} sent sequence {given}, expected {expected}")]
     OutOfOrderSequence { producer: ProducerId, given: i32, expected: i32 },
+    #[error("producer {producer} sent sequence {given}, which it has used in a transaction that has ended")]
+    SequenceOfEndedTransaction { producer: ProducerId, given: i32 },
     #[error("producer {producer} sent epoch {given}, the current one is {current}")]
     InvalidProducerEpoch { producer: ProducerId, given: ProducerEpoch, current: ProducerEpoch },
     #[error("a marker for producer {producer} has coordinator epoch {given}, the current one is {current}")]
@@ -33,6 +35,20 @@ pub enum AppendError {
     Disk(io::Error),
     #[error("this log went offline after a disk error; see the node's log")]
     Offline,
+}
+
+impl AppendError {
+    /// Whether the refusal is final, and a leader with a longer log might not give it.
+    pub fn rests_on_producer_state(&self) -> bool {
+        use AppendError::*;
+        matches!(
+            self,
+            OutOfOrderSequence { .. }
+                | SequenceOfEndedTransaction { .. }
+                | InvalidProducerEpoch { .. }
+                | OpenTransaction { .. }
+        )
+    }
 }
 
 /// The reasons for which the log cannot be read.

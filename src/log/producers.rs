@@ -12,15 +12,15 @@ use crate::ids::*;
 use crate::platform::bugs::{self, Bug};
 use crate::records::batch::{BatchHeader, sequence_after};
 use crate::records::control::{Marker, Outcome};
+use crate::telemetry::limits;
 use std::collections::HashMap;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Batches remembered of each producer. Kafka's clients have at most five in flight, so no older one is sent again.
 pub(super) const BATCHES_REMEMBERED: usize = 5;
-/// Bound on producers per partition. Beyond it those silent for longest are forgotten, a tenth at a time.
-pub(super) const PRODUCERS_MAX: usize = 100_000;
-/// Bound on open transactions per partition. Their producers cannot be forgotten.
-const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_MAX / 2;
+/// The highest value of `highwater.partition.producers.max`. It also bounds a state that is rebuilt from the log.
+pub(super) const PRODUCERS_MAX: usize = 1_000_000;
 
 /// One batch of a producer, as the log holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -146,6 +146,11 @@ impl Producer {
         if let Some(original) =
             self.batches().iter().find(|b| b.first_sequence == given && b.last_sequence == last_sequence)
         {
+            // librdkafka takes the sequence of an unanswered batch again after it has aborted that batch's transaction.
+            // An acknowledgement would drop the new records from a transaction that then commits.
+            if header.is_transactional() && self.open_transaction.is_none_or(|first| original.base_offset < first) {
+                return Err(AppendError::SequenceOfEndedTransaction { producer, given });
+            }
             return Ok(Some(*original));
         }
         let expected = sequence_after(newest.last_sequence, 1);
@@ -223,13 +228,36 @@ impl Producers {
             // records are gone. The caller has made sure that none of its earlier batches was refused a moment ago.
             None => Producer::new(header.producer_epoch, now_ms),
         };
-        let opens = header.is_transactional() && !header.is_control() && producer.open_transaction.is_none();
-        if opens && self.unstable.open.len() >= OPEN_TRANSACTIONS_MAX {
-            return Err(AppendError::TooManyTransactions { limit: OPEN_TRANSACTIONS_MAX });
-        }
         producer.remember(header, marker, now_ms);
         staged.0.push(StagedBatch { header: *header, marker, producer });
         Ok(None)
+    }
+
+    /// Refuses a batch that would open a transaction while half of `max` are open. Their producers cannot be forgotten.
+    pub fn admit_transaction(&self, header: &BatchHeader, max: usize, log: &Path) -> Result<(), AppendError> {
+        let (limit, producer) = (max / 2, header.producer_id);
+        let is_full = header.is_transactional() && !header.is_control() && self.unstable.open.len() >= limit;
+        if is_full && self.find(producer).is_none_or(|known| known.open_transaction.is_none()) {
+            limits::PARTITION_PRODUCERS.note_refusal(format_args!(
+                "producer {producer} waits, because {limit} transactions are open in {}",
+                log.display()
+            ));
+            return Err(AppendError::TooManyTransactions { limit });
+        }
+        Ok(())
+    }
+
+    /// Above `max` producers, forgets those that were silent for longest, a tenth at a time.
+    pub fn keep_within(&mut self, max: usize, log: &Path) {
+        limits::PARTITION_PRODUCERS.note_usage(self.len(), max);
+        if self.len() > max {
+            let count = self.len() - max + max / 10;
+            self.forget_longest_silent(count);
+            limits::PARTITION_PRODUCERS.note_refusal(format_args!(
+                "the {count} producers that were silent for longest in {} are forgotten",
+                log.display()
+            ));
+        }
     }
 
     /// Remembers the staged batches, which are in the log now.

@@ -53,6 +53,7 @@ impl PartitionLog {
             return Ok(0);
         }
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.producers.keep_within(self.config.producers_max, &self.folder);
         self.forget_replicated_markers(high_watermark);
         // A recovery or a truncation leaves the rows in memory. The next append reports a failed disk.
         let _ = self.spill_aborted();

@@ -33,6 +33,7 @@ pub(super) fn config() -> LogConfig {
         max_message_bytes: 1 << 24,
         log_append_time: false,
         producer_id_expiration_ms: 86_400_000,
+        producers_max: 100_000,
         // Few, so that small logs have such files too.
         aborted_block_rows: 3,
     }

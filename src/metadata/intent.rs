@@ -104,6 +104,8 @@ pub enum Intent {
     },
     /// Changes users, delegation tokens, ACLs and quotas. Answers one result for each change. Known since 0.2.0.
     ChangeAccess(Vec<AccessChange>),
+    /// Commits a Raft entry that changes nothing. Everything that was committed before has a lower index.
+    Barrier,
 }
 
 /// A requested move of one partition.
@@ -144,9 +146,14 @@ pub enum IntentAnswer {
     Topics(Vec<Result<TopicOutcome, IntentError>>),
     Isr(Vec<Result<PartitionEpoch, IntentError>>),
     Results(Vec<Result<(), IntentError>>),
-    ProducerIds { first: ProducerId, count: i64 },
+    ProducerIds {
+        first: ProducerId,
+        count: i64,
+    },
     Quorum(QuorumReport),
     Voters(Result<VoterOutcome, VoterError>),
+    /// The index of the barrier's entry.
+    Barrier(RaftIndex),
 }
 
 /// A topic that was created or got more partitions. After a mere validation the id of a new topic is zero.

@@ -75,9 +75,11 @@ fn topic_to_create(image: &Image, topic: &InternalTopic) -> Option<TopicIntent> 
 /// Returns the reason if the controller refused.
 fn refusal(answer: IntentAnswer) -> Option<IntentError> {
     match answer {
-        IntentAnswer::Done | IntentAnswer::ProducerIds { .. } | IntentAnswer::Quorum(_) | IntentAnswer::Voters(_) => {
-            None
-        }
+        IntentAnswer::Done
+        | IntentAnswer::ProducerIds { .. }
+        | IntentAnswer::Quorum(_)
+        | IntentAnswer::Voters(_)
+        | IntentAnswer::Barrier(_) => None,
         IntentAnswer::Topics(results) => results.into_iter().find_map(Result::err),
         IntentAnswer::Isr(results) => results.into_iter().find_map(Result::err),
         IntentAnswer::Results(results) => results.into_iter().find_map(Result::err),

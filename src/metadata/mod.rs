@@ -21,6 +21,7 @@ pub mod history;
 pub mod image;
 pub mod intent;
 pub mod internal_topic;
+pub mod leadership_proof;
 mod publisher;
 pub mod quorum;
 pub mod raft;

@@ -69,6 +69,7 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         max_message_bytes: config.max_message_bytes,
         log_append_time: config.log_append_time,
         producer_id_expiration_ms: config.producer_id_expiration_ms,
+        producers_max: config.producers_max,
         aborted_block_rows: 2_048,
     }
 }

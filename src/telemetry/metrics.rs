@@ -426,7 +426,7 @@ mod tests {
     #[test]
     fn names_say_what_they_are() {
         let mut names = BTreeSet::new();
-        for metric in ALL {
+        for metric in ALL.iter().copied() {
             let Metric { name, kind, unit, help, .. } = metric;
             assert!(names.insert(*name), "{name} twice");
             assert!(name.starts_with("highwater_"), "{name}");

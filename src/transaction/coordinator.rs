@@ -16,6 +16,7 @@ use crate::metadata::group_partition::{TRANSACTIONS_TOPIC, partition_for};
 use crate::metadata::image::Image;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::internal_topic::TopicCreator;
+use crate::metadata::leadership_proof::LeadershipProof;
 use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub struct CoordinatorParts {
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
     pub controller: Arc<dyn ControllerChannel>,
+    pub leadership: LeadershipProof,
     pub broker_epoch: watch::Receiver<BrokerEpoch>,
 }
 
@@ -43,6 +45,7 @@ pub struct Coordinator {
     peers: Arc<Peers>,
     verifications: Arc<Batcher<Verification>>,
     topic_creator: TopicCreator,
+    leadership: LeadershipProof,
 }
 
 impl Coordinator {
@@ -62,7 +65,8 @@ impl Coordinator {
         let led = Arc::new(LedPartitions::new(shared.clone()));
         parts.local_partitions.add_listener(led.clone());
         let verifications = Arc::new(Batcher::new(peers.clone()));
-        Coordinator { broker, shared, led, peers, verifications, topic_creator: TopicCreator::new(parts.controller) }
+        let topic_creator = TopicCreator::new(parts.controller);
+        Coordinator { broker, shared, led, peers, verifications, topic_creator, leadership: parts.leadership }
     }
 
     /// Returns the number for a connection that was just accepted.
@@ -105,17 +109,21 @@ impl Coordinator {
         if !image.serves_transactions() {
             return Err(TransactionError::OldBrokers);
         }
-        self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await
+        let outcome = self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await;
+        self.unless_deposed(id, &image, outcome).await
     }
 
-    /// Adds partitions at the request of the producer itself.
+    /// Adds or verifies partitions. `connection` is the producer's own, or 0 if a leader asks for the producer.
     pub async fn add(&self, request: &Verification, connection: ConnectionNumber) -> PartitionResults {
-        self.answer(request, connection).await
+        let image = self.peers.image();
+        self.all_unless_deposed(request, &image, self.answer(request, &image, connection).await).await
     }
 
     /// Commits or aborts. Resolves once the decision is committed; the markers follow.
     pub async fn end(&self, id: &str, end: End) -> Result<Producer, TransactionError> {
-        self.state_of(id, &self.peers.image())?.end(id, end, COMPLETION_WAIT).await
+        let image = self.peers.image();
+        let outcome = self.state_of(id, &image)?.end(id, end, COMPLETION_WAIT).await;
+        self.unless_deposed(id, &image, outcome).await
     }
 
     /// Asks the id's coordinator, on any broker, whether the producer may write to these partitions. It tries for some
@@ -139,14 +147,45 @@ impl Coordinator {
 
     /// Answers the verification that another broker has sent.
     pub async fn answer_leader(&self, request: &Verification) -> PartitionResults {
-        let answer = tokio::time::timeout(BATCHED_WAIT, self.answer(request, 0)).await;
-        answer.unwrap_or_else(|_| all_failed(request, TransactionError::Concurrent))
+        let image = self.peers.image();
+        match tokio::time::timeout(BATCHED_WAIT, self.answer(request, &image, 0)).await {
+            Ok(results) => self.all_unless_deposed(request, &image, results).await,
+            Err(_) => all_failed(request, TransactionError::Concurrent),
+        }
+    }
+
+    /// Lets a refusal stand only if this broker has coordinated the id ever since `image`. A producer of KIP-890 goes on
+    /// through other leaders, and so may end its transaction here without having noticed a successor.
+    async fn unless_deposed<T>(
+        &self,
+        id: &str,
+        image: &Image,
+        outcome: Result<T, TransactionError>,
+    ) -> Result<T, TransactionError> {
+        let is_final = outcome.as_ref().is_err_and(|error| error.rests_on_state());
+        if is_final && !self.leadership.leads_since(partition_of(id, image)?, image).await {
+            return Err(TransactionError::NotCoordinator);
+        }
+        outcome
+    }
+
+    async fn all_unless_deposed(
+        &self,
+        request: &Verification,
+        image: &Image,
+        results: PartitionResults,
+    ) -> PartitionResults {
+        let refusal = results.iter().find_map(|result| result.err().filter(|error| error.rests_on_state()));
+        match self.unless_deposed(&request.transactional_id, image, refusal.map_or(Ok(()), Err)).await {
+            Err(error @ TransactionError::NotCoordinator) => all_failed(request, error),
+            _ => results,
+        }
     }
 
     async fn verify_once(&self, request: &Verification, is_retry: bool) -> PartitionResults {
         match self.coordinator_of(&request.transactional_id) {
             Err(error) => all_failed(request, error),
-            Ok(broker) if broker == self.broker => self.answer(request, 0).await,
+            Ok(broker) if broker == self.broker => self.add(request, 0).await,
             Ok(broker) => match self.verifications.ask(broker, is_retry, request.clone()).await {
                 Some(codes) if codes.len() == request.partitions.len() => codes.into_iter().map(result_of).collect(),
                 _ => all_failed(request, TransactionError::NotAvailable),
@@ -154,12 +193,11 @@ impl Coordinator {
         }
     }
 
-    async fn answer(&self, request: &Verification, connection: ConnectionNumber) -> PartitionResults {
+    /// One image shows both this leadership and the partitions. So a later coordinator that does not find one of them
+    /// knows that it was deleted.
+    async fn answer(&self, request: &Verification, image: &Image, connection: ConnectionNumber) -> PartitionResults {
         let Verification { transactional_id: id, producer, partitions, adds } = request;
-        // One image shows both this leadership and the partitions. So a later coordinator that does not find one of
-        // them knows that it was deleted.
-        let image = self.peers.image();
-        let state = match self.state_of(id, &image) {
+        let state = match self.state_of(id, image) {
             Ok(state) => state,
             Err(error) => return all_failed(request, error),
         };

@@ -30,8 +30,10 @@ pub enum TransactionError {
     UnknownPartition,
     #[error("the partition was not added, because another one of the request is unknown")]
     NotAttempted,
-    #[error("the transaction has too many partitions, or its coordinator has too many transactional ids")]
+    #[error("the transaction has more partitions than highwater.transaction.partitions.max.bytes allows")]
     TooLarge,
+    #[error("open transactions fill highwater.transaction.state.max.bytes; try again when some have ended")]
+    TableFull,
     #[error("there is no such transactional id")]
     NotFound,
 }
@@ -42,7 +44,20 @@ impl TransactionError {
         use TransactionError::*;
         matches!(
             self,
-            NotCoordinator | Loading | NotAvailable | OldBrokers | Concurrent | UnknownPartition | NotAttempted
+            NotCoordinator
+                | Loading
+                | NotAvailable
+                | OldBrokers
+                | Concurrent
+                | UnknownPartition
+                | NotAttempted
+                | TableFull
         )
+    }
+
+    /// Whether the refusal is final, and a coordinator with a newer table might not give it.
+    pub fn rests_on_state(self) -> bool {
+        use TransactionError::*;
+        matches!(self, Fenced | UnknownProducer | InvalidState | NotInTransaction | OldConnection | TooLarge)
     }
 }

@@ -9,9 +9,9 @@ use super::machine::Transaction;
 use super::markers::{MarkerSender, Term};
 use super::producer_ids::ProducerIdSource;
 use super::settings::{Settings, retry_pause};
-use super::state_partition::{Environment, StatePartition};
+use super::state_partition::{Bounds, Environment, StatePartition};
 use super::table::Table;
-use super::types::{ConnectionNumber, Counts, State};
+use super::types::{Counts, State};
 use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
 use crate::metadata::quorum::Quorum;
@@ -25,7 +25,7 @@ use crate::replica::watcher::Watcher;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -119,7 +119,9 @@ impl Leader {
     async fn lead(self: &Arc<Self>, loaded: &OnceLock<Arc<StatePartition>>, watcher: &Watcher) {
         let (table, settings) = (self.load().await, &self.shared.settings);
         let count = self.shared.quorum.image().topic(self.log.id.topic).map_or(1, |topic| topic.partitions.len());
-        let state = loaded.get_or_init(|| StatePartition::start(self.clone(), table, settings.state_bytes_max / count));
+        let bounds =
+            Bounds { table_bytes: settings.state_bytes_max / count, partitions_bytes: settings.partitions_bytes_max };
+        let state = loaded.get_or_init(|| StatePartition::start(self.clone(), table, bounds));
         let commits = async {
             loop {
                 let _marks = watcher.take();
@@ -169,10 +171,6 @@ impl Leader {
 impl Environment for Leader {
     fn now_ms(&self) -> i64 {
         clock::wall_ms()
-    }
-
-    fn next_connection(&self) -> ConnectionNumber {
-        self.shared.next_connection.load(Ordering::Relaxed)
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {

@@ -7,7 +7,6 @@
 //! ```
 
 use super::error::TransactionError;
-use super::settings::PARTITIONS_BYTES_MAX;
 use super::types::{End, PartitionName, Producer, State, by_topic};
 use crate::ids::{ProducerEpoch, ProducerId};
 
@@ -121,10 +120,6 @@ impl Transaction {
         let mut partitions = [&self.partitions, added].concat();
         partitions.sort();
         partitions.dedup();
-        let bytes: usize = by_topic(&partitions).map(|(topic, numbers)| topic.len() + 4 * numbers.len()).sum();
-        if bytes > PARTITIONS_BYTES_MAX {
-            return Err(TransactionError::TooLarge);
-        }
         let start_ms = if self.state == State::Ongoing { self.start_ms } else { now_ms };
         Ok(Step::Write(Transaction {
             state: State::Ongoing,
@@ -134,6 +129,11 @@ impl Transaction {
             update_ms: now_ms,
             ..*self
         }))
+    }
+
+    /// Returns the bytes that the partitions take in the record: 4 each, and the names of their topics.
+    pub fn partitions_bytes(&self) -> usize {
+        by_topic(&self.partitions).map(|(topic, numbers)| topic.len() + 4 * numbers.len()).sum()
     }
 
     /// Checks that an older client has added this partition. It never waits for a completing transaction, because a

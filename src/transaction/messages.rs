@@ -14,7 +14,7 @@ pub fn code_of(error: TransactionError) -> ErrorCode {
     use TransactionError::*;
     match error {
         NotCoordinator | OldConnection => ErrorCode::NotCoordinator,
-        Loading => ErrorCode::CoordinatorLoadInProgress,
+        Loading | TableFull => ErrorCode::CoordinatorLoadInProgress,
         NotAvailable | OldBrokers => ErrorCode::CoordinatorNotAvailable,
         Concurrent => ErrorCode::ConcurrentTransactions,
         Fenced => ErrorCode::ProducerFenced,

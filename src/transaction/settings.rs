@@ -7,8 +7,6 @@ use std::time::Duration;
 
 /// The key of a state record has a 2-byte length.
 pub const ID_BYTES_MAX: usize = i16::MAX as usize;
-/// Bytes that the partitions of one transaction may take in its record: 4 each, and the names of their topics.
-pub const PARTITIONS_BYTES_MAX: usize = 256 << 10;
 /// The most ids that expire in one batch. Even with the longest ids it stays below a megabyte.
 pub const EXPIRED_AT_ONCE: usize = 25;
 
@@ -35,6 +33,7 @@ pub struct Settings {
     pub expiration_interval: Duration,
     /// Memory for all transactional ids of the cluster. Each state partition gets an equal share.
     pub state_bytes_max: usize,
+    pub partitions_bytes_max: usize,
     pub topic: InternalTopic,
 }
 
@@ -47,6 +46,8 @@ impl Settings {
             expiration_ms: configs.int("transactional.id.expiration.ms"),
             expiration_interval: interval("transaction.remove.expired.transaction.cleanup.interval.ms"),
             state_bytes_max: usize::try_from(configs.int("highwater.transaction.state.max.bytes"))
+                .unwrap_or(usize::MAX),
+            partitions_bytes_max: usize::try_from(configs.int("highwater.transaction.partitions.max.bytes"))
                 .unwrap_or(usize::MAX),
             topic: InternalTopic {
                 name: TRANSACTIONS_TOPIC,

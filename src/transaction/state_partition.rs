@@ -12,6 +12,7 @@ use super::table::{Entry, Table};
 use super::types::{ConnectionNumber, End, PartitionName, Producer};
 use crate::ids::{Offset, ProducerId};
 use crate::records::validate::ValidBatches;
+use crate::telemetry::limits;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -22,8 +23,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// The clock, the log and the network. Golden scripts have their own.
 pub trait Environment: Send + Sync + 'static {
     fn now_ms(&self) -> i64;
-    /// Returns the number that the next accepted connection gets.
-    fn next_connection(&self) -> ConnectionNumber;
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
@@ -31,13 +30,18 @@ pub trait Environment: Send + Sync + 'static {
     fn write_markers(&self, transaction: Transaction, decision: Offset) -> BoxFuture<'_, ()>;
 }
 
+#[derive(Clone, Copy)]
+pub struct Bounds {
+    /// A new id needs a table below this size. Known ids may add partitions up to twice the size.
+    pub table_bytes: usize,
+    /// The most bytes that the partitions of one transaction take in its record.
+    pub partitions_bytes: usize,
+}
+
 pub struct StatePartition {
     environment: Arc<dyn Environment>,
     table: Mutex<Table>,
-    /// New ids are refused above this size of the table. Known ids may add partitions up to twice the size.
-    bytes_max: usize,
-    /// Connections below this number were accepted before the load. They may hold requests from an earlier leadership.
-    first_connection: ConnectionNumber,
+    bounds: Bounds,
     high_watermark: watch::Sender<Offset>,
     /// True once this broker no longer leads in this epoch.
     is_retired: watch::Sender<bool>,
@@ -47,13 +51,12 @@ pub struct StatePartition {
 
 impl StatePartition {
     /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
-    pub fn start(environment: Arc<dyn Environment>, table: Table, bytes_max: usize) -> Arc<StatePartition> {
+    pub fn start(environment: Arc<dyn Environment>, table: Table, bounds: Bounds) -> Arc<StatePartition> {
         let partition = Arc::new(StatePartition {
-            first_connection: environment.next_connection(),
             environment,
             high_watermark: watch::Sender::new(table.end),
             table: Mutex::new(table),
-            bytes_max,
+            bounds,
             is_retired: watch::Sender::new(false),
             completions: Notify::new(),
         });
@@ -79,9 +82,11 @@ impl StatePartition {
         timeout_ms: i32,
         wait: Duration,
     ) -> Result<Producer, TransactionError> {
-        let decide = |table: &mut Table, given| match table.get(id) {
-            None if table.bytes >= self.bytes_max => Err(TransactionError::TooLarge),
-            entry => machine::init(entry.map(|entry| &entry.transaction), caller, timeout_ms, given),
+        let decide = |table: &mut Table, given| {
+            if table.get(id).is_none() {
+                self.make_room(table, id, self.bounds.table_bytes)?;
+            }
+            machine::init(table.get(id).map(|entry| &entry.transaction), caller, timeout_ms, given)
         };
         self.perform(id, wait, decide).await
     }
@@ -97,8 +102,9 @@ impl StatePartition {
     ) -> Result<(), TransactionError> {
         let decide = |table: &mut Table, given: Given| {
             let step = known(table, id)?.transaction.add(producer, partitions, given.now_ms)?;
-            if matches!(step, Step::Write(_)) && table.bytes / 2 >= self.bytes_max {
-                return Err(TransactionError::TooLarge);
+            if let Step::Write(next) = &step {
+                self.check_size(id, next)?;
+                self.make_room(table, id, self.bounds.table_bytes.saturating_mul(2))?;
             }
             table.note_connection(id, connection);
             Ok(step)
@@ -109,11 +115,11 @@ impl StatePartition {
     pub async fn end(self: &Arc<Self>, id: &str, end: End, wait: Duration) -> Result<Producer, TransactionError> {
         let decide = |table: &mut Table, given| {
             let entry = known(table, id)?;
-            let oldest_trusted = if entry.connection == 0 { self.first_connection } else { entry.connection };
             match entry.transaction.end(end, given)? {
                 // An older client has one epoch for many transactions. Only the connection shows that its request
-                // was meant for an earlier one (KAFKA-17754).
-                Step::Write(_) if !end.raises_epoch && end.connection < oldest_trusted => {
+                // was meant for an earlier one (KAFKA-17754). A new coordinator knows no connection, and takes any:
+                // KafkaJS would not send the request again.
+                Step::Write(_) if !end.raises_epoch && end.connection < entry.connection => {
                     Err(TransactionError::OldConnection)
                 }
                 step => Ok(step),
@@ -150,6 +156,7 @@ impl StatePartition {
     /// tries again.
     pub fn abort_timed_out(self: &Arc<Self>) -> u64 {
         let (mut table, now_ms) = (self.table.lock(), self.environment.now_ms());
+        limits::TRANSACTIONAL_IDS.note_usage(table.bytes, self.bounds.table_bytes);
         let due = table.unfinished().filter_map(|(id, entry)| Some((id.clone(), entry.transaction.timed_out(now_ms)?)));
         let due: Vec<_> = due.collect();
         let mut count = 0;
@@ -185,6 +192,41 @@ impl StatePartition {
             };
             self.committed(end).await?;
         }
+        Ok(())
+    }
+
+    /// Lets the ids that were idle longest expire until the table is below `bytes_max`. Flink takes a new id for each
+    /// checkpoint, so idle ids must not keep new ones out.
+    fn make_room(&self, table: &mut Table, wanted: &str, bytes_max: usize) -> Result<(), TransactionError> {
+        // After a load the table may be far above a lowered bound. Each request then does a part of the work.
+        for _ in 0..EXPIRED_AT_ONCE {
+            if table.bytes < bytes_max {
+                break;
+            }
+            let Some((id, entry)) = table.finished().find(|(id, _)| ***id != *wanted) else {
+                limits::TRANSACTIONAL_IDS.note_refusal(format_args!(
+                    "the transactional id {wanted:?} waits, because open transactions fill its coordinator"
+                ));
+                return Err(TransactionError::TableFull);
+            };
+            let (id, idle_ms) = (id.clone(), self.environment.now_ms().saturating_sub(entry.transaction.update_ms));
+            table.apply(self.append(&[(&id, None)])?, &id, None);
+            limits::TRANSACTIONAL_IDS.note_refusal(format_args!(
+                "the transactional id {id:?} expires after {idle_ms} ms without use, because its coordinator is full"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_size(&self, id: &str, transaction: &Transaction) -> Result<(), TransactionError> {
+        let bytes = transaction.partitions_bytes();
+        if bytes > self.bounds.partitions_bytes {
+            let count = transaction.partitions.len();
+            limits::TRANSACTION_PARTITIONS
+                .note_refusal(format_args!("the transaction of {id:?} may not have {count} partitions"));
+            return Err(TransactionError::TooLarge);
+        }
+        limits::TRANSACTION_PARTITIONS.note_usage(bytes, self.bounds.partitions_bytes);
         Ok(())
     }
 

@@ -26,6 +26,8 @@ pub struct Table {
     entries: BTreeMap<Arc<str>, Entry>,
     /// The ids that are open or completing. Most ids are idle, and the search for timeouts skips them.
     unfinished: BTreeSet<Arc<str>>,
+    /// All other ids, by the offset of their record. The first has been idle longest.
+    finished: BTreeMap<Offset, Arc<str>>,
     /// An estimate of the memory in use.
     pub bytes: usize,
     /// The offset after the newest record.
@@ -38,7 +40,10 @@ impl Table {
         self.end = offset + 1;
         self.unfinished.remove(id);
         let old = self.entries.remove_entry(id);
-        self.bytes -= old.as_ref().map_or(0, |(_, entry)| bytes_of(id, &entry.transaction));
+        if let Some((_, entry)) = &old {
+            self.bytes -= bytes_of(id, &entry.transaction);
+            self.finished.remove(&entry.offset);
+        }
         let Some(transaction) = transaction else { return };
         self.bytes += bytes_of(id, &transaction);
         let (id, connection) = match old {
@@ -48,6 +53,8 @@ impl Table {
         };
         if transaction.state.is_unfinished() {
             self.unfinished.insert(id.clone());
+        } else {
+            self.finished.insert(offset, id.clone());
         }
         self.entries.insert(id, Entry { transaction, offset, connection });
     }
@@ -73,6 +80,11 @@ impl Table {
 
     pub fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
         self.unfinished.iter().filter_map(|id| self.entries.get_key_value(id))
+    }
+
+    /// Returns the ids without an unfinished transaction, beginning with the one that has been idle longest.
+    pub fn finished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+        self.finished.values().filter_map(|id| self.entries.get_key_value(id))
     }
 
     /// Applies a batch. Returns `None` at the first record that cannot be read.

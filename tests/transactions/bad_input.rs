@@ -6,12 +6,12 @@
 use super::librdkafka::{COMMITTED, UNCOMMITTED, assert_reads, stable_offset};
 use super::raw_producer::Protocol::{self, New, Old};
 use super::raw_producer::{Answer, RawProducer};
-use super::wire::{Recipient, Wire, exchange};
+use super::wire::{Recipient, Wire};
 use crate::support::Cluster;
 use bytes::Bytes;
 use kafka_protocol::ResponseError::{self, *};
-use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use kafka_protocol::records::Record;
 use rdkafka::topic_partition_list::Offset;
 
@@ -28,8 +28,9 @@ const AS_IN_KAFKA: &[Case] = &[
     ("late-write", &[Old, New], a_late_write_opens_no_transaction),
     ("late-end", &[New], a_late_end_does_not_decide_the_next_transaction),
 ];
-/// Apache Kafka takes markers from each client that its ACLs allow.
-const STRICTER_THAN_KAFKA: &[Case] = &[("markers", &[New], markers_from_a_client)];
+/// Apache Kafka takes any marker from a client that its ACLs allow, and takes a reused sequence for a duplicate.
+const STRICTER_THAN_KAFKA: &[Case] =
+    &[("markers", &[New], markers_from_a_client), ("reuse", &[Old], a_sequence_of_an_aborted_transaction_is_refused)];
 
 #[test]
 fn wrong_requests_are_refused_and_store_nothing() {
@@ -205,11 +206,23 @@ fn markers_from_a_client(producer: RawProducer<'_>) {
         .with_producer_epoch(producer.epoch + 1)
         .with_coordinator_epoch(i32::MAX)
         .with_topics(vec![topic]);
-    let leader = producer.wire.address(Recipient::Leader { partition: 0 });
-    // The clients' listener does not advertise this API, so it may close the connection.
-    if let Some(answer) = exchange(&leader, 1, &WriteTxnMarkersRequest::default().with_markers(vec![abort])) {
-        assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, ClusterAuthorizationFailed.code());
+    for (marker, refusal) in [(abort.clone(), InvalidTxnState), (abort.with_transaction_result(true), InvalidRequest)] {
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let code = |answer: &WriteTxnMarkersResponse| answer.markers[0].topics[0].partitions[0].error_code;
+        assert_refused(producer.wire.call(Recipient::Leader { partition: 0 }, 1, &request, code), refusal);
     }
     producer.commit().expect("committed");
     assert_stored(producer, "good", "good");
+}
+
+/// librdkafka does this if it aborts while a batch waits to be sent again.
+fn a_sequence_of_an_aborted_transaction_is_refused(producer: RawProducer<'_>) {
+    producer.write(0, "aborted");
+    producer.abort().expect("aborted");
+    producer.add_partition(0).expect("the next transaction begins");
+    assert_refused(producer.produce(0, 0, "other"), UnknownProducerId);
+    let next = producer.init(60_000).expect("a new epoch");
+    next.write(0, "other");
+    next.commit().expect("committed");
+    assert_stored(producer, "other", "aborted other");
 }

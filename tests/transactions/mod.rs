@@ -5,10 +5,14 @@
 //! readers    followers and timeouts, with librdkafka
 //! tools      Kafka's admin client and its transactions command
 //! bad_input  requests that no correct client sends, written with raw_producer and wire
+//! deposed    a node that wakes from a pause, and a coordinator that moves
+//! limits     a coordinator that is full
 //! ```
 
 mod bad_input;
+mod deposed;
 mod librdkafka;
+mod limits;
 mod offset_versions;
 mod raw_producer;
 mod readers;

@@ -98,18 +98,22 @@ impl<'a> RawProducer<'a> {
     }
 
     pub fn produce_record(self, partition: i32, record: &Record, id: Option<TransactionalId>) -> Answer {
+        let request = self.produce_request(partition, record, id);
+        let code = |answer: &ProduceResponse| answer.responses[0].partition_responses[0].error_code;
+        self.wire.call(Recipient::Leader { partition }, self.by_protocol(11, 12), &request, code).map(drop)
+    }
+
+    pub fn produce_request(self, partition: i32, record: &Record, id: Option<TransactionalId>) -> ProduceRequest {
         let mut batch = BytesMut::new();
         let options = RecordEncodeOptions { version: 2, compression: Compression::None };
         RecordBatchEncoder::encode(&mut batch, [record], &options).expect("a valid batch");
         let data = produce_request::PartitionProduceData::default().with_index(partition);
         let topic = produce_request::TopicProduceData::default().with_name(self.wire.name());
-        let request = ProduceRequest::default()
+        ProduceRequest::default()
             .with_transactional_id(id)
             .with_acks(-1)
             .with_timeout_ms(30_000)
-            .with_topic_data(vec![topic.with_partition_data(vec![data.with_records(Some(batch.freeze()))])]);
-        let code = |answer: &ProduceResponse| answer.responses[0].partition_responses[0].error_code;
-        self.wire.call(Recipient::Leader { partition }, self.by_protocol(11, 12), &request, code).map(drop)
+            .with_topic_data(vec![topic.with_partition_data(vec![data.with_records(Some(batch.freeze()))])])
     }
 
     /// Sends TxnOffsetCommit for partition 0, without AddOffsetsToTxn before it.
@@ -145,13 +149,17 @@ impl<'a> RawProducer<'a> {
         });
     }
 
-    /// Returns the producer for the next transaction.
-    fn end(self, commits: bool) -> Answer<RawProducer<'a>> {
-        let request = EndTxnRequest::default()
+    pub fn end_request(self, commits: bool) -> EndTxnRequest {
+        EndTxnRequest::default()
             .with_transactional_id(self.wire.name())
             .with_producer_id(self.id.into())
             .with_producer_epoch(self.epoch)
-            .with_committed(commits);
+            .with_committed(commits)
+    }
+
+    /// Returns the producer for the next transaction.
+    fn end(self, commits: bool) -> Answer<RawProducer<'a>> {
+        let request = self.end_request(commits);
         let version = self.by_protocol(3, 5);
         let answer =
             self.wire.call(Recipient::TransactionCoordinator, version, &request, |answer| answer.error_code)?;

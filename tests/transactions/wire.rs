@@ -98,15 +98,28 @@ impl Wire {
 
 /// Sends one request over a new connection. Returns `None` if the broker closes the connection instead of answering.
 pub fn exchange<R: Request>(address: &str, version: i16, request: &R) -> Option<R::Response> {
+    let mut stream = connect(address);
+    send(&mut stream, version, request);
+    receive::<R>(&mut stream, version)
+}
+
+pub fn connect(address: &str) -> TcpStream {
+    let stream = TcpStream::connect(address).expect("the broker listens");
+    stream.set_read_timeout(Some(DEADLINE)).expect("a valid timeout");
+    stream
+}
+
+pub fn send<R: Request>(stream: &mut TcpStream, version: i16, request: &R) {
     let mut frame = BytesMut::new();
     let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
     header.encode(&mut frame, R::header_version(version)).expect("a valid header");
     request.encode(&mut frame, version).expect("a valid request");
-    let mut length = u32::try_from(frame.len()).expect("a small request").to_be_bytes();
-    let mut stream = TcpStream::connect(address).expect("the broker listens");
-    stream.set_read_timeout(Some(DEADLINE)).expect("a valid timeout");
+    let length = u32::try_from(frame.len()).expect("a small request").to_be_bytes();
     stream.write_all(&[&length[..], &frame[..]].concat()).expect("sent");
+}
 
+pub fn receive<R: Request>(stream: &mut TcpStream, version: i16) -> Option<R::Response> {
+    let mut length = [0; 4];
     stream.read_exact(&mut length).ok()?;
     let mut answer = vec![0; u32::from_be_bytes(length) as usize];
     stream.read_exact(&mut answer).expect("a whole answer");

@@ -108,10 +108,15 @@ fn transactions_open_and_close() {
 #[test]
 fn the_bound_forgets_the_producers_idle_for_longest() {
     let mut producers = Producers::default();
-    for id in 0..=PRODUCERS_MAX as i64 {
+    for id in 0..=100 {
         producers.insert(ProducerId(id), Producer::new(ProducerEpoch(0), id));
+        producers.keep_within(100, Path::new("log"));
     }
-    assert!(producers.len() <= PRODUCERS_MAX);
-    assert!(producers.get(0).is_none());
-    assert!(producers.get(PRODUCERS_MAX as i64).is_some());
+    assert_eq!(producers.len(), 90);
+    assert!(producers.get(10).is_none() && producers.get(11).is_some());
+
+    let opening = |id| BatchHeader::parse(&Batch::at(id).producer(id, 0, 0).transactional().bytes()).unwrap();
+    (200..202).for_each(|id| producers.remember(&opening(id), None, 0));
+    let admitted = [201, 202].map(|id| producers.admit_transaction(&opening(id), 4, Path::new("log")).is_ok());
+    assert_eq!(admitted, [true, false], "only an open transaction goes on at the bound");
 }

@@ -149,6 +149,7 @@ impl<'a> ConfigLayers<'a> {
             flush_messages: int("flush.messages"),
             flush_ms: int("flush.ms"),
             producer_id_expiration_ms: self.int("producer.id.expiration.ms"),
+            producers_max: usize::try_from(self.int("highwater.partition.producers.max")).unwrap_or(usize::MAX),
         }
     }
 }

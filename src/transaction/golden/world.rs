@@ -9,7 +9,6 @@
 //! | `die`, `die keeping` | another coordinator takes over, without or with the records that were not committed |
 //! | `wait MS` | advances the clock; idle ids expire after 10000 ms |
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
-//! | `accepted N` | the broker has accepted so many connections |
 //! | `given P` | begins with this producer |
 
 use crate::ids::{Offset, ProducerId};
@@ -19,7 +18,7 @@ use crate::replica::replay::Replayed;
 use crate::transaction::error::TransactionError;
 use crate::transaction::machine::{self, Given, Step, Transaction};
 use crate::transaction::records;
-use crate::transaction::state_partition::{Environment, StatePartition};
+use crate::transaction::state_partition::{Bounds, Environment, StatePartition};
 use crate::transaction::table::Table;
 use crate::transaction::types::{End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
@@ -29,14 +28,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::yield_now;
 
-const BYTES_MAX: usize = 500;
+const BOUNDS: Bounds = Bounds { table_bytes: 500, partitions_bytes: 25 };
 const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct Outside {
     now_ms: i64,
     last_id: i64,
-    next_connection: u64,
     held: BTreeSet<String>,
     /// Each batch, with the offset after it.
     log: Vec<(Offset, Vec<u8>)>,
@@ -67,10 +65,6 @@ impl Outside {
 impl Environment for Mutex<Outside> {
     fn now_ms(&self) -> i64 {
         self.lock().now_ms
-    }
-
-    fn next_connection(&self) -> u64 {
-        self.lock().next_connection
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {
@@ -120,7 +114,7 @@ pub struct World {
 impl World {
     pub fn empty() -> World {
         let outside = Arc::new(Mutex::new(Outside::default()));
-        World { state: StatePartition::start(outside.clone(), Table::default(), BYTES_MAX), outside, id: "a".into() }
+        World { state: StatePartition::start(outside.clone(), Table::default(), BOUNDS), outside, id: "a".into() }
     }
 
     /// Performs one command, and returns everything that followed from it.
@@ -129,7 +123,6 @@ impl World {
             ["hold", kind] => assert!(self.outside.lock().held.insert(kind.to_string())),
             ["release", kind] => assert!(self.outside.lock().held.remove(kind)),
             ["id", id] => self.id = id.to_string(),
-            ["accepted", count] => self.outside.lock().next_connection = count.parse::<u64>().unwrap() + 1,
             ["die"] => self.take_over(false).await,
             ["die", "keeping"] => self.take_over(true).await,
             ["given", given] => {
@@ -186,7 +179,7 @@ impl World {
             assert_eq!(table.take(Offset::ZERO, batch), Some(*end));
         }
         drop(outside);
-        self.state = StatePartition::start(self.outside.clone(), table, BYTES_MAX);
+        self.state = StatePartition::start(self.outside.clone(), table, BOUNDS);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The classic group protocol on the wire: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, DescribeGroups, ListGroups,
 //! DeleteGroups. `group::classic` makes the decisions; this file knows only the shapes of the versions.
 
+use super::deposed::unless_deposed;
 use crate::group::classic::Description;
 use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
 use crate::group::error::GroupError;
@@ -52,7 +53,8 @@ pub async fn join(
         skip_assignment_supported: context.version >= 9,
         reason: owned(request.reason.as_ref()),
     };
-    join_response(context.version, member, context.services.groups.join(asked).await)
+    let group = asked.group.clone();
+    join_response(context.version, member, unless_deposed(context, &group, context.services.groups.join(asked)).await)
 }
 
 /// Copies the bytes, so that a value that is kept does not keep the whole request's buffer alive.
@@ -107,7 +109,8 @@ pub async fn sync(
             .map(|assignment| (assignment.member_id.to_string(), copied(&assignment.assignment)))
             .collect(),
     };
-    sync_response(context.version, context.services.groups.sync(asked).await)
+    let group = asked.group.clone();
+    sync_response(context.version, unless_deposed(context, &group, context.services.groups.sync(asked)).await)
 }
 
 fn sync_response(version: i16, outcome: Result<Synced, GroupError>) -> SyncGroupResponse {
@@ -125,7 +128,8 @@ pub async fn heartbeat(
 ) -> HeartbeatResponse {
     let instance = request.group_instance_id.as_deref();
     let groups = &context.services.groups;
-    let outcome = groups.heartbeat(&request.group_id, &request.member_id, instance, request.generation_id);
+    let beat = async { groups.heartbeat(&request.group_id, &request.member_id, instance, request.generation_id) };
+    let outcome = unless_deposed(context, &request.group_id, beat).await;
     HeartbeatResponse::default().with_error_code(code(&outcome))
 }
 
@@ -248,7 +252,7 @@ pub async fn delete(
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
-        let outcome = context.services.groups.delete(&group).await;
+        let outcome = unless_deposed(context, &group, context.services.groups.delete(&group)).await;
         results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(code(&outcome)));
     }
     DeleteGroupsResponse::default().with_results(results)

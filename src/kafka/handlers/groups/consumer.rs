@@ -1,6 +1,7 @@
 //! The consumer group protocol of KIP-848 on the wire: ConsumerGroupHeartbeat and ConsumerGroupDescribe.
 //! `group::consumer` makes the decisions; this file knows only the shapes of the versions.
 
+use super::deposed::unless_deposed;
 use crate::group::consumer::requests::{Heartbeat, HeartbeatAnswer};
 use crate::group::consumer::{Description, MemberDescription};
 use crate::group::error::GroupError;
@@ -35,7 +36,8 @@ pub async fn heartbeat(
     authorized: Authorized<ConsumerGroupHeartbeatRequest>,
 ) -> ConsumerGroupHeartbeatResponse {
     let beat = beat(context, authorized);
-    response(context.services.groups.consumer_heartbeat(beat).await)
+    let group = beat.group.clone();
+    response(unless_deposed(context, &group, context.services.groups.consumer_heartbeat(beat)).await)
 }
 
 fn beat(

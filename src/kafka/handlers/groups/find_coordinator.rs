@@ -5,6 +5,7 @@ use crate::group::error::GroupError;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
+use crate::kafka::handlers::topics::metadata::image_after_fencing;
 use crate::transaction::error::TransactionError;
 use crate::transaction::messages::code_of;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -47,6 +48,8 @@ pub async fn handle(
     Authorized { request, .. }: Authorized<FindCoordinatorRequest>,
 ) -> FindCoordinatorResponse {
     let keys = if context.version >= WITH_SEVERAL_KEYS { request.coordinator_keys } else { vec![request.key] };
+    // librdkafka waits without a deadline for a coordinator that it was told of, so do not name one that has just died.
+    image_after_fencing(&context.services).await;
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
         let outcome = find(context, request.key_type, &key).await;

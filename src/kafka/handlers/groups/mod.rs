@@ -3,6 +3,7 @@
 
 pub mod classic;
 pub mod consumer;
+mod deposed;
 pub mod find_coordinator;
 pub mod offset_delete;
 pub mod offset_requests;

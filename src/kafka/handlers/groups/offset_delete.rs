@@ -1,5 +1,6 @@
 //! OffsetDelete: deletes a group's offsets of topics that it no longer reads.
 
+use super::deposed::unless_deposed;
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::DeletedOffsets;
 use crate::kafka::authorize::proof::Authorized;
@@ -30,7 +31,8 @@ pub async fn delete(
             (name.to_string(), known.collect())
         })
         .collect();
-    let outcome = context.services.groups.delete_offsets(&request.group_id, &wanted).await;
+    let deletion = context.services.groups.delete_offsets(&request.group_id, &wanted);
+    let outcome = unless_deposed(context, &request.group_id, deletion).await;
     response(&asked, outcome)
 }
 

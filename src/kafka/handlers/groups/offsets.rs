@@ -1,5 +1,6 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
+use super::deposed::unless_deposed;
 use super::offset_requests::BY_GROUP;
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::{Committed, FetchedOffsets, OffsetCommit, OffsetWrite};
@@ -63,7 +64,8 @@ pub async fn commit(
         }
         answered.push(CommittedTopic { name: topic.name, id: topic.topic_id, partitions });
     }
-    let outcome = groups.commit_offsets(commit).await;
+    let group = commit.group.clone();
+    let outcome = unless_deposed(context, &group, groups.commit_offsets(commit)).await;
     commit_response(context.version, answered, &outcome)
 }
 
@@ -171,11 +173,13 @@ async fn fetch_group(
     stable: bool,
 ) -> GroupOutcome {
     let groups = &context.services.groups;
-    if let Err(error) = groups
-        .wait_for_current_offsets(group, stable)
-        .await
-        .and_then(|()| groups.check_offset_fetch(group, member, epoch))
-    {
+    let checked = async {
+        groups.wait_for_current_offsets(group, stable).await?;
+        groups.check_offset_fetch(group, member, epoch)
+    };
+    if let Err(error) = unless_deposed(context, group, checked).await {
+        // librdkafka, and Java before 3.9, do not ask again after COORDINATOR_NOT_AVAILABLE. Kafka avoids it too.
+        let error = if error == GroupError::NotAvailable { GroupError::NotCoordinator } else { error };
         return Err((error, asked.unwrap_or_default()));
     }
     let image = context.services.quorum.image();

@@ -1,5 +1,6 @@
 //! TxnOffsetCommit: checks the offsets, has the transaction verified, and hands both to the group's coordinator.
 
+use super::deposed::unless_deposed;
 use super::offsets::check_offset;
 use crate::group::error::GroupError;
 use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
@@ -83,7 +84,8 @@ async fn verify_and_commit(
     };
     let owners = scope.needs_owner().then_some(&services.state.producer_owners);
     for _ in 0..VERIFICATIONS_MAX {
-        let place = services.groups.transaction_place(&commit.group, producer.id, producer.epoch).map_err(code)?;
+        let place = async { services.groups.transaction_place(&commit.group, producer.id, producer.epoch) };
+        let place = unless_deposed(context, &commit.group, place).await.map_err(code)?;
         let is_owner = owners.is_none_or(|owners| owners.is_confirmed(transactional_id, producer.id));
         if let Some(partition) = if is_owner { place.partition_to_verify() } else { Some(place.partition_number()) } {
             let verification = Verification {
@@ -102,7 +104,7 @@ async fn verify_and_commit(
                 owners.confirm(transactional_id, producer.id);
             }
         }
-        match services.groups.commit_offsets_in(place, commit).await {
+        match unless_deposed(context, &commit.group, services.groups.commit_offsets_in(place, commit)).await {
             Err(GroupError::TransactionEnded) => {}
             outcome => return outcome.map_err(code),
         }

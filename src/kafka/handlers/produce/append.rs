@@ -65,6 +65,8 @@ enum Failure {
     Partition(#[from] PartitionError),
     #[error("the in-sync replicas did not acknowledge the records within the request's timeout")]
     TimedOut,
+    #[error("this broker may not lead the partition any more")]
+    MaybeDeposed,
 }
 
 impl From<Denial> for Failure {
@@ -89,6 +91,7 @@ impl Failure {
             Failure::Refused(refusal) => refusal.code(),
             Failure::Partition(error) => errors::partition(error),
             Failure::TimedOut => Code::RequestTimedOut,
+            Failure::MaybeDeposed => Code::NotLeaderOrFollower,
         }
     }
 }
@@ -199,7 +202,8 @@ pub fn start(
         return Started::Ready(rows.unacknowledged());
     }
     let header = Header { client_id: None, ..*header };
-    if !rows.is_waiting() {
+    let unproven = rows.unproven_refusals(context);
+    if !rows.is_waiting() && unproven.is_empty() {
         return Started::Ready(rows.answer(context, &image, &header));
     }
     let context = context.clone();
@@ -208,6 +212,7 @@ pub fn start(
         rows.wait(deadline).await;
         let now = Instant::now();
         context.services.state.catch_up.note_ack(bytes, now - begun, now.into_std());
+        rows.withdraw_if_deposed(&context, unproven).await;
         // The leader may have moved meanwhile, so hints come from the newest image.
         rows.answer(&context, &context.services.quorum.image(), &header)
     }))
@@ -278,6 +283,35 @@ impl ProduceResults {
     fn is_waiting(&self) -> bool {
         let rows = self.topics.iter().flat_map(|(_, rows)| rows);
         rows.into_iter().any(|row| row.outcome.as_ref().is_ok_and(|outcome| outcome.wait.is_some()))
+    }
+
+    /// Returns the place and the leadership of each final refusal that rests on the state of a log.
+    fn unproven_refusals(&self, context: &RequestContext) -> Vec<(usize, TopicPartition, LeaderEpoch)> {
+        let rows = self.topics.iter().flat_map(|(_, rows)| rows).enumerate();
+        let refused = rows.filter(|(_, row)| {
+            matches!(&row.outcome, Err(Failure::Partition(PartitionError::Append(error))) if error.rests_on_producer_state())
+        });
+        let epoch_of =
+            |id| context.services.local_partitions.get(id).map_or(LeaderEpoch::NONE, |log| log.status().leader_epoch);
+        refused.filter_map(|(place, row)| row.id.map(|id| (place, id, epoch_of(id)))).collect()
+    }
+
+    /// Sends the producer on, unless this broker proves that it still leads. The log of a deposed leader lacks the
+    /// batches and markers that went to its successor.
+    async fn withdraw_if_deposed(
+        &mut self,
+        context: &RequestContext,
+        unproven: Vec<(usize, TopicPartition, LeaderEpoch)>,
+    ) {
+        if unproven.is_empty() {
+            return;
+        }
+        let proof = &context.services.leadership;
+        let is_current = proof.catch_up().await;
+        let mut rows: Vec<_> = self.all().collect();
+        for (place, ..) in unproven.into_iter().filter(|(_, id, epoch)| !(is_current && proof.is_shown(*id, *epoch))) {
+            rows[place].outcome = Err(Failure::MaybeDeposed);
+        }
     }
 
     /// Returns the outcome for a producer that wants no answers. After a failure the connection is closed, because

@@ -90,7 +90,7 @@ pub async fn handle(
 
 /// Returns the image once its leaders are not in doubt, but waits only a moment. A client whose leader just died asks
 /// at once, before the fence is committed. If it were told of the dead leader, it might ask again only minutes later.
-pub(super) async fn image_after_fencing(services: &Services) -> Arc<Image> {
+pub async fn image_after_fencing(services: &Services) -> Arc<Image> {
     let image = || services.quorum.image();
     wait_for_fencing(image, |image| services.local_partitions.in_doubt(image), || services.quorum.subscribe()).await
 }

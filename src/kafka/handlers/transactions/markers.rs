@@ -1,5 +1,7 @@
-//! WriteTxnMarkers: a coordinator ends transactions in the partitions that this broker leads.
+//! WriteTxnMarkers: a coordinator ends transactions in the partitions that this broker leads. A client's request
+//! goes on to `operator_abort`.
 
+use super::operator_abort;
 use super::producers::hosted;
 use crate::ids::*;
 use crate::kafka::authorize::proof::Authorized;
@@ -42,7 +44,10 @@ pub async fn write(
         for topic in given.topics {
             let indexes = topic.partition_indexes.iter();
             for (place, index) in indexes.clone().enumerate() {
-                written.push(append(context, &marker, &topic.name, *index, leader_epoch(&topic, place)));
+                written.push(match context.is_replica_listener {
+                    true => append(context, &marker, &topic.name, *index, leader_epoch(&topic, place)),
+                    false => operator_abort::abort(context, &marker, &topic.name, *index).await.map(|()| None),
+                });
             }
             let rows = indexes.map(|index| WritableTxnMarkerPartitionResult::default().with_partition_index(*index));
             result
@@ -81,9 +86,6 @@ fn append(
     index: i32,
     epoch: LeaderEpoch,
 ) -> Written {
-    if !context.is_replica_listener {
-        return Err(Code::ClusterAuthorizationFailed);
-    }
     if marker.producer.0 < 0 || marker.producer_epoch.0 < 0 {
         return Err(Code::InvalidRequest);
     }

@@ -13,4 +13,5 @@ pub mod codes;
 pub mod describe;
 pub mod end;
 pub mod markers;
+mod operator_abort;
 pub mod producers;

@@ -115,7 +115,9 @@ impl Refusals {
                 }
                 Ok(value)
             }
-            Err(PartitionError::NotEnoughReplicas) => Err(self.note(records, Reason::NotEnoughReplicas, hint, now)),
+            Err(
+                PartitionError::NotEnoughReplicas | PartitionError::Append(AppendError::TooManyTransactions { .. }),
+            ) => Err(self.note(records, Reason::NotEnoughReplicas, hint, now)),
             Err(PartitionError::ReplicasBehind) => Err(self.note(records, Reason::ReplicasBehind, hint, now)),
             Err(PartitionError::Append(AppendError::NoSpace)) => Err(self.note(records, Reason::NoSpace, hint, now)),
             Err(error) => {
