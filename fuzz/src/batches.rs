@@ -22,7 +22,7 @@ pub fn run(input: &[u8]) {
     if let Ok(copied) = ValidBatches::from_leader(bytes.clone()) {
         for (_, batch) in copied.each() {
             drop(control::decode_batch(&batch, DECOMPRESSED_MAX));
-            drop(retain(&batch, DECOMPRESSED_MAX, Some(5_000), |record| record.value.is_none()));
+            drop(retain(&batch, DECOMPRESSED_MAX, Some(5_000), |record| record.is_tombstone));
         }
     }
     if let Ok(produced) = ValidBatches::from_client(bytes)

@@ -170,6 +170,11 @@ impl BatchHeader {
         i64::from(self.record_count) == i64::from(self.last_offset_delta) + 1
     }
 
+    /// Whether compaction has removed all records, and left only the header.
+    pub fn is_empty(&self) -> bool {
+        self.record_count == 0 && self.size() == HEADER_BYTES
+    }
+
     pub fn has_producer(&self) -> bool {
         self.producer_id.0 >= 0
     }

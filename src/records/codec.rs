@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 const XERIAL_CHUNK_BYTES: usize = 32 * 1024;
 
-const ZSTD_LEVEL: i32 = 3;
+pub(super) const ZSTD_LEVEL: i32 = 3;
 
 /// Compresses `bytes`, the records of one batch, at the codec's usual level.
 pub fn compress(codec: Compression, bytes: &[u8]) -> Result<Vec<u8>, RecordError> {
@@ -37,12 +37,16 @@ pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Resu
 fn compress_lz4(bytes: &[u8]) -> Result<Vec<u8>, RecordError> {
     let failed =
         |error: &dyn std::fmt::Display| RecordError::Malformed(format!("cannot compress records with lz4: {error}"));
+    let mut encoder = lz4_encoder();
+    encoder.write_all(bytes).map_err(|error| failed(&error))?;
+    encoder.finish().map_err(|error| failed(&error))
+}
+
+pub(super) fn lz4_encoder() -> lz4_flex::frame::FrameEncoder<Vec<u8>> {
     // Small blocks, since readers allocate a block's size up front.
     let mut info = lz4_flex::frame::FrameInfo::new();
     info.block_size = lz4_flex::frame::BlockSize::Max64KB;
-    let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
-    encoder.write_all(bytes).map_err(|error| failed(&error))?;
-    encoder.finish().map_err(|error| failed(&error))
+    lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new())
 }
 
 /// Compresses as the reference library does at this level. It takes more time than the usual way, and saves more space.

@@ -11,10 +11,10 @@
 
 use super::batch::{BatchHeader, HEADER_BYTES};
 use super::compression::Compression;
-use super::decoder::{Decoder, Scratch};
+use super::decoder::Scratch;
 use super::error::RecordError;
+use super::source::{Decompressed, Source};
 use super::varint::{take_int, take_long};
-use super::window::Window;
 
 /// A topic's demands on each record.
 #[derive(Clone, Copy, Debug)]
@@ -72,60 +72,6 @@ pub fn inspect(batch: &[u8], rules: &RecordRules, decompressed_max: usize) -> Re
             let (decoder, window) = scratch.decode(codec, body, decompressed_max)?;
             walk(&mut Decompressed { decoder, window }, &header, rules)
         }),
-    }
-}
-
-/// Bytes that are read in order.
-trait Source {
-    /// The next bytes: at least `count`, or all that are left.
-    fn peek(&mut self, count: usize) -> Result<&[u8], RecordError>;
-
-    /// Moves on by `count` bytes. False if there are fewer.
-    fn skip(&mut self, count: usize) -> Result<bool, RecordError>;
-}
-
-impl Source for &[u8] {
-    #[inline]
-    fn peek(&mut self, _count: usize) -> Result<&[u8], RecordError> {
-        Ok(self)
-    }
-
-    #[inline]
-    fn skip(&mut self, count: usize) -> Result<bool, RecordError> {
-        let rest = self.get(count..);
-        *self = rest.unwrap_or_default();
-        Ok(rest.is_some())
-    }
-}
-
-struct Decompressed<'a> {
-    decoder: Decoder<'a>,
-    window: &'a mut Window,
-}
-
-impl Source for Decompressed<'_> {
-    #[inline]
-    fn peek(&mut self, count: usize) -> Result<&[u8], RecordError> {
-        while self.window.unread().len() < count && self.decoder.fill(self.window)? {}
-        Ok(self.window.unread())
-    }
-
-    #[inline]
-    fn skip(&mut self, count: usize) -> Result<bool, RecordError> {
-        let mut left = count;
-        loop {
-            let there = self.window.unread().len();
-            self.window.consume(left.min(there));
-            if left <= there {
-                return Ok(true);
-            }
-            left -= there;
-            // Refuse a length beyond the bound here, and not only after the stream has given all its bytes.
-            self.decoder.check_room(left)?;
-            if !self.decoder.fill(self.window)? {
-                return Ok(false);
-            }
-        }
     }
 }
 

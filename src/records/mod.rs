@@ -4,7 +4,7 @@
 //! a client's batches ─→ validate (lengths, CRC, counts) ─→ inspect (each record, once) ─→ recode if need be ─→ the log
 //! a leader's batches ─→ validate ────────────────────────────────────────────────────────────────────────────→ the log
 //! the broker's own   ─→ builder, control ─→ validate ────────────────────────────────────────────────────────→ the log
-//! the log ─→ record (reads records one by one) ─→ retain (removes some of them) ─→ the log
+//! the log ─→ scan (reads the keys one by one) ─→ retain (removes some records) ─→ the log
 //! ```
 //!
 //! | file | subject |
@@ -14,10 +14,11 @@
 //! | `inspect` | the check of all records that a client sends, without a copy |
 //! | `recode` | another codec, the append time, a corrected newest timestamp |
 //! | `record` | the records inside a batch |
+//! | `scan` | the keys of a batch of any size, for compaction |
 //! | `retain` | a batch without some of its records, for compaction |
 //! | `builder`, `control` | new batches; the markers that end transactions |
-//! | `compression`, `codec` | the codecs' names; compression of a whole batch |
-//! | `decoder`, `window`, `lz4_frame` | decompression piece by piece, within a bound |
+//! | `compression`, `codec`, `encoder` | the codecs' names; compression of a whole batch, and piece by piece |
+//! | `source`, `decoder`, `window`, `lz4_frame` | decompression piece by piece, within a bound |
 //! | `error`, `varint` | `RecordError`; the numbers inside records |
 
 pub mod batch;
@@ -26,12 +27,15 @@ mod codec;
 pub mod compression;
 pub mod control;
 mod decoder;
+mod encoder;
 pub mod error;
 pub mod inspect;
 mod lz4_frame;
 pub mod recode;
 pub mod record;
 pub mod retain;
+pub mod scan;
+mod source;
 pub mod validate;
 mod varint;
 mod window;

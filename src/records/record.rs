@@ -120,11 +120,6 @@ impl<'a> Iterator for RecordIter<'a> {
 }
 
 impl<'a> RecordIter<'a> {
-    /// Number of bytes of the records that were not returned yet.
-    pub(super) fn bytes_left(&self) -> usize {
-        self.rest.len()
-    }
-
     fn take_record(&mut self) -> Option<Record<'a>> {
         let length = usize::try_from(varint::take_int(&mut self.rest)?).ok()?;
         let (mut bytes, rest) = self.rest.split_at_checked(length)?;

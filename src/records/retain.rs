@@ -5,12 +5,14 @@
 
 use super::batch::{BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, TimestampType};
 use super::builder::assemble;
-use super::codec;
-use super::compression::Compression;
+use super::encoder::Encoder;
 use super::error::RecordError;
-use super::record::{Record, Records};
+use super::scan::{RecordHead, Sink, copy, scan};
 use super::varint;
 use bytes::{BufMut, Bytes, BytesMut};
+
+/// The usual size of a record's length, attributes and timestamp delta.
+const USUAL_START_BYTES: usize = 8;
 
 /// The rest of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub enum Retained {
 }
 
 /// Removes the records of one whole batch for which `keeps` returns false. Decompresses at most `decompressed_max`
-/// bytes, and compresses the rest with the same codec.
+/// bytes, piece by piece, and compresses the rest with the same codec.
 ///
 /// `horizon_ms` is the time after which tombstones may be removed. The batch takes it over if a tombstone or a
 /// marker stays, unless the batch has such a time already (KIP-534). A batch whose timestamps are more than 2^63 ms
@@ -33,49 +35,54 @@ pub fn retain(
     batch: &[u8],
     decompressed_max: usize,
     horizon_ms: Option<i64>,
-    mut keeps: impl FnMut(&Record<'_>) -> bool,
+    mut keeps: impl FnMut(&RecordHead<'_>) -> bool,
 ) -> Result<Retained, RecordError> {
-    let records = Records::open(batch, decompressed_max)?;
-    let (mut header, all) = (*records.header(), records.body());
-    // The bytes of the records that stay. `None` until a record is removed.
-    let mut rest: Option<BytesMut> = None;
-    let (mut count, mut newest_ms, mut has_tombstone) = (0, i64::MIN, false);
-    let mut unread = records.iter();
-    loop {
-        let begin = all.len() - unread.bytes_left();
-        let Some(record) = unread.next().transpose()? else { break };
-        if !keeps(&record) {
-            rest.get_or_insert_with(|| BytesMut::from(&all[..begin]));
-            continue;
+    let mut header = BatchHeader::parse(batch)?;
+    let old_ms = header.base_timestamp_ms;
+    let rebased =
+        |record: &RecordHead<'_>, base_ms: i64| old_ms.checked_add(record.timestamp_delta)?.checked_sub(base_ms);
+    let mut horizon_ms = horizon_ms.filter(|_| !header.has_delete_horizon());
+    let mut stays = Vec::new();
+    let (mut count, mut bytes, mut newest_ms, mut has_tombstone) = (0, 0, i64::MIN, false);
+    scan(batch, decompressed_max, |record| {
+        let is_kept = keeps(record);
+        stays.push(is_kept);
+        if is_kept {
+            count += 1;
+            bytes += record.rest_bytes + USUAL_START_BYTES;
+            newest_ms = newest_ms.max(record.timestamp_ms);
+            has_tombstone |= record.is_tombstone;
+            horizon_ms = horizon_ms.filter(|horizon_ms| rebased(record, *horizon_ms).is_some());
         }
-        if let Some(rest) = &mut rest {
-            rest.put_slice(&all[begin..all.len() - unread.bytes_left()]);
-        }
-        count += 1;
-        newest_ms = newest_ms.max(record.timestamp_ms);
-        has_tombstone |= record.value.is_none();
-    }
+    })?;
     if count == 0 {
         return Ok(Retained::Nothing);
     }
-    let horizon_ms = horizon_ms.filter(|_| (has_tombstone || header.is_control()) && !header.has_delete_horizon());
-    if let Some(horizon_ms) = horizon_ms
-        && let Some(rebased) = with_base_timestamp(rest.as_deref().unwrap_or(all), header.base_timestamp_ms, horizon_ms)
-    {
-        rest = Some(rebased);
+    let horizon_ms = horizon_ms.filter(|_| has_tombstone || header.is_control());
+    if let Some(horizon_ms) = horizon_ms {
         header.base_timestamp_ms = horizon_ms;
         header.attributes |= DELETE_HORIZON_BIT;
+    } else if count == header.record_count {
+        return Ok(Retained::Unchanged);
     }
-    let Some(body) = rest else { return Ok(Retained::Unchanged) };
     header.record_count = count;
     if header.timestamp_type() == TimestampType::CreateTime {
         header.max_timestamp_ms = newest_ms;
     }
-    let changed = match header.compression()? {
-        Compression::None => assemble(header, &body)?,
-        codec => assemble(header, &codec::compress(codec, &body)?)?,
-    };
-    Ok(Retained::Changed(changed))
+    let mut encoder = Encoder::new(header.compression()?, bytes)?;
+    let (mut stays, mut start) = (stays.into_iter(), BytesMut::new());
+    copy(batch, decompressed_max, &mut encoder, |record, encoder| {
+        if stays.next() != Some(true) {
+            return Ok(false);
+        }
+        let delta = horizon_ms.and_then(|horizon_ms| rebased(record, horizon_ms)).unwrap_or(record.timestamp_delta);
+        start.clear();
+        varint::put_long(&mut start, (1 + varint::size_of_long(delta) + record.rest_bytes) as i64);
+        start.put_u8(record.attributes);
+        varint::put_long(&mut start, delta);
+        encoder.put(&start).map(|()| true)
+    })?;
+    Ok(Retained::Changed(assemble(header, &encoder.finish()?)?))
 }
 
 /// Returns a batch without records in the place of the one with this header. It still tells the offsets, the leader
@@ -88,31 +95,14 @@ pub fn without_records(header: &BatchHeader) -> Bytes {
     assemble(empty, &[]).expect("a header alone is not too large")
 }
 
-/// Returns the records with their timestamps relative to another base, so that they stay the same. `None` if that
-/// cannot be expressed.
-fn with_base_timestamp(mut records: &[u8], old_ms: i64, new_ms: i64) -> Option<BytesMut> {
-    let mut rebased = BytesMut::with_capacity(records.len() + records.len() / 8);
-    while !records.is_empty() {
-        let length = usize::try_from(varint::take_int(&mut records)?).ok()?;
-        let (record, after) = records.split_at_checked(length)?;
-        records = after;
-        let (attributes, mut fields) = record.split_first()?;
-        let delta = old_ms.checked_add(varint::take_long(&mut fields)?)?.checked_sub(new_ms)?;
-        let size = 1 + varint::size_of_long(delta) + fields.len();
-        varint::put_long(&mut rebased, i64::try_from(size).ok()?);
-        rebased.put_u8(*attributes);
-        varint::put_long(&mut rebased, delta);
-        rebased.put_slice(fields);
-    }
-    Some(rebased)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::ids::*;
     use crate::records::batch::APPEND_TIME_BIT;
     use crate::records::builder::BatchBuilder;
+    use crate::records::compression::Compression;
+    use crate::records::record::{Record, Records};
     use crate::records::validate::ValidBatches;
 
     const MAX: usize = 1 << 20;
@@ -223,6 +213,24 @@ mod tests {
             assert_eq!((new.max_timestamp_ms, new.delete_horizon_ms()), (5_000, None));
             assert_eq!(read(&empty), Vec::<String>::new());
             assert_eq!(retain(&empty, MAX, Some(1), |_| true).unwrap(), Retained::Nothing);
+        }
+    }
+
+    #[test]
+    fn large_records_are_compressed_piece_by_piece() {
+        let value = vec![7; 9 << 20];
+        for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd] {
+            let mut builder = BatchBuilder::new().compression(codec);
+            builder.append(1, Some(b"gone"), Some(b"v"), &[]);
+            builder.append(2, Some(&value[..100_000]), Some(&value), &[]);
+            builder.append(3, Some(b"k"), Some(&value), &[]);
+            let retained = retain(&builder.build().unwrap(), usize::MAX, None, |record| record.offset.0 > 0);
+            let Ok(Retained::Changed(rest)) = retained else { panic!("{codec}: {retained:?}") };
+            let records = Records::open(&rest, usize::MAX).unwrap();
+            let summary =
+                |record: Record<'_>| (record.timestamp_ms, record.key.unwrap().len(), record.value == Some(&value));
+            let found: Vec<_> = records.iter().map(|record| summary(record.unwrap())).collect();
+            assert_eq!(found, [(2, 100_000, true), (3, 1, true)], "{codec}");
         }
     }
 

@@ -15,6 +15,7 @@
 //! - The last batch of a segment always stays, without records if need be. So each segment ends where the next one
 //!   begins, a lost end is noticed, and followers reach the log's end.
 //! - The first batch of each leader epoch stays as well. So the headers still tell where each epoch began.
+//! - Only followers get the empty batches that these two rules leave (`log/empty_batches.rs`).
 //! - A compacted part is never cut. Its records may be missing because of newer ones behind the cut, so the log starts
 //!   anew instead.
 //!

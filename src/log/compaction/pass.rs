@@ -14,7 +14,7 @@ use super::output::{Destination, NewSegment, SegmentWriter};
 use super::plan::{self, ClosedSegment, Dirtiness};
 use super::source::{Pace, visit_batches};
 use super::state::{CompactionFile, CompactionState};
-use super::survivors::{DECOMPRESSED_BYTES_MAX, Fate, Rules, Survivors};
+use super::survivors::{ANY_SIZE, Fate, Rules, Survivors};
 use super::swap::Swap;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::log::config::LogConfig;
@@ -25,7 +25,7 @@ use crate::log::transactions::reader::AbortedReader;
 use crate::log::view::{Published, View};
 use crate::platform::{disk, random};
 use crate::records::batch::BatchHeader;
-use crate::records::record::Records;
+use crate::records::scan::scan;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -87,8 +87,10 @@ pub struct Pass {
 impl Compactable {
     /// Returns how much of the log waits for compaction. Reads little, and only what is not in memory.
     pub fn dirtiness(&self, now_ms: i64) -> Result<Dirtiness, CompactionError> {
-        let clean_end = self.file()?.state().clean_end;
-        let mut dirtiness = Dirtiness::default();
+        let file = self.file()?;
+        let clean_end = file.state().clean_end;
+        let is_overdue = file.repeat_until().is_some_and(|end| end > clean_end);
+        let mut dirtiness = Dirtiness { is_overdue, ..Dirtiness::default() };
         for (segment, closed) in self.view.segments.iter().zip(self.old_enough(now_ms)?) {
             if closed.end <= clean_end {
                 dirtiness.clean_bytes += closed.bytes;
@@ -163,7 +165,9 @@ impl Compactable {
         let groups = plan::groups(&segments, self.segment_bytes_max(), &self.config).into();
         let delete_retention_ms = self.config.delete_retention_ms;
         let compacted_end = clean_end.max(gaps_end);
-        let rules = Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, compacted_end };
+        let unverified_end = if self.file()?.repeat_until().is_none() { clean_end } else { Offset::ZERO };
+        let rules =
+            Rules { covered_end, now_ms, delete_retention_ms, tombstones_needed_from, compacted_end, unverified_end };
         let survivors = Survivors::new(newest, rules);
         Ok(Some(Pass { log: self, segments, groups, survivors, previous: None }))
     }
@@ -266,12 +270,15 @@ fn note_keys(newest: &mut KeyMap, header: &BatchHeader, batch: &[u8], from: Offs
         return None;
     }
     // A batch that cannot be read whole stays as it is, and replaces nothing.
-    let records = Records::open(batch, DECOMPRESSED_BYTES_MAX).ok()?;
-    if records.iter().any(|record| record.is_err()) {
-        return None;
-    }
-    let mut unread = records.iter().flatten().filter(|record| record.offset >= from);
-    unread.find(|record| record.key.is_some_and(|key| !newest.note(key, record.offset))).map(|record| record.offset)
+    scan(batch, ANY_SIZE, |_| {}).ok()?;
+    let mut full_at = None;
+    let noted = scan(batch, ANY_SIZE, |record| {
+        if full_at.is_none() && record.offset >= from && record.key.is_some_and(|key| !newest.note(key, record.offset))
+        {
+            full_at = Some(record.offset);
+        }
+    });
+    noted.ok().and(full_at)
 }
 
 impl Pass {
@@ -306,16 +313,25 @@ impl Pass {
         if self.survivors.has_skipped() {
             return Err(CompactionError::NoRoom);
         }
+        let covered_end = self.survivors.covered_end();
+        if let Some(offset) = self.survivors.oversized_batch {
+            tracing::info!(
+                folder = %self.log.folder.display(), %offset,
+                "release 0.2 may have skipped the large batch at this offset, so the log is compacted again from there"
+            );
+            let repeated = self.log.file()?.repeat(self.log.version.generation, offset..covered_end);
+            return if self.log.written(repeated)? { Ok(None) } else { Err(CompactionError::Outdated) };
+        }
         if let Some(offset) = self.survivors.unreadable_batch {
             tracing::warn!(
                 folder = %self.log.folder.display(), %offset,
                 "the records of the batch at this offset cannot be read, so compaction keeps it and all later tombstones"
             );
         }
-        let covered_end = self.survivors.covered_end();
         // A deletion below this offset has taken effect now, or this log did not have the record either.
         let done = CompactionState { clean_end: covered_end, deletions_end: covered_end, ..CompactionState::default() };
         self.raise(CompactionState { waiting: self.survivors.waiting, ..done })?;
+        self.log.file()?.note_verified();
         Ok(None)
     }
 

@@ -26,7 +26,7 @@ pub struct Dirtiness {
     pub clean_bytes: u64,
     /// Bytes that a pass would read first. Segments that are too new, or still written to, do not count.
     pub dirty_bytes: u64,
-    /// A dirty record is older than `max.compaction.lag.ms`.
+    /// A dirty record is older than `max.compaction.lag.ms`, or earlier passes must be repeated.
     pub is_overdue: bool,
 }
 

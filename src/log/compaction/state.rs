@@ -9,6 +9,7 @@ use crate::log::checksum_line;
 use crate::platform::disk;
 use parking_lot::Mutex;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -130,11 +131,14 @@ pub struct CompactionFile {
     generation: Mutex<u64>,
     /// The content of the file. Never locked while somebody waits for the disk, because followers' fetches read it.
     state: Mutex<CompactionState>,
+    /// `None` until a pass has searched the clean part for batches that release 0.2 skipped. It is not stored, because
+    /// that release may have run again before the log is opened the next time.
+    repeat_until: Mutex<Option<Offset>>,
 }
 
 impl CompactionFile {
     pub fn new(folder: Arc<Path>, state: CompactionState) -> CompactionFile {
-        CompactionFile { folder, generation: Mutex::new(0), state: Mutex::new(state) }
+        CompactionFile { folder, generation: Mutex::new(0), state: Mutex::new(state), repeat_until: Mutex::new(None) }
     }
 
     pub fn state(&self) -> CompactionState {
@@ -158,6 +162,29 @@ impl CompactionFile {
             waiting: if to.clean_end > Offset::ZERO { to.waiting } else { state.waiting },
         };
         self.write(raised)?;
+        Ok(true)
+    }
+
+    /// Returns the offset up to which earlier passes must be repeated; `None` until the clean part is verified.
+    pub fn repeat_until(&self) -> Option<Offset> {
+        *self.repeat_until.lock()
+    }
+
+    /// Notes that no batch of the clean part was skipped.
+    pub fn note_verified(&self) {
+        self.repeat_until.lock().get_or_insert(Offset::ZERO);
+    }
+
+    /// Makes the log dirty from the start of `range` on, durably. Returns false, and does nothing, if the log was cut
+    /// since `generation`.
+    pub fn repeat(&self, generation: u64, range: Range<Offset>) -> io::Result<bool> {
+        let current = self.generation.lock();
+        if *current != generation {
+            return Ok(false);
+        }
+        let state = self.state();
+        self.write(CompactionState { clean_end: state.clean_end.min(range.start), waiting: None, ..state })?;
+        *self.repeat_until.lock() = Some(range.end);
         Ok(true)
     }
 

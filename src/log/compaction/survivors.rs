@@ -5,13 +5,16 @@ use super::key_map::KeyMap;
 use super::state::WaitingTombstones;
 use crate::ids::{Offset, ProducerId};
 use crate::records::batch::BatchHeader;
-use crate::records::record::Record;
+use crate::records::error::RecordError;
 use crate::records::retain::{Retained, retain, without_records};
+use crate::records::scan::RecordHead;
 use bytes::Bytes;
 use std::collections::HashSet;
 
-/// The most that is decompressed of one batch: as much as a leader lets in.
-pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+/// Compaction reads a batch of any size, piece by piece. Only the leader limits how far a batch may expand.
+pub const ANY_SIZE: usize = usize::MAX;
+/// Release 0.2 skipped batches that expand beyond this size, and still counted their part of the log as clean.
+const SKIPPED_ABOVE_BYTES: usize = 64 << 20;
 
 /// The decision about one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +37,8 @@ pub struct Rules {
     pub tombstones_needed_from: Offset,
     /// Earlier passes have removed records only because of newer ones below this offset.
     pub compacted_end: Offset,
+    /// Below this offset, release 0.2 may have skipped a large batch.
+    pub unverified_end: Offset,
 }
 
 /// The decisions of one pass.
@@ -46,6 +51,9 @@ pub struct Survivors {
     /// The first batch whose records cannot be read. It may hold a value that some later tombstone deletes. Without the
     /// tombstone the value would come back.
     pub unreadable_batch: Option<Offset>,
+    /// The first batch that release 0.2 may have skipped. Its keys were not compared with the others, so it counts as
+    /// unreadable in this pass. The log is dirty from there on.
+    pub oversized_batch: Option<Offset>,
     /// The pass has left an older segment as it was, so it knows nothing of the values and transactions there.
     has_skipped: bool,
     /// The tombstones that a later pass can remove.
@@ -61,6 +69,7 @@ impl Survivors {
             rules,
             removed_tombstones_end: Offset::ZERO,
             unreadable_batch: None,
+            oversized_batch: None,
             has_skipped: false,
             waiting: None,
             awaiting_marker: HashSet::new(),
@@ -109,9 +118,7 @@ impl Survivors {
         }
         // A consumer may have read the transaction's records just before they were removed. It gets time for the marker.
         let Some(horizon_ms) = header.delete_horizon_ms() else {
-            return match retain(batch, DECOMPRESSED_BYTES_MAX, Some(now_ms.saturating_add(delete_retention_ms)), |_| {
-                true
-            }) {
+            return match retain(batch, ANY_SIZE, Some(now_ms.saturating_add(delete_retention_ms)), |_| true) {
                 Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
                 Ok(Retained::Unchanged | Retained::Nothing) | Err(_) => Fate::Stays,
             };
@@ -135,10 +142,11 @@ impl Survivors {
             self.unreadable_batch.is_some() || self.has_skipped || header.end_offset() > tombstones_needed_from;
         let removes_tombstones = is_over && !is_needed;
         let (mut has_removed_tombstone, mut has_tombstone) = (false, false);
-        let retained = retain(batch, DECOMPRESSED_BYTES_MAX, horizon_ms, |record| {
+        let bytes_max = if header.base_offset < self.rules.unverified_end { SKIPPED_ABOVE_BYTES } else { ANY_SIZE };
+        let retained = retain(batch, bytes_max, horizon_ms, |record| {
             let survives = self.survives(record, removes_tombstones);
-            has_removed_tombstone |= removes_tombstones && !survives && record.value.is_none();
-            has_tombstone |= survives && record.value.is_none();
+            has_removed_tombstone |= removes_tombstones && !survives && record.is_tombstone;
+            has_tombstone |= survives && record.is_tombstone;
             survives
         });
         if has_removed_tombstone {
@@ -157,16 +165,18 @@ impl Survivors {
             Ok(Retained::Unchanged) => Fate::Stays,
             Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
             Ok(Retained::Nothing) => emptied(header, must_stay),
-            // The CRC is good, so the client sent these bytes, and an older release let them in. No consumer can read
-            // them either.
-            Err(_) => {
+            // The CRC is good, so the client sent these bytes, and an older release let them in.
+            Err(error) => {
+                if matches!(error, RecordError::TooLarge(_)) {
+                    self.oversized_batch.get_or_insert(header.base_offset);
+                }
                 self.unreadable_batch.get_or_insert(header.base_offset);
                 Fate::Stays
             }
         }
     }
 
-    fn survives(&self, record: &Record<'_>, removes_tombstones: bool) -> bool {
+    fn survives(&self, record: &RecordHead<'_>, removes_tombstones: bool) -> bool {
         if record.offset >= self.rules.covered_end {
             return true;
         }
@@ -174,7 +184,7 @@ impl Survivors {
         // when the topic had another policy.
         let Some(key) = record.key else { return false };
         let is_newest = self.newest.newest(key).is_none_or(|newest| newest <= record.offset);
-        is_newest && (record.value.is_some() || !removes_tombstones)
+        is_newest && (!record.is_tombstone || !removes_tombstones)
     }
 }
 
@@ -193,7 +203,7 @@ mod tests {
     use crate::ids::*;
     use crate::records::batch::BatchHeader;
     use crate::records::builder::BatchBuilder;
-    use crate::records::record::Records;
+    use crate::records::record::{Record, Records};
 
     const DAY_MS: i64 = 86_400_000;
     const NOW_MS: i64 = 20_000 * DAY_MS;
@@ -224,6 +234,7 @@ mod tests {
                 delete_retention_ms: DAY_MS,
                 tombstones_needed_from,
                 compacted_end: covered_end,
+                unverified_end: Offset::ZERO,
             },
         )
     }

@@ -2,6 +2,7 @@
 
 use crate::ids::*;
 use crate::log::compaction::error::CompactionError;
+use crate::log::compaction::state::CompactionState;
 use crate::log::config::LogConfig;
 use crate::log::damage::Damage;
 use crate::log::folder::LogFolder;
@@ -519,4 +520,30 @@ fn old_keys_expire_although_each_pass_brings_new_ones() {
         assert!((hour.min(24)..=27).contains(&(hour - oldest)), "in hour {hour} the oldest key is of hour {oldest}");
     }
     assert!(log.segments.len() <= 10, "segments of one period still grow together");
+}
+
+#[test]
+fn a_large_batch_that_an_older_release_skipped_brings_no_deleted_value_back() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    let mut log = open(&folder, LogConfig { segment_bytes: 1 << 20, ..compacted() });
+    append(&mut log, &[("a", Some("1"))]);
+    let value = "v".repeat(65 << 20);
+    let large = keyed(BatchBuilder::new().compression(Compression::Zstd), &[("a", None), ("b", Some(&value))]);
+    log.append_as_leader(&large, LeaderEpoch(0), 0).unwrap();
+    append(&mut log, &[("b", None)]);
+    log.roll().unwrap();
+    // Release 0.2 left these records as they are, and called them clean.
+    let skipped = CompactionState { clean_end: log.log_end(), ..CompactionState::default() };
+    assert!(log.compaction.raise(log.generation, skipped).unwrap());
+    append(&mut log, &[("c", Some("1"))]);
+    log.roll().unwrap();
+    flush(&mut log);
+
+    compact(&mut log, 0, 100).unwrap();
+    assert_eq!(log.compaction().clean_end, Offset(1));
+    assert!(log.compactable(log.log_end()).unwrap().dirtiness(0).unwrap().is_overdue);
+    compact(&mut log, 0, 100).unwrap();
+    compact(&mut log, i64::MAX, 100).unwrap();
+    assert_eq!(records_of(&log), [(4, "c".to_string(), Some("1".to_string()))]);
 }
