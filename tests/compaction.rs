@@ -1,8 +1,8 @@
-//! Compaction on real nodes: the configs that steer it, the offsets topic, and the repair of a compacted replica.
+//! Compaction on real nodes: the configs that steer it, the offsets topic, repairs, and clients that read the result.
 
 use crate::support::load::read_all;
 use crate::support::metrics::sum;
-use crate::support::{Cluster, HIGHWATER, run, wait_for};
+use crate::support::{Cluster, HIGHWATER, programs, run, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -12,6 +12,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, 
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::ops::Range;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -160,4 +161,60 @@ async fn replicas_repair_damage_before_they_compact_and_all_remove_a_quiet_logs_
     let producer: FutureProducer = client(&cluster).create().expect("a producer");
     producer.send(FutureRecord::<_, ()>::to("t").key("15"), DEADLINE).await.expect("a tombstone");
     (1..=3).for_each(|node| wait_for_records(node, 384));
+}
+
+/// Writes one batch to topic `t`.
+fn write_batch(producer: &BaseProducer, records: &[(&str, Option<&[u8]>)]) {
+    for (key, value) in records {
+        let record = BaseRecord { payload: *value, ..BaseRecord::<str, [u8]>::to("t").key(*key) };
+        producer.send(record).map_err(|(error, _)| error).expect("queued");
+    }
+    producer.flush(DEADLINE).expect("delivered");
+}
+
+/// Lets a client read a log with empty batches at its start, in its middle and at its end.
+fn read_past_empty_batches(name: &str, program: Option<Command>) {
+    let Some(mut program) = program else { return };
+    let sets = [OFTEN, "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"];
+    let cluster = Cluster::start(name, 1, &sets);
+    let configs = [COMPACTED_SOON[0], COMPACTED_SOON[1], "segment.bytes=2048", "delete.retention.ms=0"];
+    cluster.create_topic("t", 1, 1, &configs);
+    let producer: BaseProducer = client(&cluster).create().expect("a producer");
+    for key in ["old", "old", "a", "old", "old", "b", "old"] {
+        // Each value fills a segment, which therefore never grows together with an emptied one.
+        write_batch(&producer, &[(key, Some(&[7; 1_950]))]);
+    }
+    write_batch(&producer, &[("old", None)]);
+    wait_for("only two records are left", DEADLINE, || stored_records(&cluster, 1, "t").filter(|count| *count == 2));
+    let offsets: Vec<i64> = read_all(&cluster.bootstrap(), "t", 1).into_iter().map(|(_, offset, ..)| offset).collect();
+    assert_eq!(offsets, [2, 5], "librdkafka reaches the end");
+
+    let output = program.args([&cluster.bootstrap(), "t"]).output().expect("the client starts");
+    let complaints = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "2 a\n5 b\n8 last\n", "{complaints}");
+    assert!(output.status.success(), "{complaints}");
+}
+
+#[test]
+fn kafkajs_reads_a_compacted_topic() {
+    read_past_empty_batches("compacted-kafkajs", programs::node("reader.js"));
+}
+
+#[test]
+fn kafka_go_reads_a_compacted_topic() {
+    read_past_empty_batches("compacted-kafka-go", programs::go("segmentio"));
+}
+
+#[test]
+fn a_batch_that_expands_to_70_megabytes_is_compacted() {
+    let cluster = Cluster::start("compacted-large", 1, &[OFTEN]);
+    let configs = [COMPACTED_SOON[0], COMPACTED_SOON[1], "max.message.bytes=2000000", "delete.retention.ms=0"];
+    cluster.create_topic("t", 1, 1, &configs);
+    let mut config = client(&cluster);
+    config.set("compression.codec", "zstd").set("message.max.bytes", "100000000");
+    let producer: BaseProducer = config.create().expect("a producer");
+    write_batch(&producer, &[("large", Some(&vec![0; 70_000_000]))]);
+    write_batch(&producer, &[("kept", Some(b"1"))]);
+    write_batch(&producer, &[("large", None)]);
+    wait_for_values(&cluster, "the large value and its tombstone are gone", 1..2);
 }

@@ -20,6 +20,7 @@
 //! | `flusher`, `flush`, `flush_limits`, `unsynced`, `checkpoint` | making bytes durable, and noting how far they are |
 //! | `journal/` | one sync for the small appends of many logs |
 //! | `reader`, `view`, `timestamps` | reads and searches, without the log's lock |
+//! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
 //! | `recent` | the newest batches in memory, shared by their readers |
 //! | `recovery`, `close`, `close_many` | opening and closing |
 //! | `truncation`, `retention` | removing the end of a log, its start, or all of it |
@@ -37,6 +38,7 @@
 mod checkpoint;
 mod checksum_line;
 mod close;
+mod empty_batches;
 mod epochs;
 mod flush_limits;
 mod journal;

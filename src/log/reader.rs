@@ -1,5 +1,6 @@
 //! Reading a log without its lock: whole batches, copied from the segments that the log's owner has published.
 
+use super::empty_batches;
 use super::error::ReadError;
 use super::segment::Segment;
 use super::segment::walk::LocatedBatch;
@@ -85,11 +86,31 @@ impl LogReader {
             let chunk = recent.map_or_else(|| read_chunk(view, reach, from, limits), Ok)?;
             Ok(Chunk { gaps_end: view.gaps_end, ..chunk })
         });
-        match read {
-            Err(ReadError::Disk(error)) if reach == Reach::PageCache && error.kind() == io::ErrorKind::WouldBlock => {
-                Ok(Chunk { rest: Remaining::OnDisk, ..Chunk::default() })
+        read.or_else(|error| left_to_the_disk(error, reach))
+    }
+
+    /// As [`read_within`](LogReader::read_within), but without the batches that compaction has emptied. The chunk has
+    /// one of them only if no record follows below `upper`: it then lets a consumer's position reach the end.
+    pub fn read_for_consumer(
+        &self,
+        reach: Reach,
+        mut from: Offset,
+        max_bytes: usize,
+        upper: Offset,
+        at_least_one: bool,
+    ) -> Result<Chunk, ReadError> {
+        loop {
+            let chunk = self.read_within(reach, from, max_bytes, upper, at_least_one)?;
+            let bytes = empty_batches::strip(&chunk.bytes);
+            if !bytes.is_empty() || chunk.bytes.is_empty() {
+                return Ok(Chunk { bytes, ..chunk });
             }
-            read => read,
+            let skip = |view: &View, log_end| empty_batches::skip(view, reach, from, upper.min(log_end));
+            match self.published.read_consistently(skip) {
+                Ok(next) if next > from => from = next,
+                Ok(_) => return Ok(chunk),
+                Err(error) => return left_to_the_disk(error, reach),
+            }
         }
     }
 
@@ -110,10 +131,15 @@ impl LogReader {
 
     /// Returns when the first record at or after `from` and below `upper` was written, as its batch's header says. The
     /// time is exact for the first record of a batch and under LogAppendTime. For other records it is the time of the
-    /// batch's first record, which is no later.
-    pub fn time_at(&self, from: Offset, upper: Offset) -> Result<Option<i64>, ReadError> {
+    /// batch's first record, which is no later. Markers are skipped, and so are batches for which `is_aborted` is true.
+    pub fn time_at(
+        &self,
+        from: Offset,
+        upper: Offset,
+        is_aborted: impl Fn(&BatchHeader) -> Result<bool, ReadError>,
+    ) -> Result<Option<i64>, ReadError> {
         self.published.read_consistently(|view, log_end| {
-            timestamps::of_first_from(view, from.max(view.log_start), upper.min(log_end))
+            timestamps::of_first_from(view, from.max(view.log_start), upper.min(log_end), &is_aborted)
         })
     }
 
@@ -151,6 +177,16 @@ impl LogReader {
     /// Log start and log end as published now.
     pub fn range(&self) -> (Offset, Offset) {
         self.published.range()
+    }
+}
+
+/// Turns the error of a read that would have had to wait for the disk into a chunk that says so.
+fn left_to_the_disk(error: ReadError, reach: Reach) -> Result<Chunk, ReadError> {
+    match error {
+        ReadError::Disk(error) if reach == Reach::PageCache && error.kind() == io::ErrorKind::WouldBlock => {
+            Ok(Chunk { rest: Remaining::OnDisk, ..Chunk::default() })
+        }
+        error => Err(error),
     }
 }
 

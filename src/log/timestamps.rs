@@ -13,6 +13,8 @@ use std::io;
 
 /// Most bytes that a search decompresses of one batch. For a larger batch it returns the first record.
 const DECOMPRESSED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Markers and aborted batches that one search passes at most. It then takes the next batch for a waiting one.
+const SKIPPED_BATCHES_MAX: usize = 10_000;
 
 /// Returns the first record below `upper` that is at or after `timestamp_ms`.
 pub fn first_at_or_after(view: &View, timestamp_ms: i64, upper: Offset) -> Result<Option<(Offset, i64)>, ReadError> {
@@ -42,13 +44,29 @@ pub fn first_at_or_after(view: &View, timestamp_ms: i64, upper: Offset) -> Resul
 }
 
 /// Returns about when the first record at or after `from` and below `upper` was written: the time of its batch's first
-/// record, or the append time.
-pub fn of_first_from(view: &View, mut from: Offset, upper: Offset) -> Result<Option<i64>, ReadError> {
+/// record, or the append time. Markers and aborted records do not count, because no consumer processes them.
+pub fn of_first_from(
+    view: &View,
+    from: Offset,
+    upper: Offset,
+    is_aborted: impl Fn(&BatchHeader) -> Result<bool, ReadError>,
+) -> Result<Option<i64>, ReadError> {
+    let mut skipped = 0;
     for segment in view.segments_from(from) {
-        while let Some(step) = segment.locate(from)? {
+        let Some(first) = segment.locate(from)? else { continue };
+        let file = segment.log.get()?;
+        let mut walk = Walk::for_search(&file, first.position, segment.size());
+        while let Some(step) = walk.step()? {
             let header = step.header;
             if from.max(header.base_offset) >= upper {
                 return Ok(None);
+            }
+            if header.is_empty() {
+                continue;
+            }
+            if skipped < SKIPPED_BATCHES_MAX && (header.is_control() || is_aborted(&header)?) {
+                skipped += 1;
+                continue;
             }
             // A batch that was compacted may have no such record, and its base timestamp may be a delete horizon.
             let time_ms = if !header.has_all_records() || header.has_delete_horizon() {
@@ -61,7 +79,6 @@ pub fn of_first_from(view: &View, mut from: Offset, upper: Offset) -> Result<Opt
             if time_ms.is_some() {
                 return Ok(time_ms);
             }
-            from = header.end_offset();
         }
     }
     Ok(None)

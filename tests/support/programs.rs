@@ -39,6 +39,16 @@ pub fn faust() -> Option<Command> {
     })
 }
 
+/// Returns the command for a JavaScript program, if npm is installed.
+pub fn node(script: &str) -> Option<Command> {
+    have("npm", &["--version"]).then(|| {
+        build("node");
+        let mut command = Command::new("node");
+        command.arg(clients().join("node").join(script)).env("NODE_PATH", built().join("node/node_modules"));
+        command
+    })
+}
+
 /// Returns the command for a Go program, if Go is installed.
 pub fn go(program: &str) -> Option<Command> {
     static BUILT: OnceLock<bool> = OnceLock::new();

@@ -49,6 +49,21 @@ fn fetch(follower: &mut PartitionLog, leader: &PartitionLog, max_bytes: usize) -
 }
 
 #[test]
+fn a_consumer_gets_records_and_no_empty_batches_from_every_offset() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    let log = leader(&folder);
+    let records = records_of(&log);
+    for (from, max_bytes) in (0..log.log_end().0).flat_map(|from| [(from, 1), (from, 1 << 20)]) {
+        let chunk = log.reader().read_for_consumer(disk::Reach::Disk, Offset(from), max_bytes, ALL, true).unwrap();
+        let batches = ValidBatches::from_leader(chunk.bytes).unwrap();
+        assert!(batches.headers().all(|header| header.record_count > 0), "from {from}");
+        let (next, ..) = records.iter().find(|(offset, ..)| *offset >= from).unwrap();
+        assert!(batches.batches[0].header.base_offset <= Offset(*next), "from {from}");
+    }
+}
+
+#[test]
 fn a_follower_copies_a_compacted_log_and_keeps_it_over_crashes() {
     let data = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let folders = [0, 1].map(|i| LogFolder::open(data[i].path(), false).unwrap());
@@ -219,7 +234,7 @@ proptest! {
         prop_assert_eq!(reader.max_timestamp(Offset(upper)).unwrap().map(|(_, ms)| ms), newest_ms);
         for from in (0..upper).step_by(7) {
             let next = records.iter().find(|(offset, ..)| offset.0 >= from);
-            let found = reader.time_at(Offset(from), Offset(upper)).unwrap();
+            let found = reader.time_at(Offset(from), Offset(upper), |_| Ok(false)).unwrap();
             if let Some((_, ms, _)) = next {
                 prop_assert!((ms - 3..=*ms).contains(&found.unwrap()), "from {}: {:?}, not {}", from, found, ms);
             }

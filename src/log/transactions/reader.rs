@@ -10,7 +10,8 @@ use crate::log::producers::Producers;
 use crate::log::reader::{Chunk, Remaining};
 use crate::log::view::{Published, View};
 use crate::platform::disk::Reach;
-use crate::records::batch;
+use crate::records::batch::{self, BatchHeader};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
@@ -59,6 +60,26 @@ impl AbortedReader {
             next.is_some_and(|next| *next <= (row.producer, row.marker_offset))
         });
         Ok(Chunk { aborted, ..chunk })
+    }
+
+    /// Returns a test for batches of aborted transactions. The test remembers the last transactions that it found, and
+    /// may wait for the disk.
+    pub fn matcher(&self) -> impl Fn(&BatchHeader) -> Result<bool, ReadError> + '_ {
+        let known = RefCell::new(Vec::<AbortedTransaction>::new());
+        move |header| {
+            let covers = |row: &AbortedTransaction| {
+                row.producer == header.producer_id
+                    && (row.first_offset..row.marker_offset).contains(&header.base_offset)
+            };
+            if !header.is_transactional() {
+                return Ok(false);
+            }
+            let mut known = known.borrow_mut();
+            if !known.iter().any(covers) {
+                *known = self.overlapping(header.base_offset..header.end_offset())?;
+            }
+            Ok(known.iter().any(covers))
+        }
     }
 
     /// Returns the transactions that reach into `range`, in the order of their markers. May wait for the disk.

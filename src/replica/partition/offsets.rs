@@ -48,14 +48,15 @@ impl Partition {
     }
 
     /// Returns when the first record at or after `offset` that consumers may read was written, or `None` if there is no
-    /// such record. The time is that of the record's batch. Only the leader answers. May read a header from disk.
+    /// such record. Markers and aborted records do not count. The time is that of the record's batch. Only the leader
+    /// answers. May read headers from disk.
     pub fn time_at(&self, offset: Offset) -> Result<Option<i64>, PartitionError> {
-        let (reader, upper) = {
+        let (reader, aborted, upper) = {
             let guard = self.state.lock();
             let (log, _) = guard.leading(LeaderEpoch::NONE)?;
-            (log.reader(), guard.high_watermark)
+            (log.reader(), log.aborted(), guard.high_watermark)
         };
-        reader.time_at(offset, upper).map_err(unreadable)
+        reader.time_at(offset, upper, aborted.matcher()).map_err(unreadable)
     }
 
     /// Answers OffsetForLeaderEpoch with the largest epoch ≤ `epoch` and its end offset; `None` if unknown.

@@ -31,6 +31,14 @@ struct Planned {
     aborted: Option<AbortedReader>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadKind {
+    /// Returns every batch, because the reader checks that none is missing.
+    AsStored,
+    Fetch,
+    LateFetch,
+}
+
 impl Partition {
     /// Reads records and waits for the disk. A follower's read also records its progress, which may move the high
     /// watermark.
@@ -41,19 +49,24 @@ impl Partition {
     /// Like [`Partition::read`]. Within [`Reach::PageCache`] the chunk ends before the first record that only the disk
     /// has.
     pub fn read_within(&self, reach: Reach, request: &ReadRequest) -> Result<ReadOutcome, PartitionError> {
-        self.read_by(reach, request, true)
+        self.read_by(reach, request, ReadKind::AsStored)
     }
 
-    /// Like [`Partition::read`], for a request that was already read within the page cache. That first read recorded
-    /// the follower's progress. This one does not, because the follower may have got further since.
+    /// Reads for a Fetch request, within the page cache. A consumer gets no empty batches while records follow.
+    pub fn read_for_fetch(&self, request: &ReadRequest) -> Result<ReadOutcome, PartitionError> {
+        self.read_by(Reach::PageCache, request, ReadKind::Fetch)
+    }
+
+    /// Repeats a [`Partition::read_for_fetch`], and waits for the disk. That first read recorded the follower's
+    /// progress. This one does not, because the follower may have got further since.
     pub fn read_late(&self, request: &ReadRequest) -> Result<ReadOutcome, PartitionError> {
-        self.read_by(Reach::Disk, request, false)
+        self.read_by(Reach::Disk, request, ReadKind::LateFetch)
     }
 
-    fn read_by(&self, reach: Reach, request: &ReadRequest, is_progress: bool) -> Result<ReadOutcome, PartitionError> {
+    fn read_by(&self, reach: Reach, request: &ReadRequest, kind: ReadKind) -> Result<ReadOutcome, PartitionError> {
         self.check_not_truncating()?;
         let Planned { mut outcome, reader, upper, aborted } = match &request.follower {
-            Some(follower) => self.plan_follower_read(request, follower, is_progress)?,
+            Some(follower) => self.plan_follower_read(request, follower, kind != ReadKind::LateFetch)?,
             None => self.plan_read(request)?,
         };
         if request.follower.is_some_and(|follower| follower.refused) {
@@ -66,7 +79,11 @@ impl Partition {
         let reads = outcome.held_until.is_none() && (request.max_bytes > 0 || request.at_least_one);
         if let Some(reader) = reader.filter(|_| reads) {
             let (from, max_bytes) = (request.offset, request.max_bytes);
-            let read = reader.read_within(reach, from, max_bytes, upper, request.at_least_one);
+            let read = if kind == ReadKind::AsStored || request.follower.is_some() {
+                reader.read_within(reach, from, max_bytes, upper, request.at_least_one)
+            } else {
+                reader.read_for_consumer(reach, from, max_bytes, upper, request.at_least_one)
+            };
             let read = match &aborted {
                 Some(aborted) => read.and_then(|chunk| aborted.add_to(chunk, reach)),
                 None => read,

@@ -6,6 +6,7 @@
 //!        └──────────────────────────┴─ nothing is there yet ─→ park on the watcher ────────────────┘
 //! ```
 
+use super::emptied_end;
 use super::round::{Failure, FetchRound, FetchRules, Limit};
 use super::session::{DiskReadOutcome, Entry, PendingRead, Session};
 use crate::ids::*;
@@ -222,7 +223,19 @@ impl Gathering<'_> {
         if let Some(elsewhere) = partition.redirect(&request, near) {
             return Ok(elsewhere);
         }
-        partition.read_within(Reach::PageCache, &request).map_err(|error| failure(partition.id, &error))
+        let outcome = partition.read_for_fetch(&request).map_err(|error| failure(partition.id, &error))?;
+        Ok(self.adapt(outcome, entry))
+    }
+
+    /// Gives the records the form that the client can read.
+    fn adapt(&self, mut outcome: ReadOutcome, entry: &Entry) -> ReadOutcome {
+        if self.fetcher == Fetcher::Consumer
+            && let Some(bytes) =
+                emptied_end::stand_in(self.context.version, entry.position.offset, &outcome.chunk.bytes)
+        {
+            outcome.chunk.bytes = bytes;
+        }
+        outcome
     }
 
     /// Finds the partition of an entry, if the client may read it.
@@ -371,7 +384,7 @@ impl Gathering<'_> {
             let failed = |error: PartitionError| failure(partition.id, &error);
             // The node is stopping, so its clients must find the next leader.
             let (outcome, _held) = read.map_err(|_| failed(PartitionError::NotHosted))?;
-            let outcome = outcome.map_err(failed)?;
+            let outcome = self.adapt(outcome.map_err(failed)?, entry);
             if outcome.chunk.bytes.is_empty() {
                 return Ok(outcome);
             }
