@@ -216,3 +216,36 @@ fn unused_offsets_expire_with_their_group() {
         cli(&cluster, 1, &["group", "describe", "passing"]).is_none().then_some(())
     });
 }
+
+#[test]
+fn markers_do_not_age_and_a_member_that_never_commits_lags() {
+    let small = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+    let cluster = Cluster::start("lag", 1, &[small[0], small[1], "group.initial.rebalance.delay.ms=0", LAG_EVERY]);
+    cluster.create_topic("t", 1, 1, &[]);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap()).set("transactional.id", "x");
+    let producer: BaseProducer = config.create().expect("a producer");
+    producer.init_transactions(DEADLINE).expect("a producer id");
+    for commits in [true, false] {
+        producer.begin_transaction().expect("a transaction");
+        producer.send(BaseRecord::<(), _>::to("t").payload("v").timestamp(1_000)).expect("queued");
+        producer.flush(DEADLINE).expect("delivered");
+        let ended = if commits { producer.commit_transaction(DEADLINE) } else { producer.abort_transaction(DEADLINE) };
+        ended.expect("the transaction ends");
+    }
+    commit(&cluster, "done", "t", &[1]);
+    let described = wait_for("both markers are written", DEADLINE, || {
+        cli(&cluster, 1, &["group", "describe", "done"]).filter(|group| group["lag"]["records"] == 3)
+    });
+    assert_eq!(described["lag"]["age_ms"], 0, "only markers and an aborted record are left: {described}");
+
+    let member = consumer(&cluster, "silent");
+    member.subscribe(&["t"]).expect("subscribed");
+    let of = |metric: &str, group: &str| samples(&cluster, metric).get(&format!("group=\"{group}\"")).copied();
+    wait_for("the member without commits has a lag", DEADLINE, || {
+        let _record = member.poll(Duration::from_millis(50));
+        of("highwater_group_max_lag_seconds", "silent").filter(|seconds| *seconds > 1e9)
+    });
+    assert_eq!(of("highwater_group_total_lag_records", "silent"), Some(4.0));
+    assert_eq!(of("highwater_group_max_lag_seconds", "done"), Some(0.0));
+}

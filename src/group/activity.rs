@@ -3,6 +3,7 @@
 use super::embedded::{self, CONSUMER};
 use super::handle::GroupState;
 use super::machine::Machine;
+use super::pieces;
 use crate::metadata::group_change::GroupMember;
 use crate::metadata::image::Image;
 use crate::metadata::image::groups::Group;
@@ -63,7 +64,7 @@ fn subscribed(machine: &Machine, stored: Option<&Group>) -> Option<BTreeSet<Stri
             }
         }
         Machine::Consumer(_) => {
-            for member in stored?.members.values() {
+            for member in pieces::joined(stored?).members.values() {
                 match &**member {
                     GroupMember::Consumer(member) if member.subscribed_regex.as_deref().unwrap_or("").is_empty() => {
                         all.extend(member.subscribed_topics.iter().cloned());

@@ -9,12 +9,13 @@ use super::consumer::requests::{Heartbeat, HeartbeatAnswer, JOIN};
 use super::error::GroupError;
 use super::handle::AnswerSender;
 use super::lag_watch::LagWatch;
+use super::limits::refuses;
 use super::log_ends::LogEndsSource;
 use super::offsets::expirer::Expirer;
 use super::offsets_partition::LedGroup;
 use super::partitioner::coordinator_of;
 use super::runtime::{GroupRuntime, ImageSource};
-use super::settings::{GROUP_ID_BYTES_MAX, GROUPS_BYTES_MAX, MEMBER_ID_PREFIX_BYTES_MAX, Settings};
+use super::settings::{MEMBER_ID_PREFIX_BYTES_MAX, Settings};
 use crate::config::node::NodeConfig;
 use crate::ids::BrokerId;
 use crate::metadata::group_partition::OFFSETS_TOPIC;
@@ -22,6 +23,7 @@ use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
 use crate::platform::random;
 use crate::replica::local_partitions::LocalPartitions;
+use crate::telemetry::limits;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -72,11 +74,11 @@ impl Coordinator {
 
     /// Handles a JoinGroup request; resolves when the join phase ends.
     pub async fn join(&self, join: Join) -> Result<Joined, GroupError> {
-        check_group_id(&join.group)?;
+        self.check_group_id(&join.group)?;
         let partition = self.runtime.partition_of(&join.group)?;
         // Check before a group is created: a group that was created for a refused join would stay behind unused.
         join.check(&self.runtime.settings.rules)?;
-        self.check_memory(join.bytes(), join.member.is_empty())?;
+        self.check_memory(&join.group, join.bytes(), join.member.is_empty())?;
         let handle = if join.member.is_empty() {
             partition.group_or_new(&join.group, self.runtime.settings.rules, self.runtime.timers.now())?
         } else {
@@ -93,7 +95,7 @@ impl Coordinator {
 
     /// Handles a SyncGroup request; resolves once the generation's assignment is committed.
     pub async fn sync(&self, sync: SyncGroup) -> Result<Synced, GroupError> {
-        check_group_id(&sync.group)?;
+        self.check_group_id(&sync.group)?;
         let (partition, handle) = self.find(&sync.group)?.ok_or(GroupError::UnknownMember)?;
         let (sender, receiver) = oneshot::channel();
         self.runtime.with_group(&partition, &handle, |state, now| {
@@ -111,7 +113,7 @@ impl Coordinator {
         instance: Option<&str>,
         generation: i32,
     ) -> Result<(), GroupError> {
-        check_group_id(group)?;
+        self.check_group_id(group)?;
         let (partition, handle) = match self.find(group) {
             // Answer without an error, as Kafka does: the members are loaded soon, and their sessions start anew then.
             Err(GroupError::Loading) => return Ok(()),
@@ -125,11 +127,11 @@ impl Coordinator {
     /// Handles a heartbeat of the consumer protocol (KIP-848). Resolves once everything that the answer reveals is
     /// committed.
     pub async fn consumer_heartbeat(&self, beat: Heartbeat) -> Result<HeartbeatAnswer, GroupError> {
-        check_group_id(&beat.group)?;
+        self.check_group_id(&beat.group)?;
         let partition = self.runtime.partition_of(&beat.group)?;
-        beat.check()?;
+        beat.check(&self.runtime.settings.rules.limits)?;
         let is_new = beat.epoch == JOIN;
-        self.check_memory(if is_new || beat.topics.is_some() { beat.bytes() } else { 0 }, is_new)?;
+        self.check_memory(&beat.group, if is_new || beat.topics.is_some() { beat.bytes() } else { 0 }, is_new)?;
         let handle = if is_new {
             partition.group_or_new(&beat.group, self.runtime.settings.rules, self.runtime.timers.now())?
         } else {
@@ -148,7 +150,7 @@ impl Coordinator {
 
     /// Removes members from the group. Returns one result for each member, in the order given.
     pub fn leave(&self, group: &str, members: &[Leaver]) -> Result<Vec<Result<(), GroupError>>, GroupError> {
-        check_group_id(group)?;
+        self.check_group_id(group)?;
         let Some((partition, handle)) = self.find(group)? else {
             return Ok(members.iter().map(|_| Err(GroupError::UnknownMember)).collect());
         };
@@ -157,15 +159,29 @@ impl Coordinator {
 
     /// Checks that the broker has memory left for `new_bytes` more bytes. Members get a quarter more than newcomers, so
     /// that they can still change their subscriptions.
-    fn check_memory(&self, new_bytes: usize, is_new: bool) -> Result<(), GroupError> {
-        let bound = if is_new { GROUPS_BYTES_MAX } else { GROUPS_BYTES_MAX + GROUPS_BYTES_MAX / 4 };
+    fn check_memory(&self, group: &str, new_bytes: usize, is_new: bool) -> Result<(), GroupError> {
+        let max = self.runtime.settings.rules.limits.memory_bytes;
+        let max = if is_new { max } else { max.saturating_add(max / 4) };
         let held = self.runtime.total_bytes.load(Ordering::Relaxed);
-        if new_bytes > 0 && held + new_bytes > bound { Err(GroupError::GroupFull) } else { Ok(()) }
+        let is_full =
+            new_bytes > 0 && refuses(&limits::GROUP_MEMORY_BYTES, group, "more memory", held + new_bytes, max);
+        if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
+    }
+
+    pub(super) fn check_group_id(&self, group: &str) -> Result<(), GroupError> {
+        if group.is_empty() { Err(GroupError::InvalidGroupId) } else { self.check_group_id_length(group) }
+    }
+
+    /// The empty id passes, because offsets may be committed under it, as in Kafka.
+    pub(super) fn check_group_id_length(&self, group: &str) -> Result<(), GroupError> {
+        let max = self.runtime.settings.rules.limits.group_id_bytes;
+        let is_long = refuses(&limits::GROUP_ID_BYTES, group, "its long id", group.len(), max);
+        if is_long { Err(GroupError::InvalidGroupId) } else { Ok(()) }
     }
 
     /// Finds a group that this broker coordinates; `None` if there is no such group.
     pub(super) fn find(&self, group: &str) -> Result<Option<LedGroup>, GroupError> {
-        check_group_id_length(group)?;
+        self.check_group_id_length(group)?;
         let partition = self.runtime.partition_of(group)?;
         Ok(partition.group(group)?.map(|handle| (partition, handle)))
     }
@@ -182,15 +198,6 @@ fn start_runtime(
     let runtime = GroupRuntime::start(broker, settings, image, controller, commits);
     tokio::spawn(Committer::run(Arc::downgrade(&runtime), queue));
     runtime
-}
-
-pub(super) fn check_group_id(group: &str) -> Result<(), GroupError> {
-    if group.is_empty() { Err(GroupError::InvalidGroupId) } else { check_group_id_length(group) }
-}
-
-/// The empty id passes, because offsets may be committed under it, as in Kafka.
-pub(super) fn check_group_id_length(group: &str) -> Result<(), GroupError> {
-    if group.len() > GROUP_ID_BYTES_MAX { Err(GroupError::InvalidGroupId) } else { Ok(()) }
 }
 
 fn fresh_member_id(name: &str) -> String {

@@ -31,9 +31,9 @@ pub enum GroupError {
     InvalidGroupId,
     #[error("a newer member has this instance id")]
     FencedInstance,
-    #[error("the group has reached its maximum size, or the broker its memory limit for groups")]
+    #[error("the group or the broker's memory for groups is full; the broker's log names the config to raise")]
     GroupFull,
-    #[error("the member's metadata or assignment is too large")]
+    #[error("the member's subscription or assignment is too large; the broker's log names the config to raise")]
     MemberTooLarge,
     #[error("the offset's metadata is too large")]
     OffsetMetadataTooLarge,

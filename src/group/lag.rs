@@ -6,13 +6,17 @@
 //! former lags ─────────→ lags ─→ by group │ the largest, for /metrics
 //! ```
 //!
-//! The timestamp of a record never changes, so it is asked for once, and again only after the next commit.
+//! The timestamp of a record never changes, so it is asked for again only after a commit or a change of the log.
 
 use super::log_ends::{LogEnds, Question};
 use crate::ids::*;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Stands for the offset of a partition that a member owns, and for which the group has committed nothing. All records
+/// of the partition count as lag.
+pub const NOT_COMMITTED: Offset = Offset(-1);
 
 /// A committed offset, with the id of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,8 +35,20 @@ pub struct Lag {
     /// Consumers can read the records from `log_start` up to `log_end`.
     pub log_start: Offset,
     pub log_end: Offset,
-    /// When the first record not consumed was written; `None` if there is no such record, or its time is not known yet.
-    pub waiting_since_ms: Option<i64>,
+    oldest: OldestRecord,
+    /// The leader gave `oldest` for this commit and this range of the log.
+    is_current: bool,
+}
+
+/// The first record that a group has not consumed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OldestRecord {
+    Unknown,
+    /// No record waits. The offsets that are left, if any, belong to markers, aborted records or compacted ones.
+    Absent,
+    WrittenAt {
+        ms: i64,
+    },
 }
 
 impl Lag {
@@ -49,10 +65,12 @@ impl Lag {
 
     /// Returns how long ago the first record not consumed was written.
     pub fn age_ms(&self, now_ms: i64) -> Option<u64> {
-        if self.records() == 0 {
-            return Some(0);
+        match self.oldest {
+            _ if self.records() == 0 => Some(0),
+            OldestRecord::Unknown => None,
+            OldestRecord::Absent => Some(0),
+            OldestRecord::WrittenAt { ms } => Some(u64::try_from(now_ms.saturating_sub(ms)).unwrap_or(0)),
         }
-        self.waiting_since_ms.map(|since| u64::try_from(now_ms.saturating_sub(since)).unwrap_or(0))
     }
 }
 
@@ -111,7 +129,11 @@ impl Lags {
     /// Returns the offset of the record whose timestamp must be asked for.
     fn wanted_time(&self, position: &CommittedPosition) -> Option<Offset> {
         match self.find(position) {
-            Some(lag) if lag.committed == position.committed && lag.waiting_since_ms.is_some() => None,
+            Some(lag)
+                if lag.committed == position.committed && lag.is_current && lag.oldest != OldestRecord::Absent =>
+            {
+                None
+            }
             _ => Some(position.committed),
         }
     }
@@ -133,25 +155,32 @@ impl Lags {
                 Some(ends) => {
                     let told = asked.get(&position.partition).and_then(|question| {
                         let index = question.times_of.iter().position(|offset| *offset == position.committed)?;
-                        ends.times.get(index).copied().flatten()
+                        let time = ends.times.get(index)?.filter(|ms| *ms >= 0);
+                        Some(time.map_or(OldestRecord::Absent, |ms| OldestRecord::WrittenAt { ms }))
                     });
                     // Until this commit's own timestamp is known, keep that of an older commit. The record is no older
                     // than that.
-                    let known = former.and_then(|lag| lag.waiting_since_ms);
+                    let known = former.map(|lag| lag.oldest).filter(|oldest| *oldest != OldestRecord::Absent);
+                    // Retention may have deleted the record, or its transaction may have been aborted.
+                    let same = former.filter(|lag| {
+                        (lag.committed, lag.log_start, lag.log_end)
+                            == (position.committed, ends.log_start, ends.log_end)
+                    });
                     Some(Lag {
                         topic: position.topic.clone(),
                         partition: position.partition,
                         committed: position.committed,
                         log_start: ends.log_start,
                         log_end: ends.log_end,
-                        waiting_since_ms: told.or(known),
+                        oldest: told.or(same.map(|lag| lag.oldest)).or(known).unwrap_or(OldestRecord::Unknown),
+                        is_current: told.is_some() || same.is_some_and(|lag| lag.is_current),
                     })
                 }
-                None => former.map(|lag| Lag { committed: position.committed, ..lag.clone() }),
+                None => former.map(|lag| Lag { committed: position.committed, is_current: false, ..lag.clone() }),
             };
             if let Some(mut lag) = lag {
                 if lag.records() == 0 {
-                    lag.waiting_since_ms = None;
+                    lag.oldest = OldestRecord::Absent;
                 }
                 by_group.entry(position.group.clone()).or_default().push(lag);
             }
@@ -263,6 +292,16 @@ mod tests {
         };
         assert_eq!(asked(&positions), [vec![], vec![Offset(100)]], "partition 1 had no lag, and may have new records");
         assert_eq!(asked(&[at("g", 0, 41)]), [vec![Offset(41)]]);
+    }
+
+    #[test]
+    fn the_age_goes_once_only_markers_are_left() {
+        let behind = look(&Lags::default(), &[at("g", 0, 40)], vec![told(0, (0, 100), &[Some(7_000)])]);
+        let caught_up = [at("g", 0, 99)];
+        let failed = look(&behind, &caught_up, vec![told(0, (0, 100), &[])]);
+        assert_eq!(records(&failed, "g"), [(1, Some(3_000))], "the older time stays until the leader gives one");
+        let done = look(&failed, &caught_up, vec![told(0, (0, 100), &[None])]);
+        assert_eq!(records(&done, "g"), [(1, Some(0))]);
     }
 
     #[test]

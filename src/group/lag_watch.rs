@@ -1,11 +1,15 @@
 //! Measures the lag of this broker's groups every few seconds, and of a single group on request.
 
-use super::lag::{CommittedPosition, Lags};
+use super::assigned::{Partitions, assigned};
+use super::handle::GroupHandle;
+use super::lag::{CommittedPosition, Lags, NOT_COMMITTED};
 use super::log_ends::{self, LogEndsSource};
+use super::pieces;
 use super::runtime::GroupRuntime;
-use super::settings::{LAG_POSITIONS_MAX, LAG_TIMES_MAX};
+use super::settings::LAG_TIMES_MAX;
 use crate::ids::*;
 use crate::metadata::image::Image;
+use crate::telemetry::limits;
 use arc_swap::ArcSwap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -30,8 +34,7 @@ impl LagWatch {
             tokio::time::sleep(interval).await;
             let (Some(runtime), Some(source)) = (runtime.upgrade(), &self.source) else { return };
             let image = runtime.image();
-            // This takes groups' locks and visits up to LAG_POSITIONS_MAX offsets, so keep it off the threads that
-            // serve requests.
+            // This takes groups' locks and visits many offsets, so keep it off the threads that serve requests.
             let (former, at) = (self.newest.load_full(), image.clone());
             let asking = tokio::task::spawn_blocking(move || {
                 let (positions, unmeasured) = positions(&runtime, &at);
@@ -54,34 +57,63 @@ impl LagWatch {
     }
 }
 
-/// Returns the committed offsets of this broker's groups, and the number of those beyond the bound.
+/// Returns the positions of this broker's groups, and the number of those beyond the limit.
 fn positions(runtime: &GroupRuntime, image: &Image) -> (Vec<CommittedPosition>, usize) {
+    let max = runtime.settings.rules.limits.lag_offsets;
     let (mut found, mut left_out) = (Vec::new(), 0);
     for handle in runtime.partitions().iter().flat_map(|partition| partition.groups().unwrap_or_default()) {
-        let group = runtime.names.share(&handle.group);
-        let state = handle.lock();
-        let room = LAG_POSITIONS_MAX - found.len();
-        left_out += state.offsets.len().saturating_sub(room);
-        found.extend(group_positions(&group, state.offsets.positions().take(room), image));
+        let (own, beyond) = group_positions(&runtime.names.share(&handle.group), &handle, image, max - found.len());
+        found.extend(own);
+        left_out += beyond;
+    }
+    limits::GROUP_LAG_OFFSETS.note_usage(found.len(), max);
+    if left_out > 0 {
+        limits::GROUP_LAG_OFFSETS.note_refusal(format_args!("the lag of {left_out} offsets is not measured"));
     }
     (found, left_out)
 }
 
-/// Returns one group's positions, without topics that are deleted.
-pub fn group_positions<'a>(
+/// Returns at most `max` positions of one group, and the number of further ones. A group has a position for each
+/// committed offset, and for each partition that a member owns. Deleted topics are left out.
+pub fn group_positions(
     group: &Arc<str>,
-    positions: impl Iterator<Item = (&'a Arc<str>, i32, i64)>,
+    handle: &GroupHandle,
     image: &Image,
-) -> Vec<CommittedPosition> {
-    positions
-        .filter_map(|(topic, partition, committed)| {
-            let id = image.topic_by_name(topic)?.id;
-            Some(CommittedPosition {
-                group: group.clone(),
-                topic: topic.clone(),
-                partition: TopicPartition::new(id, partition),
-                committed: Offset(committed),
-            })
-        })
-        .collect()
+    max: usize,
+) -> (Vec<CommittedPosition>, usize) {
+    let position = |topic: &Arc<str>, partition: i32, committed: Offset| {
+        let partition = TopicPartition::new(image.topic_by_name(topic)?.id, partition);
+        image.partition(partition)?;
+        Some(CommittedPosition { group: group.clone(), topic: topic.clone(), partition, committed })
+    };
+    let owned = owned_partitions(group, image);
+    let state = handle.lock();
+    let committed = state.offsets.positions().take(max);
+    let mut found: Vec<_> =
+        committed.filter_map(|(topic, partition, at)| position(topic, partition, Offset(at))).collect();
+    let mut left_out = state.offsets.len().saturating_sub(max);
+    for (topic, partitions) in owned {
+        let topic: Arc<str> = topic.into();
+        let uncommitted = partitions.into_iter().filter(|partition| state.offsets.get(&topic, *partition).is_none());
+        for one in uncommitted.filter_map(|partition| position(&topic, partition, NOT_COMMITTED)) {
+            if found.len() < max {
+                found.push(one);
+            } else {
+                left_out += 1;
+            }
+        }
+    }
+    (found, left_out)
+}
+
+/// Returns the partitions that any member of the group owns.
+fn owned_partitions(group: &str, image: &Image) -> Partitions {
+    let mut owned = Partitions::new();
+    let Some(stored) = image.groups.groups.get(group) else { return owned };
+    for member in pieces::joined(stored).members.values() {
+        for (topic, partitions) in assigned(member, stored.header.protocol_type(), image) {
+            owned.entry(topic).or_default().extend(partitions);
+        }
+    }
+    owned
 }

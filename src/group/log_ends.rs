@@ -31,7 +31,8 @@ pub struct LogEnds {
     pub partition: TopicPartition,
     pub log_start: Offset,
     pub log_end: Offset,
-    /// One time for each of `times_of`, in milliseconds, as precise as a batch; `None` if there is no such record.
+    /// One time for each of `times_of`, in milliseconds, as precise as a batch; `None` if no record waits there.
+    /// The list ends early if a search fails.
     pub times: Vec<Option<i64>>,
     /// One offset for each of `offsets_at`; `None` if every record is older.
     pub offsets: Vec<Option<Offset>>,
@@ -53,7 +54,7 @@ pub fn answer(local_partitions: &LocalPartitions, question: &Question) -> Option
     if !status.is_leader {
         return None;
     }
-    let times = question.times_of.iter().map(|offset| partition.time_at(*offset).ok().flatten());
+    let times = question.times_of.iter().map_while(|offset| partition.time_at(*offset).ok());
     let at = |time: &i64| partition.find_offset(OffsetSpec::AtTime(*time), false, LeaderEpoch::NONE);
     let offsets = question.offsets_at.iter().map(|time| Ok(at(time)?.map(|found| found.offset)));
     Some(LogEnds {

@@ -9,7 +9,7 @@ use super::error::GroupError;
 use super::offsets::requests::OffsetCommit;
 use super::settings::Rules;
 use super::timers::Millis;
-use super::{classic, consumer};
+use super::{classic, consumer, pieces};
 use crate::metadata::group_change::GroupHeader;
 use crate::metadata::image::{Image, groups};
 use std::sync::Arc;
@@ -28,6 +28,7 @@ impl Machine {
 
     /// Continues from the committed state: members and generation stay, and sessions start anew.
     pub fn restore(name: &str, rules: Rules, group: &groups::Group, image: &Arc<Image>, now: Millis) -> Machine {
+        let group = &*pieces::joined(group);
         match &group.header {
             GroupHeader::Classic { .. } => {
                 let (group, changed) = consumer::finish_torn_downgrade(group, image);
@@ -268,6 +269,14 @@ impl Machine {
         }
     }
 
+    /// Reports how near the group is to its limits, for metrics. Visits every member.
+    pub fn note_usage(&self) {
+        match self {
+            Machine::Classic(group) => group.note_usage(),
+            Machine::Consumer(group) => group.note_usage(),
+        }
+    }
+
     /// Returns the group's type by Kafka's name.
     pub fn type_name(&self) -> &'static str {
         match self {
@@ -331,7 +340,7 @@ fn converted_to_consumer(
     former.check_alive()?;
     let rules = *former.rules();
     match beat.epoch {
-        JOIN => consumer::may_upgrade(former, &rules)?,
+        JOIN => consumer::may_upgrade(name, former, &rules)?,
         // The member was only late. It joins again under this error, and then converts the group.
         _ if consumer::is_upgradable(former, &rules) => return Err(GroupError::UnknownMember),
         _ => return Err(GroupError::GroupNotFound),

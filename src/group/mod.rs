@@ -31,10 +31,11 @@
 //! State that must outlive the coordinator is in two places. Members, generation and assignment are in the metadata
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`.
 //!
-//! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `settings` has all
-//! bounds. The drawing in `metadata/mod.rs` shows the way through Raft.
+//! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
+//! `settings` have all bounds. The drawing in `metadata/mod.rs` shows the way through Raft.
 
 mod activity;
+pub mod assigned;
 pub mod assignor;
 mod causes;
 pub mod classic;
@@ -50,6 +51,7 @@ mod handle;
 pub mod lag;
 mod lag_watch;
 mod leadership;
+mod limits;
 pub mod log_ends;
 mod machine;
 mod names;
@@ -57,6 +59,7 @@ pub mod offsets;
 mod offsets_partition;
 pub mod overview;
 pub mod partitioner;
+pub mod pieces;
 mod removal;
 mod revisions;
 mod runtime;

@@ -2,16 +2,18 @@
 
 use super::error::GroupError;
 use super::handle::{GroupHandle, TotalBytes};
+use super::limits::refuses;
 use super::machine::Machine;
 use super::offsets::committed::Offsets;
 use super::offsets::loaded::OpenTransactions;
 use super::offsets::log::OffsetsLog;
 use super::revisions::Revisions;
-use super::settings::{GROUPS_PER_PARTITION_MAX, Rules};
+use super::settings::Rules;
 use super::timers::Millis;
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::image::groups::Group;
+use crate::telemetry::limits;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -129,7 +131,7 @@ impl OffsetsPartition {
         if let Some(handle) = handles.get(group) {
             return Ok(handle.clone());
         }
-        if handles.len() >= GROUPS_PER_PARTITION_MAX {
+        if refuses(&limits::GROUPS, group, "a place in its offsets partition", handles.len() + 1, rules.limits.groups) {
             return Err(GroupError::NotAvailable);
         }
         let handle = Arc::new(GroupHandle::new(

@@ -1,18 +1,17 @@
 //! Shows groups to clients, operators and metrics: lists, descriptions, histories, gauges and lags.
 
-use super::coordinator::{Coordinator, check_group_id_length};
+use super::coordinator::Coordinator;
 use super::counts::Gauges;
 use super::error::GroupError;
 use super::lag::{LagTotal, Lags};
 use super::lag_watch::group_positions;
 use super::log_ends::{self, LogEnds, Question};
 use super::offsets::requests::Committed;
-use super::settings::LAG_POSITIONS_MAX;
-use super::{classic, consumer, embedded};
+use super::{classic, consumer};
 use crate::ids::*;
-use crate::metadata::group_change::{GroupMember, Rebalance};
-use crate::metadata::image::Image;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::metadata::group_change::Rebalance;
+use crate::telemetry::limits;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -32,9 +31,6 @@ pub struct ListedGroup {
     /// The group's type, by Kafka's name.
     pub kind: &'static str,
 }
-
-/// Partitions by topic.
-pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 
 /// A group of either protocol with its offsets, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +86,7 @@ impl Coordinator {
     /// Describes a group. Fails with [`GroupError::GroupNotFound`], and if another broker coordinates the group or this
     /// one is still loading it.
     pub fn overview(&self, group: &str) -> Result<Overview, GroupError> {
-        check_group_id_length(group)?;
+        self.check_group_id_length(group)?;
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let state = handle.lock();
         if state.machine.is_dead() {
@@ -115,16 +111,21 @@ impl Coordinator {
         image.groups.groups.get(group).map(|group| group.history.iter().cloned().collect()).unwrap_or_default()
     }
 
-    /// Collects the gauges for metrics; visits every group.
+    /// Collects the gauges for metrics, and reports the fill levels of limits. Visits every member.
     pub fn gauges(&self) -> Gauges {
         let runtime = &self.runtime;
         let mut gauges =
             Gauges { bytes: runtime.total_bytes.load(Ordering::Relaxed) as u64, ..runtime.counts.gauges() };
-        for handle in runtime.partitions().into_iter().filter_map(|partition| partition.groups()).flatten() {
+        let max = &runtime.settings.rules.limits;
+        limits::GROUP_MEMORY_BYTES.note_usage(runtime.total_bytes.load(Ordering::Relaxed), max.memory_bytes);
+        let partitions = runtime.partitions().into_iter().filter_map(|partition| partition.groups());
+        for handle in partitions.inspect(|groups| limits::GROUPS.note_usage(groups.len(), max.groups)).flatten() {
             let state = handle.lock();
             if state.machine.is_dead() {
                 continue;
             }
+            limits::GROUP_ID_BYTES.note_usage(handle.group.len(), max.group_id_bytes);
+            state.machine.note_usage();
             *gauges.by_state.entry(state.machine.state_label()).or_default() += 1;
             gauges.members += state.machine.member_count() as u64;
             gauges.parked_joins += state.parked_joins() as u64;
@@ -137,7 +138,7 @@ impl Coordinator {
         self.lag.newest.load_full()
     }
 
-    /// Returns a group's lag as last measured; `None` before the first measurement, and if it has no offsets.
+    /// Returns a group's lag as last measured; `None` before the first measurement, and if it has no partitions.
     pub fn total_lag(&self, group: &str, now_ms: i64) -> Option<LagTotal> {
         self.lag.newest.load().total(group, now_ms)
     }
@@ -145,15 +146,13 @@ impl Coordinator {
     /// Measures the lag of one group now.
     pub async fn measure(&self, group: &str) -> Result<Lags, GroupError> {
         let image = self.runtime.image();
+        let max = self.runtime.settings.rules.limits.lag_offsets;
         let positions = match self.find(group)? {
             None => Vec::new(),
-            Some((_, handle)) => {
-                let state = handle.lock();
-                group_positions(&group.into(), state.offsets.positions().take(LAG_POSITIONS_MAX), &image)
-            }
+            Some((_, handle)) => group_positions(&group.into(), &handle, &image, max).0,
         };
         let none = Lags::default();
-        let questions = none.questions(&positions, LAG_POSITIONS_MAX, 0);
+        let questions = none.questions(&positions, max, 0);
         let ends = self.log_ends(questions.clone()).await;
         Ok(none.updated(&positions, &ends, &questions))
     }
@@ -163,23 +162,6 @@ impl Coordinator {
         match &self.lag.source {
             Some(source) => log_ends::ask_leaders(&**source, &self.runtime.image(), questions).await,
             None => BTreeMap::new(),
-        }
-    }
-}
-
-/// Returns the partitions that a member owns; none if its assignment cannot be read.
-pub fn assigned(member: &GroupMember, protocol_type: &str, image: &Image) -> Partitions {
-    match member {
-        GroupMember::Classic(_) if protocol_type != embedded::CONSUMER => Partitions::new(),
-        GroupMember::Classic(member) => {
-            let assigned = embedded::assigned_partitions(&member.assignment).unwrap_or_default();
-            assigned.into_iter().map(|(topic, partitions)| (topic, partitions.into_iter().collect())).collect()
-        }
-        GroupMember::Consumer(member) => {
-            let named = |(topic, partitions): (&TopicId, &Vec<i32>)| {
-                Some((image.topic(*topic)?.name.clone(), partitions.iter().copied().collect()))
-            };
-            member.assigned.iter().filter_map(named).collect()
         }
     }
 }

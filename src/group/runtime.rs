@@ -44,7 +44,7 @@ pub struct GroupRuntime {
     pub timers: Arc<Timers>,
     /// Shared names of groups and topics that have offsets.
     pub names: Arc<Names>,
-    /// Bytes that all groups take; see [`GROUPS_BYTES_MAX`](super::settings::GROUPS_BYTES_MAX).
+    /// Bytes that all groups take. Bound: `highwater.group.memory.max.bytes`.
     pub total_bytes: TotalBytes,
     pub counts: GroupCounters,
     /// The committer's queue. Bound: a group is in it once.

@@ -1,37 +1,13 @@
-//! The coordinator's configuration, read once from the node's, and all bounds of this module.
+//! The coordinator's configuration, read once from the node's, and the fixed bounds of this module.
 
+use super::limits::Limits;
 use crate::config::broker::BrokerConfigs;
 use std::time::Duration;
 
-/// Number of groups of one offsets partition.
-pub const GROUPS_PER_PARTITION_MAX: usize = 10_000;
-/// Length of a group id in UTF-8. Groups outlive the connections that created them, and so do their ids.
-pub const GROUP_ID_BYTES_MAX: usize = 4_096;
 /// Bytes of the client's name that a new member id begins with.
 pub const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
-/// Members of one group, even if `group.max.size` allows more, because a rebalance visits all of them.
-pub const GROUP_SIZE_MAX: usize = 5_000;
-/// One member with its metadata and assignment. It must fit into one Raft command of at most 256 KiB.
-pub const MEMBER_BYTES_MAX: usize = 220 * 1024;
-/// The stored form of a member of the consumer protocol, with its present and its target partitions. The controller
-/// packs commands of 240 KiB, which also hold the group's id and the reason of the rebalance.
-pub const STORED_MEMBER_BYTES_MAX: usize = 228 * 1024;
-/// Protocols that one member supports. Clients have one to three.
-pub const PROTOCOLS_PER_MEMBER_MAX: usize = 64;
-/// Length of a protocol's name, and of a protocol type.
-pub const PROTOCOL_NAME_BYTES_MAX: usize = 1_024;
-/// All members of a group, each with everything that it sent. The leader of a generation receives all of it.
-pub const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Length of a member id that a client chose itself.
-pub const MEMBER_ID_BYTES_MAX: usize = 1_024;
-/// Length of a topic pattern that a member subscribes to, in UTF-8.
-pub const REGEX_BYTES_MAX: usize = 4_096;
-/// Memory that a compiled pattern may take while topics are matched with it.
-pub const REGEX_COMPILED_BYTES_MAX: usize = 1024 * 1024;
-/// Depth of nested parentheses in a pattern.
+/// Depth of nested parentheses in a pattern. The compiler needs stack for each level.
 pub const REGEX_NESTING_MAX: u32 = 64;
-/// Distinct patterns of one group. Each keeps the list of topics that it matches.
-pub const PATTERNS_PER_GROUP_MAX: usize = 256;
 /// The heartbeat interval for a member that waits for partitions that others must release first. It is no shorter
 /// because librdkafka also uses the interval as the timeout of its heartbeats, which may be queued behind an offset
 /// commit.
@@ -41,10 +17,8 @@ pub const REASON_BYTES_MAX: usize = 255;
 /// How long a new member's join stays parked, in milliseconds. Its client may be gone. A client that is still there
 /// must join again. This is Kafka's value.
 pub const NEW_MEMBER_JOIN_MS_MAX: u64 = 300_000;
-/// Memory that all groups of this broker take. Beyond it no new member may join.
-pub const GROUPS_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Members and their bytes in one part of a large write.
-pub const PART_BYTES_MAX: usize = 224 * 1024;
+/// One part of a large write, with the group's id. The controller packs commands of 240 KiB.
+pub const PART_BYTES_MAX: usize = 234 * 1024;
 /// Size of one submission by the committer. A message between nodes holds at most 4 MiB.
 pub const INTENT_BYTES_MAX: usize = 1024 * 1024;
 /// Submissions of the committer that may be under way at once.
@@ -59,8 +33,7 @@ pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The pause before a write that the quorum did not take is tried again.
 pub const COMMIT_RETRY_MS: u64 = 500;
 
-/// Committed offsets whose lag is measured in each round, and records whose timestamps are looked up for it.
-pub const LAG_POSITIONS_MAX: usize = 200_000;
+/// Records whose timestamps are looked up in each round of the lag measurement.
 pub const LAG_TIMES_MAX: usize = 2_000;
 /// Expired offsets that one pass deletes, of all groups and of one group. The next pass deletes the rest.
 pub const EXPIRED_PER_PASS_MAX: usize = 50_000;
@@ -76,6 +49,7 @@ pub struct Rules {
     /// How long after a group became empty it is removed if it has no offsets.
     pub empty_check_ms: u64,
     pub consumer: ConsumerRules,
+    pub limits: Limits,
 }
 
 /// Rules of the consumer protocol (KIP-848). A group may have its own times within these bounds.
@@ -112,7 +86,7 @@ impl ConsumerRules {
             interval_ms: int("group.consumer.heartbeat.interval.ms"),
             interval_min_ms,
             interval_max_ms: int("group.consumer.max.heartbeat.interval.ms").max(interval_min_ms),
-            size_max: usize::try_from(config.int("group.consumer.max.size")).unwrap_or(1).clamp(1, GROUP_SIZE_MAX),
+            size_max: usize::try_from(config.int("group.consumer.max.size")).unwrap_or(1).max(1),
             upgrades: matches!(policy, "bidirectional" | "upgrade"),
             downgrades: matches!(policy, "bidirectional" | "downgrade"),
             has_acls: config.has_acls(),
@@ -147,9 +121,10 @@ impl Settings {
                 initial_delay_ms: milliseconds("group.initial.rebalance.delay.ms"),
                 session_min_ms: milliseconds("group.min.session.timeout.ms"),
                 session_max_ms: milliseconds("group.max.session.timeout.ms"),
-                group_size_max: count("group.max.size").clamp(1, GROUP_SIZE_MAX),
+                group_size_max: count("group.max.size").max(1),
                 empty_check_ms: milliseconds("offsets.retention.check.interval.ms"),
                 consumer: ConsumerRules::of(config),
+                limits: Limits::of(config),
             },
             metadata_units_max: count("offset.metadata.max.bytes"),
             commit_timeout: Duration::from_millis(milliseconds("offsets.commit.timeout.ms")),
@@ -192,6 +167,7 @@ impl Settings {
                 group_size_max: 100,
                 empty_check_ms: 600_000,
                 consumer: ConsumerRules::FOR_TESTS,
+                limits: Limits::FOR_TESTS,
             },
             metadata_units_max: 4_096,
             commit_timeout: Duration::from_secs(5),

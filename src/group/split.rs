@@ -1,28 +1,36 @@
 //! Splits a group's write into changes that fit into commands.
 
+use super::pieces;
 use super::settings::PART_BYTES_MAX;
 use crate::metadata::group_change::{BlobId, GroupWrite};
 use crate::metadata::raft::types::encoded_size;
 use bytes::Bytes;
 use serde::Serialize;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Returns the parts of a write, in order. Each carries the bytes that it is the first to refer to. Only the last part
+/// Returns the parts of a write, in order. Bytes come before the first member that refers to them. Only the last part
 /// is marked whole and carries the rebalance. `is_held` tells whether the group has these bytes already.
-pub fn split(write: &GroupWrite, is_held: impl Fn(BlobId, &Bytes) -> bool) -> VecDeque<GroupWrite> {
-    let mut blobs: BTreeMap<BlobId, &Bytes> =
-        write.blobs.iter().filter(|(id, bytes)| !is_held(*id, bytes)).map(|(id, bytes)| (*id, bytes)).collect();
-    let mut parts = Parts { done: VecDeque::new(), open: part(write), bytes: 0 };
+pub fn split(group: &str, write: &GroupWrite, is_held: impl Fn(BlobId, &Bytes) -> bool) -> VecDeque<GroupWrite> {
+    let bytes_max = PART_BYTES_MAX.saturating_sub(encoded_bytes(&(group, &write.header, &write.rebalance)));
+    let mut blobs: BTreeMap<BlobId, Bytes> = write.blobs.iter().cloned().collect();
+    let mut seen = BTreeSet::new();
+    let mut parts = Parts { done: VecDeque::new(), open: part(write), bytes: 0, bytes_max };
     for id in &write.removed {
         parts.make_room(write, encoded_bytes(id));
         parts.open.removed.push(id.clone());
     }
     for (id, member) in &write.put {
-        let named: Vec<(BlobId, Bytes)> =
-            member.blobs().filter_map(|id| Some((id, blobs.remove(&id)?.clone()))).collect();
-        parts.make_room(write, encoded_bytes(&(id, member)) + encoded_bytes(&named));
-        parts.open.put.push((id.clone(), member.clone()));
-        parts.open.blobs.extend(named);
+        let is_too_large = |blob| blobs.get(&blob).is_some_and(|bytes| encoded_bytes(&(blob, bytes)) > bytes_max);
+        let needs_pieces = encoded_bytes(&(id, member)) > bytes_max || member.blobs().any(is_too_large);
+        let member = needs_pieces.then(|| pieces::cut(member, &mut blobs)).flatten().unwrap_or_else(|| member.clone());
+        for blob in member.blobs().filter(|blob| seen.insert(*blob)) {
+            if let Some(bytes) = blobs.get(&blob).filter(|bytes| !is_held(blob, bytes)) {
+                parts.make_room(write, encoded_bytes(&(blob, bytes)));
+                parts.open.blobs.push((blob, bytes.clone()));
+            }
+        }
+        parts.make_room(write, encoded_bytes(&(id, &member)));
+        parts.open.put.push((id.clone(), member));
     }
     parts.open.header = write.header.clone();
     parts.open.rebalance = write.rebalance.clone();
@@ -34,11 +42,12 @@ struct Parts {
     done: VecDeque<GroupWrite>,
     open: GroupWrite,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Parts {
     fn make_room(&mut self, write: &GroupWrite, bytes: usize) {
-        if self.bytes > 0 && self.bytes + bytes > PART_BYTES_MAX {
+        if self.bytes > 0 && self.bytes + bytes > self.bytes_max {
             self.done.push_back(std::mem::replace(&mut self.open, part(write)));
             self.bytes = 0;
         }
@@ -86,15 +95,15 @@ mod tests {
     #[test]
     fn a_small_write_is_one_part_without_the_bytes_that_the_group_has() {
         let whole = write(3, &[10, 20]);
-        assert_eq!(split(&whole, |_, _| false), std::slice::from_ref(&whole));
-        let parts = split(&whole, |id, _| id == BlobId(0));
+        assert_eq!(split("g", &whole, |_, _| false), std::slice::from_ref(&whole));
+        let parts = split("g", &whole, |id, _| id == BlobId(0));
         assert_eq!(parts[0].blobs, whole.blobs[1..]);
     }
 
     #[test]
     fn parts_are_bounded_and_together_equal_the_whole_write() {
         let whole = write(5_000, &[200 * 1024, 100, 150 * 1024]);
-        let parts = split(&whole, |_, _| false);
+        let parts = split("g", &whole, |_, _| false);
         assert!(parts.len() > 2, "{}", parts.len());
         let mut group = Group::new(parts[0].header.clone());
         for (revision, part) in (1..).zip(&parts) {
@@ -104,5 +113,25 @@ mod tests {
         }
         let at_once = Group::new(whole.header.clone()).after(&whole, group.revision).expect("fits");
         assert_eq!(group, at_once);
+    }
+
+    #[test]
+    fn members_larger_than_a_command_are_stored_in_pieces() {
+        let mut whole = write(4, &[1 << 20, 0]);
+        let GroupMember::Classic(member) = &mut whole.put[1].1 else { panic!("a classic member") };
+        member.assignment = (0..500_000u32).flat_map(u32::to_be_bytes).collect();
+        let apply = |group: Group, write: &GroupWrite| {
+            let parts = split("g", write, |id, _| group.blobs.contains_key(&id));
+            assert!(parts.iter().all(|part| encoded_bytes(part) < PART_BYTES_MAX + 64));
+            (parts.iter().fold(group, |group, part| group.after(part, 1).expect("the part applies")), parts.len())
+        };
+        let (group, _) = apply(Group::new(whole.header.clone()), &whole);
+        let at_once = Group::new(whole.header.clone()).after(&whole, 1).expect("fits");
+        let joined = pieces::joined(&group);
+        assert!(joined.members == at_once.members);
+        assert!(whole.blobs.iter().all(|(id, bytes)| joined.blobs[id].bytes == *bytes));
+        assert_eq!(apply(group.clone(), &whole).1, 1, "the group has all pieces already");
+        let removed = whole.put.drain(..).map(|(id, _)| id).collect();
+        assert!(apply(group, &GroupWrite { removed, ..whole }).0.blobs.is_empty(), "pieces go with their members");
     }
 }

@@ -17,8 +17,36 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 pub static TRANSACTIONAL_IDS: Limit = Limit::new("highwater.transaction.state.max.bytes");
 pub static TRANSACTION_PARTITIONS: Limit = Limit::new("highwater.transaction.partitions.max.bytes");
 pub static PARTITION_PRODUCERS: Limit = Limit::new("highwater.partition.producers.max");
+pub static GROUP_SIZE: Limit = Limit::new("group.max.size");
+pub static CONSUMER_GROUP_SIZE: Limit = Limit::new("group.consumer.max.size");
+pub static GROUP_ID_BYTES: Limit = Limit::new("highwater.group.id.max.bytes");
+pub static GROUP_LAG_OFFSETS: Limit = Limit::new("highwater.group.lag.offsets.max");
+pub static GROUP_BYTES: Limit = Limit::new("highwater.group.max.bytes");
+pub static GROUP_MEMBER_BYTES: Limit = Limit::new("highwater.group.member.max.bytes");
+pub static GROUP_MEMBER_PROTOCOLS: Limit = Limit::new("highwater.group.member.protocols.max");
+pub static GROUP_MEMORY_BYTES: Limit = Limit::new("highwater.group.memory.max.bytes");
+pub static GROUP_NAME_BYTES: Limit = Limit::new("highwater.group.name.max.bytes");
+pub static GROUP_PATTERN_BYTES: Limit = Limit::new("highwater.group.pattern.max.bytes");
+pub static GROUP_PATTERNS: Limit = Limit::new("highwater.group.patterns.max");
+pub static GROUPS: Limit = Limit::new("highwater.groups.per.partition.max");
 
-static ALL: &[&Limit] = &[&TRANSACTIONAL_IDS, &TRANSACTION_PARTITIONS, &PARTITION_PRODUCERS];
+static ALL: &[&Limit] = &[
+    &TRANSACTIONAL_IDS,
+    &TRANSACTION_PARTITIONS,
+    &PARTITION_PRODUCERS,
+    &GROUP_SIZE,
+    &CONSUMER_GROUP_SIZE,
+    &GROUP_ID_BYTES,
+    &GROUP_LAG_OFFSETS,
+    &GROUP_BYTES,
+    &GROUP_MEMBER_BYTES,
+    &GROUP_MEMBER_PROTOCOLS,
+    &GROUP_MEMORY_BYTES,
+    &GROUP_NAME_BYTES,
+    &GROUP_PATTERN_BYTES,
+    &GROUP_PATTERNS,
+    &GROUPS,
+];
 
 pub struct Limit {
     /// The config that sets the limit. It is also the value of the label `limit`.

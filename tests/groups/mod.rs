@@ -12,6 +12,7 @@ mod connect;
 mod dump;
 mod faust;
 mod history;
+mod limits;
 mod member;
 mod mirror;
 mod registry;

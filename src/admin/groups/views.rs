@@ -1,11 +1,12 @@
 //! Groups as operators see them: the coordinator's state combined with the metadata.
 
 use crate::admin::proto::{self, GroupPartition, GroupRebalance, GroupSummary, TopicSelection};
+use crate::group::assigned::{Partitions, assigned};
 use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::lag::{Lag, LagTotal};
-use crate::group::overview::{self, Partitions};
 use crate::group::partitioner::coordinator_of;
+use crate::group::pieces;
 use crate::ids::BrokerId;
 use crate::metadata::group_change::{GroupHeader, GroupMember, Rebalance};
 use crate::metadata::image::Image;
@@ -106,8 +107,8 @@ pub async fn describe(
             GroupHeader::Classic { protocol, leader, .. } => (protocol.clone(), leader.clone()),
             GroupHeader::Consumer { assignor, .. } => (Some(assignor.clone()), None),
         };
-        for (id, member) in &stored.members {
-            let assigned = overview::assigned(member, &overview.protocol_type, image);
+        for (id, member) in &pieces::joined(stored).members {
+            let assigned = assigned(member, &overview.protocol_type, image);
             rows.assign(id, &assigned);
             answer.members.push(member_message(id, member, assigned));
         }

@@ -9,6 +9,7 @@ use super::requests::{Join, Joined, Leaver, SyncGroup};
 use super::*;
 use crate::group::effect::{Attempt, Effect, Ticket};
 use crate::group::error::GroupError;
+use crate::group::limits::Limits;
 use crate::group::settings::{ConsumerRules, Rules};
 use crate::group::supporters::Supporters;
 use crate::group::timers::Millis;
@@ -27,6 +28,7 @@ pub(super) const RULES: Rules = Rules {
     group_size_max: 3,
     empty_check_ms: 600_000,
     consumer: ConsumerRules::FOR_TESTS,
+    limits: Limits::FOR_TESTS,
 };
 
 pub(super) struct Harness {

@@ -6,10 +6,12 @@ use crate::group::causes::Causes;
 use crate::group::draft::Draft;
 use crate::group::effect::{Attempt, Effect, Ticket};
 use crate::group::error::GroupError;
+use crate::group::limits::MemberPeaks;
 use crate::group::settings::Rules;
 use crate::group::supporters::Supporters;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::RebalanceReason;
+use crate::telemetry::limits;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -184,6 +186,20 @@ impl Group {
     /// Returns the size in bytes of all members, without their assignments, and of ids that were given out.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Reports how near the group is to its limits, for metrics.
+    pub fn note_usage(&self) {
+        let mut peaks = MemberPeaks { name_bytes: self.protocol_type.len(), ..MemberPeaks::default() };
+        let mut bytes = self.bytes;
+        for (id, member) in &self.members {
+            let names = member.protocols.iter().map(|(name, _)| name);
+            peaks.add(member.bytes(id, &self.draft) + member.assignment.len(), id, names);
+            bytes += member.assignment.len();
+        }
+        peaks.note_usage(&self.rules.limits);
+        limits::GROUP_BYTES.note_usage(bytes, self.rules.limits.group_bytes);
+        limits::GROUP_SIZE.note_usage(self.members.len() + self.pending.len(), self.rules.group_size_max);
     }
 
     /// Removes a member, and updates the counts. The caller must answer the member's parked requests.

@@ -6,9 +6,11 @@ use super::requests::{Join, Joined};
 use super::sizes::{check_group_bytes, pending_bytes};
 use crate::group::effect::{Effect, Ticket};
 use crate::group::error::GroupError;
+use crate::group::limits::refuses;
 use crate::group::settings::NEW_MEMBER_JOIN_MS_MAX;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::RebalanceReason;
+use crate::telemetry::limits;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -45,7 +47,7 @@ impl Group {
             return Err(GroupError::UnknownMember);
         }
         if self.take_pending(&join.member) {
-            self.check_size()?;
+            self.check_size(&join.group)?;
             self.add_member(ticket, join, join.member.clone(), now);
             return Ok(());
         }
@@ -77,16 +79,17 @@ impl Group {
             _ => 0,
         };
         let id = if join.member.is_empty() { fresh_id } else { &join.member };
-        check_group_bytes(self.bytes, replaced_bytes, join.bytes_with_id(id))
+        check_group_bytes(&join.group, self.bytes - replaced_bytes + join.bytes_with_id(id), &self.rules.limits)
     }
 
-    fn check_size(&self) -> Result<(), GroupError> {
-        let is_full = self.members.len() + self.pending.len() >= self.rules.group_size_max;
+    fn check_size(&self, name: &str) -> Result<(), GroupError> {
+        let wanted = self.members.len() + self.pending.len() + 1;
+        let is_full = refuses(&limits::GROUP_SIZE, name, "another member", wanted, self.rules.group_size_max);
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
     fn join_unknown(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Result<(), GroupError> {
-        self.check_size()?;
+        self.check_size(&join.group)?;
         if join.member_id_required && join.instance.is_none() {
             // The client must join again with this id. If it gives up instead, only an id is left behind, and not a
             // member that everyone waits for (KIP-394).
@@ -145,7 +148,7 @@ impl Group {
         let is_same = self.members.get(&id).is_some_and(|member| member.has_protocols(&join.protocols, &self.draft));
         match self.phase {
             // The size limit was lowered after the member joined. The members that join first stay.
-            Phase::PreparingRebalance if self.has_no_place(&id) => {
+            Phase::PreparingRebalance if self.has_no_place(&join.group, &id) => {
                 self.remove_member(&id);
                 self.complete_join_if_all_here(now);
                 return Err(GroupError::GroupFull);
@@ -171,9 +174,9 @@ impl Group {
         Ok(())
     }
 
-    fn has_no_place(&self, id: &str) -> bool {
+    fn has_no_place(&self, name: &str, id: &str) -> bool {
         let is_here = self.members.get(id).is_some_and(|member| member.joining.is_some());
-        !is_here && self.joining >= self.rules.group_size_max
+        !is_here && refuses(&limits::GROUP_SIZE, name, "another member", self.joining + 1, self.rules.group_size_max)
     }
 
     fn rejoin(&mut self, ticket: Ticket, join: &Join, id: &str) {

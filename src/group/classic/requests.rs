@@ -2,9 +2,11 @@
 
 use super::sizes::member_bytes;
 use crate::group::error::GroupError;
-use crate::group::settings::{MEMBER_BYTES_MAX, PROTOCOL_NAME_BYTES_MAX, PROTOCOLS_PER_MEMBER_MAX, Rules};
+use crate::group::limits::refuses;
+use crate::group::settings::Rules;
 use crate::group::timers::{Millis, to_millis};
 use crate::security::acl::permissions::Permissions;
+use crate::telemetry::limits;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,11 +46,25 @@ impl Join {
         if self.protocol_type.is_empty() || self.protocols.is_empty() {
             return Err(GroupError::InconsistentProtocol);
         }
-        let mut names = self.protocols.iter().map(|(name, _)| name).chain([&self.protocol_type]);
-        if self.protocols.len() > PROTOCOLS_PER_MEMBER_MAX || names.any(|name| name.len() > PROTOCOL_NAME_BYTES_MAX) {
-            return Err(GroupError::MemberTooLarge);
-        }
-        if self.bytes() > MEMBER_BYTES_MAX { Err(GroupError::MemberTooLarge) } else { Ok(()) }
+        let names = self.protocols.iter().map(|(name, _)| name).chain([&self.protocol_type]);
+        let name_bytes = names.map(String::len).max().unwrap_or(0);
+        let (group, max) = (&self.group, &rules.limits);
+        let is_refused =
+            refuses(
+                &limits::GROUP_MEMBER_PROTOCOLS,
+                group,
+                "a member's protocols",
+                self.protocols.len(),
+                max.protocols,
+            ) || refuses(&limits::GROUP_NAME_BYTES, group, "a protocol's name", name_bytes, max.name_bytes)
+                || refuses(
+                    &limits::GROUP_MEMBER_BYTES,
+                    group,
+                    "a member's subscription",
+                    self.bytes(),
+                    max.member_bytes,
+                );
+        if is_refused { Err(GroupError::MemberTooLarge) } else { Ok(()) }
     }
 
     /// Estimates the size in bytes of the member that this join would add.

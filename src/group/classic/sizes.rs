@@ -1,7 +1,8 @@
 //! Estimates how many bytes members take, and checks the group's limit.
 
 use crate::group::error::GroupError;
-use crate::group::settings::GROUP_BYTES_MAX;
+use crate::group::limits::{Limits, refuses};
+use crate::telemetry::limits;
 
 /// The size of the length before each text.
 const LENGTH_BYTES: usize = 8;
@@ -21,8 +22,8 @@ pub fn pending_bytes(id: &str) -> usize {
     MEMBER_BYTES + LENGTH_BYTES + id.len()
 }
 
-/// Checks the group's limit in bytes. `held` is the size of all members and pending ids. `replaced_bytes` of it
-/// make way for `added_bytes`.
-pub fn check_group_bytes(held: usize, replaced_bytes: usize, added_bytes: usize) -> Result<(), GroupError> {
-    if held - replaced_bytes + added_bytes > GROUP_BYTES_MAX { Err(GroupError::GroupFull) } else { Ok(()) }
+/// Checks that a group may grow to `bytes`.
+pub fn check_group_bytes(group: &str, bytes: usize, max: &Limits) -> Result<(), GroupError> {
+    let is_refused = refuses(&limits::GROUP_BYTES, group, "more subscriptions or assignments", bytes, max.group_bytes);
+    if is_refused { Err(GroupError::GroupFull) } else { Ok(()) }
 }

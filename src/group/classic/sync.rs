@@ -5,9 +5,10 @@ use super::requests::{SyncGroup, Synced};
 use super::sizes::check_group_bytes;
 use crate::group::effect::{Effect, Ticket};
 use crate::group::error::GroupError;
-use crate::group::settings::MEMBER_BYTES_MAX;
+use crate::group::limits::refuses;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::RebalanceReason;
+use crate::telemetry::limits;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -38,7 +39,7 @@ impl Group {
             Phase::CompletingRebalance => {
                 let is_leader = self.leader.as_deref() == Some(sync.member.as_str());
                 let begins = is_leader && self.committing.is_none();
-                if begins && let Err(error) = self.check_assignment_bytes(&sync.assignments) {
+                if begins && let Err(error) = self.check_assignment_bytes(&sync.group, &sync.assignments) {
                     // Remove the leader, because its client gives up on this error. The others would wait for an
                     // assignment until the sync deadline.
                     self.remove_member(&sync.member);
@@ -73,18 +74,24 @@ impl Group {
         }
     }
 
-    /// Checks that each member fits into one Raft command with its assignment, and that the group stays within its
-    /// limit.
-    fn check_assignment_bytes(&self, assignments: &BTreeMap<String, Bytes>) -> Result<(), GroupError> {
+    /// Checks that each member and the group stay within their limits with these assignments.
+    fn check_assignment_bytes(&self, name: &str, assignments: &BTreeMap<String, Bytes>) -> Result<(), GroupError> {
         let mut assigned = 0;
         for (id, assignment) in assignments {
             let Some(member) = self.members.get(id) else { continue };
-            if member.bytes(id, &self.draft) + assignment.len() > MEMBER_BYTES_MAX {
+            let bytes = member.bytes(id, &self.draft) + assignment.len();
+            if refuses(
+                &limits::GROUP_MEMBER_BYTES,
+                name,
+                "a member's assignment",
+                bytes,
+                self.rules.limits.member_bytes,
+            ) {
                 return Err(GroupError::MemberTooLarge);
             }
             assigned += assignment.len();
         }
-        check_group_bytes(self.bytes, 0, assigned)
+        check_group_bytes(name, self.bytes + assigned, &self.rules.limits)
     }
 
     pub(super) fn become_stable(&mut self, assignments: &BTreeMap<String, Bytes>, now: Millis) {
@@ -143,7 +150,7 @@ mod tests {
         join(&mut group, 3, "", "a-1");
         assert_eq!((group.leader.as_deref(), group.generation), (Some("a-1"), 2));
         assert_eq!(group.sync(Ticket(4), of("b-1", 2, 0), 2), []);
-        let told = group.sync(Ticket(5), of("a-1", 2, MEMBER_BYTES_MAX), 3);
+        let told = group.sync(Ticket(5), of("a-1", 2, Settings::for_tests().rules.limits.member_bytes), 3);
         let expected = [
             Effect::Synced(Ticket(4), Err(GroupError::RebalanceInProgress)),
             Effect::Synced(Ticket(5), Err(GroupError::MemberTooLarge)),

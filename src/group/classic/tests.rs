@@ -4,7 +4,8 @@ use super::requests::{Join, Leaver, SyncGroup};
 use super::*;
 use crate::group::effect::{Attempt, Effect, Ticket};
 use crate::group::error::GroupError;
-use crate::group::settings::{ConsumerRules, GROUP_BYTES_MAX, MEMBER_BYTES_MAX, Rules};
+use crate::group::limits::Limits;
+use crate::group::settings::{ConsumerRules, Rules};
 use crate::metadata::group_change::{ClassicMember, GroupHeader, GroupMember, GroupWrite};
 use crate::metadata::image::groups;
 use bytes::Bytes;
@@ -16,6 +17,7 @@ const RULES: Rules = Rules {
     group_size_max: 5_000,
     empty_check_ms: 600_000,
     consumer: ConsumerRules::FOR_TESTS,
+    limits: Limits::FOR_TESTS,
 };
 
 #[test]
@@ -32,7 +34,7 @@ fn unused_member_ids_count_towards_the_groups_bytes() {
         let id = format!("{n:01000}");
         group.join(Ticket(*n), &join, id, 1) == [Effect::Joined(Ticket(*n), Err(GroupError::GroupFull))]
     });
-    assert!(refused.is_some_and(|n| (n as usize) < GROUP_BYTES_MAX / 1_000), "{refused:?}");
+    assert!(refused.is_some_and(|n| (n as usize) < RULES.limits.group_bytes / 1_000), "{refused:?}");
     // A member that uses its id is not counted twice.
     join.member = format!("{:01000}", 0);
     join.client_id = "c".repeat(10);
@@ -79,8 +81,8 @@ fn stable_group() -> Group {
 }
 
 #[test]
-fn members_and_assignments_too_large_for_one_command_are_refused() {
-    let big = Bytes::from(vec![0; MEMBER_BYTES_MAX]);
+fn members_and_assignments_that_are_too_large_are_refused() {
+    let big = Bytes::from(vec![0; RULES.limits.member_bytes]);
     let mut join = Join {
         member: "a-1".into(),
         session_timeout_ms: 10_000,

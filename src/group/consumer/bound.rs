@@ -1,16 +1,17 @@
-//! Cuts a member's target so that the stored member always fits into one Raft command.
+//! Cuts a member's target so that the member always stays within `highwater.group.member.max.bytes`.
 //!
 //! ```text
-//! subscription and names │ assigned │ pending revocation │ target   ≤ STORED_MEMBER_BYTES_MAX, at every step
+//! subscription and names │ assigned │ pending revocation │ target   ≤ the limit, at every step
 //! ```
 
 use super::group::Group;
 use super::reconcile;
 use crate::group::draft::Draft;
 use crate::group::error::GroupError;
-use crate::group::settings::STORED_MEMBER_BYTES_MAX;
+use crate::group::limits::{MemberPeaks, refuses};
 use crate::group::split::encoded_bytes;
 use crate::metadata::group_change::{ConsumerMember, RebalanceReason, TopicPartitions};
+use crate::telemetry::limits;
 
 /// Returns the member's size in a command, in bytes, with the opaque bytes that it names.
 pub(super) fn stored_bytes(id: &str, stored: &ConsumerMember, draft: &Draft) -> usize {
@@ -30,10 +31,11 @@ pub(super) fn cut_to_fit(
     stored: &ConsumerMember,
     target: TopicPartitions,
     draft: &Draft,
+    bytes_max: usize,
 ) -> (TopicPartitions, usize) {
     let lists = [&stored.assigned, &stored.pending_revocation, &stored.target];
     let rest = stored_bytes(id, stored, draft).saturating_sub(lists.into_iter().map(encoded_bytes).sum());
-    let left = STORED_MEMBER_BYTES_MAX.saturating_sub(rest);
+    let left = bytes_max.saturating_sub(rest);
     // Until the member reaches its target, it is stored with its present partitions and the target. After that it is
     // stored with the target twice: as `assigned` and as `target`.
     let (kept, revoked) = reconcile::overlap_and_rest(&stored.assigned, &target);
@@ -62,35 +64,49 @@ pub(super) fn cut_to_fit(
 const LIST_BYTES: usize = 10;
 
 impl Group {
-    /// Checks that the member still fits into one command if its description has this size. A request that fails this
+    /// Checks that the member stays within its limit if its description has this size. A request that fails this
     /// check changes nothing.
     pub(super) fn check_fits(&self, id: &str, description_bytes: usize) -> Result<(), GroupError> {
         let has = self.members.get(id).map_or(0, |member| {
             let stored = &member.stored;
             [&stored.assigned, &stored.pending_revocation, &stored.target].into_iter().map(encoded_bytes).sum()
         });
-        if description_bytes + has > STORED_MEMBER_BYTES_MAX { Err(GroupError::MemberTooLarge) } else { Ok(()) }
+        if self.refuses_member(description_bytes + has) { Err(GroupError::MemberTooLarge) } else { Ok(()) }
     }
 
-    /// Tells whether every member fits into one command.
+    fn refuses_member(&self, bytes: usize) -> bool {
+        refuses(&limits::GROUP_MEMBER_BYTES, &self.name, "a large member", bytes, self.rules.limits.member_bytes)
+    }
+
+    /// Reports how near the group is to its limits, for metrics.
+    pub fn note_usage(&self) {
+        let pattern_bytes = self.patterns.keys().map(String::len).max().unwrap_or(0);
+        let mut peaks = MemberPeaks { pattern_bytes, ..MemberPeaks::default() };
+        for (id, member) in &self.members {
+            let protocols = member.stored.classic.as_ref().map_or(&[][..], |classic| &classic.protocols);
+            peaks.add(stored_bytes(id, &member.stored, &self.draft), id, protocols.iter().map(|(name, _)| name));
+        }
+        let max = &self.rules.limits;
+        peaks.note_usage(max);
+        limits::GROUP_BYTES.note_usage(self.counted.description, max.group_bytes);
+        limits::GROUP_PATTERNS.note_usage(self.patterns.len(), max.patterns);
+        limits::CONSUMER_GROUP_SIZE.note_usage(self.members.len(), self.rules.consumer.size_max);
+    }
+
+    /// Tells whether every member is within its limit.
     pub(super) fn is_storable(&self) -> bool {
-        self.members.iter().all(|(id, member)| stored_bytes(id, &member.stored, &self.draft) <= STORED_MEMBER_BYTES_MAX)
+        !self.members.iter().any(|(id, member)| self.refuses_member(stored_bytes(id, &member.stored, &self.draft)))
     }
 
-    /// Removes members that do not fit into one command, and returns whether there were any. This is a last resort: as
-    /// long as such a member stays, nothing of the group can be written.
+    /// Removes changed members that are above the limit, and returns whether there were any. The limit may have been
+    /// lowered since they joined.
     pub(super) fn evict_oversized(&mut self) -> bool {
         let is_oversized = |id: &&String| {
             let member = self.members.get(id.as_str());
-            member.is_some_and(|member| stored_bytes(id, &member.stored, &self.draft) > STORED_MEMBER_BYTES_MAX)
+            member.is_some_and(|member| self.refuses_member(stored_bytes(id, &member.stored, &self.draft)))
         };
         let oversized: Vec<String> = self.draft.changed().filter(is_oversized).cloned().collect();
         for id in &oversized {
-            tracing::warn!(
-                group = self.name,
-                member = id,
-                "the member is too large to store and was removed from the group; let it subscribe to fewer topics"
-            );
             self.remove_member(id, &GroupError::MemberTooLarge);
             self.add_rebalance_cause(RebalanceReason::MemberTooLarge(id.clone()));
         }
@@ -105,11 +121,17 @@ mod tests {
     use crate::group::consumer::testing::topic;
     use crate::group::effect::{Effect, Ticket};
     use crate::group::machine::Machine;
-    use crate::group::settings::Settings;
+    use crate::group::settings::{Rules, Settings};
     use crate::group::split::split;
     use crate::metadata::group_change::GroupWrite;
     use crate::metadata::image::Image;
     use std::sync::Arc;
+
+    fn rules() -> Rules {
+        let mut rules = Settings::for_tests().rules;
+        rules.limits.member_bytes = 228 * 1024;
+        rules
+    }
 
     fn join(member: &str) -> Heartbeat {
         Heartbeat {
@@ -146,7 +168,7 @@ mod tests {
     }
 
     fn check(write: &GroupWrite) {
-        for part in split(write, |_, _| false) {
+        for part in split("g", write, |_, _| false) {
             let bytes = encoded_bytes(&part);
             // The controller's limit for one command, less the group's name and the numbers of the change.
             assert!(bytes <= 235 * 1024, "{bytes} bytes in one command");
@@ -164,9 +186,9 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_assigned_no_more_than_fits_into_one_command() {
+    fn a_member_is_assigned_no_more_than_its_limit_allows() {
         let image = image(8_000, 3, |number| format!("t{number}"));
-        let mut machine = Machine::new(Settings::for_tests().rules, 0);
+        let mut machine = Machine::new(rules(), 0);
         let all = Heartbeat { regex: Some(".*".into()), ..join("m1") };
         let has = told(&beat(&mut machine, &image, 1, all.clone()), 1).unwrap();
         assert!((4_000..8_000).contains(&has.len()), "{} topics", has.len());
@@ -184,13 +206,21 @@ mod tests {
     }
 
     #[test]
+    fn by_default_one_member_gets_many_thousand_topics() {
+        let image = image(8_000, 3, |number| format!("t{number}"));
+        let mut machine = Machine::new(Settings::for_tests().rules, 0);
+        let all = Heartbeat { regex: Some(".*".into()), ..join("m1") };
+        assert_eq!(told(&beat(&mut machine, &image, 1, all), 1).unwrap().len(), 8_000);
+    }
+
+    #[test]
     fn a_large_subscription_is_accepted_and_a_too_large_one_changes_nothing() {
         let name = |number: usize| format!("{number:0>16}{}", "x".repeat(34));
         let image = image(3_800, 1, name);
-        let mut machine = Machine::new(Settings::for_tests().rules, 0);
+        let mut machine = Machine::new(rules(), 0);
         let names: Vec<String> = (0..3_800).map(name).collect();
         let large = Heartbeat { topics: Some(names.clone()), ..join("m1") };
-        assert_eq!(large.check(), Ok(()));
+        assert_eq!(large.check(&rules().limits), Ok(()));
         assert!(!told(&beat(&mut machine, &image, 1, large), 1).unwrap().is_empty());
         let other = Heartbeat { regex: Some(".*".into()), ..join("m2") };
         let has = told(&beat(&mut machine, &image, 2, other.clone()), 2).unwrap();
@@ -200,15 +230,15 @@ mod tests {
     }
 
     #[test]
-    fn a_member_too_large_for_one_command_is_removed_and_the_group_goes_on() {
+    fn a_member_above_the_limit_is_removed_and_the_group_goes_on() {
         let image = image(2, 1, |number| format!("t{number}"));
-        let mut machine = Machine::new(Settings::for_tests().rules, 0);
+        let mut machine = Machine::new(rules(), 0);
         let both = |id: &str| Heartbeat { topics: Some(vec!["t0".into(), "t1".into()]), ..join(id) };
         assert_eq!(told(&beat(&mut machine, &image, 1, both("m1")), 1).unwrap().len(), 2);
         assert_eq!(told(&beat(&mut machine, &image, 2, both("m2")), 2).unwrap().len(), 0, "m1 still has both topics");
         // No request can make such a member, but the image of an older version might hold one.
         let Machine::Consumer(group) = &mut machine else { panic!("a group of the new protocol") };
-        group.members.get_mut("m1").expect("a member").stored.rack_id = Some("x".repeat(STORED_MEMBER_BYTES_MAX));
+        group.members.get_mut("m1").expect("a member").stored.rack_id = Some("x".repeat(rules().limits.member_bytes));
         let owned = Some(TopicPartitions::new());
         let gone = Heartbeat { epoch: 1, owned: owned.clone(), ..both("m1") };
         assert_eq!(told(&beat(&mut machine, &image, 3, gone), 3), Err(GroupError::MemberTooLarge));

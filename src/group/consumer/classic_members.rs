@@ -12,7 +12,6 @@ use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
 use crate::group::effect::{Effect, Ticket};
 use crate::group::embedded::{self, CONSUMER, Named, Subscription};
 use crate::group::error::GroupError;
-use crate::group::settings::{GROUP_BYTES_MAX, MEMBER_ID_BYTES_MAX};
 use crate::group::timers::Millis;
 use crate::ids::TopicId;
 use crate::metadata::group_change::*;
@@ -44,14 +43,12 @@ impl Group {
             return Err(GroupError::MemberIdRequired(fresh_id));
         }
         let id = if join.member.is_empty() { fresh_id } else { join.member.clone() };
-        if id.len() > MEMBER_ID_BYTES_MAX {
+        if id.len() > self.rules.limits.name_bytes {
             // The coordinator never gives out such a long id. The error makes the client ask for a new one.
             return Err(GroupError::UnknownMember);
         }
         let replaced_bytes = self.members.get(&id).map_or(0, |member| member.counted.description);
-        if (self.counted.description + kept_bytes(join, &id)).saturating_sub(replaced_bytes) > GROUP_BYTES_MAX {
-            return Err(GroupError::GroupFull);
-        }
+        self.check_group_bytes((self.counted.description + kept_bytes(join, &id)).saturating_sub(replaced_bytes))?;
         // The member's topics are stored twice: by themselves, and within the bytes of its protocols.
         let named: usize = subscription.topics.iter().map(|topic| topic.len() + 8).sum();
         self.check_fits(&id, kept_bytes(join, &id) + named)?;

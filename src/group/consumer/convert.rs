@@ -12,18 +12,21 @@ use crate::group::classic::{self, Handover};
 use crate::group::effect::Effect;
 use crate::group::embedded::{self, CONSUMER};
 use crate::group::error::GroupError;
+use crate::group::limits::refuses;
 use crate::group::settings::Rules;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::{
     ClassicMember, ClassicPart, ConsumerMember, GroupMember, MemberState, RebalanceReason,
 };
 use crate::metadata::image::{Image, groups};
+use crate::telemetry::limits;
 use bytes::Bytes;
 use std::sync::Arc;
 
 /// Checks whether a member of the new protocol may convert this classic group.
-pub fn may_upgrade(group: &classic::Group, rules: &Rules) -> Result<(), GroupError> {
-    if group.member_count() > 0 && group.member_count() >= rules.consumer.size_max {
+pub fn may_upgrade(name: &str, group: &classic::Group, rules: &Rules) -> Result<(), GroupError> {
+    if refuses(&limits::CONSUMER_GROUP_SIZE, name, "another member", group.member_count() + 1, rules.consumer.size_max)
+    {
         return Err(GroupError::GroupFull);
     }
     if is_upgradable(group, rules) { Ok(()) } else { Err(GroupError::GroupNotFound) }

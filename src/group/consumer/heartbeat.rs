@@ -3,15 +3,16 @@
 use super::group::Group;
 use super::member::{Member, ParkedRequest, Request};
 use super::reconcile::is_subset;
-use super::regex::Pattern;
+use super::regex::{Pattern, PatternError};
 use super::requests::{Heartbeat, HeartbeatAnswer, JOIN, LEAVE, LEAVE_STATIC};
 use super::visibility::Visibility;
 use crate::group::effect::{Effect, Ticket};
 use crate::group::error::GroupError;
-use crate::group::settings::{GROUP_BYTES_MAX, PATTERNS_PER_GROUP_MAX};
+use crate::group::limits::refuses;
 use crate::group::timers::Millis;
 use crate::ids::TopicId;
 use crate::metadata::group_change::{ConsumerMember, MemberState, RebalanceReason, TopicPartitions};
+use crate::telemetry::limits;
 
 impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].
@@ -126,14 +127,23 @@ impl Group {
         let added_bytes = if beat.topics.is_some() || beat.regex.is_some() { beat.bytes() } else { 0 };
         let replaced_bytes = self.members.get(&beat.member).map_or(0, |member| member.counted.description);
         let all = (self.counted.description + added_bytes).saturating_sub(replaced_bytes);
-        if added_bytes > 0 && all > GROUP_BYTES_MAX {
-            return Err(GroupError::GroupFull);
+        if added_bytes == 0 {
+            return Ok(());
         }
-        if added_bytes > 0 { self.check_fits(&beat.member, added_bytes) } else { Ok(()) }
+        self.check_group_bytes(all)?;
+        self.check_fits(&beat.member, added_bytes)
+    }
+
+    pub(super) fn check_group_bytes(&self, bytes: usize) -> Result<(), GroupError> {
+        let is_full =
+            refuses(&limits::GROUP_BYTES, &self.name, "more subscriptions", bytes, self.rules.limits.group_bytes);
+        if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
     pub(super) fn check_size(&self) -> Result<(), GroupError> {
-        if self.members.len() >= self.rules.consumer.size_max { Err(GroupError::GroupFull) } else { Ok(()) }
+        let (wanted, max) = (self.members.len() + 1, self.rules.consumer.size_max);
+        let is_full = refuses(&limits::CONSUMER_GROUP_SIZE, &self.name, "another member", wanted, max);
+        if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
     /// Puts a member that joins again back to epoch 0, without partitions. Either it was fenced, or the answer to its
@@ -171,13 +181,21 @@ impl Group {
         if self.patterns.contains_key(text) {
             return Ok(());
         }
-        if self.patterns.len() >= PATTERNS_PER_GROUP_MAX {
+        let max = self.rules.limits;
+        if self.patterns.len() >= max.patterns {
             self.drop_unused_patterns();
         }
-        if self.patterns.len() >= PATTERNS_PER_GROUP_MAX {
+        if refuses(&limits::GROUP_PATTERNS, &self.name, "another pattern", self.patterns.len() + 1, max.patterns) {
             return Err(GroupError::InvalidRegex);
         }
-        let topics = Pattern::new(text)?.resolve(&self.image);
+        let pattern = Pattern::within(text, max.pattern_bytes).map_err(|error| {
+            if error == PatternError::TooLarge {
+                limits::GROUP_PATTERN_BYTES
+                    .note_refusal(format_args!("group '{:.255}': refused a large pattern", self.name));
+            }
+            GroupError::InvalidRegex
+        })?;
+        let topics = pattern.resolve(&self.image);
         self.patterns.insert(text.clone(), topics);
         Ok(())
     }

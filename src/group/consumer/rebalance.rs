@@ -6,6 +6,7 @@ use super::{bound, reconcile, target};
 use crate::group::causes::Causes;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::MemberState;
+use crate::telemetry::limits;
 
 impl Group {
     /// Completes an event: begins a new epoch if there is a reason for one, moves waiting members towards their
@@ -67,7 +68,8 @@ impl Group {
         let mut cut = (0, 0);
         for (id, target) in found.targets {
             let Some(member) = self.members.get_mut(&id) else { continue };
-            let (target, left_out) = bound::cut_to_fit(&id, &member.stored, target, &self.draft);
+            let (target, left_out) =
+                bound::cut_to_fit(&id, &member.stored, target, &self.draft, self.rules.limits.member_bytes);
             cut = (cut.0 + usize::from(left_out > 0), cut.1 + left_out);
             if member.stored.target != target {
                 member.stored.target = target;
@@ -75,13 +77,10 @@ impl Group {
             }
         }
         if cut.0 > 0 {
-            tracing::warn!(
-                group = self.name,
-                members = cut.0,
-                partitions = cut.1,
-                "some members' assignments would be too large to store, so partitions stay unassigned; add members, or \
-                 let each member subscribe to fewer topics"
-            );
+            limits::GROUP_MEMBER_BYTES.note_refusal(format_args!(
+                "group '{:.255}': {} partitions stay unassigned, because {} members would grow too large",
+                self.name, cut.1, cut.0
+            ));
         }
     }
 

@@ -1,30 +1,50 @@
 //! Subscriptions by pattern (RE2's syntax), resolved on the coordinator, which knows all topics.
 
 use crate::group::error::GroupError;
-use crate::group::settings::{REGEX_BYTES_MAX, REGEX_COMPILED_BYTES_MAX, REGEX_NESTING_MAX};
+use crate::group::settings::REGEX_NESTING_MAX;
 use crate::ids::TopicId;
 use crate::metadata::image::Image;
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 
+/// Length of a pattern that is not a subscription, in UTF-8.
+const REGEX_BYTES_MAX: usize = 4_096;
+/// A compiled pattern may take this many times the longest allowed text.
+const COMPILED_GROWTH_MAX: usize = 256;
+/// Memory for the states that are cached while topics are matched.
+const CACHE_BYTES_MAX: usize = 1 << 20;
+
 /// A compiled pattern, which must match a topic's whole name.
 pub struct Pattern(Regex);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("the pattern is invalid")]
+    Invalid,
+    #[error("the pattern is too large")]
+    TooLarge,
+}
+
 impl Pattern {
     pub fn new(text: &str) -> Result<Pattern, GroupError> {
-        if text.len() > REGEX_BYTES_MAX {
-            return Err(GroupError::InvalidRegex);
-        }
-        let text = translated(text);
-        // Compile the text by itself first. A text like `a)|(b` is invalid, but would compile between the parentheses
-        // that `build_whole` adds.
-        build(&text)?;
-        Ok(Pattern(build_whole(&text)?))
+        Pattern::within(text, REGEX_BYTES_MAX).map_err(|_| GroupError::InvalidRegex)
     }
 
-    /// Compiles a text that [`Pattern::new`] has accepted before. It is compiled once, not twice.
-    pub fn recompile(text: &str) -> Result<Pattern, GroupError> {
-        Ok(Pattern(build_whole(&translated(text))?))
+    /// Compiles a text of at most `bytes_max`.
+    pub fn within(text: &str, bytes_max: usize) -> Result<Pattern, PatternError> {
+        if text.len() > bytes_max {
+            return Err(PatternError::TooLarge);
+        }
+        let (text, compiled_bytes_max) = (translated(text), bytes_max * COMPILED_GROWTH_MAX);
+        // Compile the text by itself first. A text like `a)|(b` is invalid, but would compile between the parentheses
+        // that `build_whole` adds.
+        build(&text, compiled_bytes_max)?;
+        Ok(Pattern(build_whole(&text, compiled_bytes_max)?))
+    }
+
+    /// Compiles a text that was accepted before, perhaps under a higher limit. It is compiled once, not twice.
+    pub fn recompile(text: &str) -> Result<Pattern, PatternError> {
+        Ok(Pattern(build_whole(&translated(text), usize::MAX)?))
     }
 
     /// Returns the topics that match. Internal topics match like any other, as in Kafka. A consumer that does not want
@@ -43,17 +63,20 @@ impl Pattern {
     }
 }
 
-fn build(text: &str) -> Result<Regex, GroupError> {
-    RegexBuilder::new(text)
-        .size_limit(REGEX_COMPILED_BYTES_MAX)
-        .dfa_size_limit(REGEX_COMPILED_BYTES_MAX)
+fn build(text: &str, compiled_bytes_max: usize) -> Result<Regex, PatternError> {
+    let built = RegexBuilder::new(text)
+        .size_limit(compiled_bytes_max)
+        .dfa_size_limit(CACHE_BYTES_MAX)
         .nest_limit(REGEX_NESTING_MAX)
-        .build()
-        .map_err(|_| GroupError::InvalidRegex)
+        .build();
+    built.map_err(|error| match error {
+        regex::Error::CompiledTooBig(_) => PatternError::TooLarge,
+        _ => PatternError::Invalid,
+    })
 }
 
-fn build_whole(text: &str) -> Result<Regex, GroupError> {
-    build(&format!("\\A(?:{text})\\z"))
+fn build_whole(text: &str, compiled_bytes_max: usize) -> Result<Regex, PatternError> {
+    build(&format!("\\A(?:{text})\\z"), compiled_bytes_max)
 }
 
 /// Translates a pattern from RE2's syntax to that of the regex crate, where the two differ. RE2 quotes with `\Q…\E`. It

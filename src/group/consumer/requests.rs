@@ -2,9 +2,10 @@
 
 use crate::group::assignor::Assignor;
 use crate::group::error::GroupError;
-use crate::group::settings::{MEMBER_BYTES_MAX, MEMBER_ID_BYTES_MAX};
+use crate::group::limits::{Limits, refuses};
 use crate::metadata::group_change::TopicPartitions;
 use crate::security::acl::permissions::Permissions;
+use crate::telemetry::limits;
 use std::sync::Arc;
 
 /// The epoch of a member that joins, or joins again without partitions.
@@ -48,7 +49,7 @@ pub struct HeartbeatAnswer {
 
 impl Heartbeat {
     /// Checks the fields that can be checked without the group.
-    pub fn check(&self) -> Result<(), GroupError> {
+    pub fn check(&self, max: &Limits) -> Result<(), GroupError> {
         let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
         let is_empty = |text: &Option<String>| text.as_ref().is_some_and(String::is_empty);
         if is_empty(&self.instance) {
@@ -60,7 +61,7 @@ impl Heartbeat {
         if self.member.is_empty() {
             return refuse("MemberId can't be empty.");
         }
-        if self.member.len() > MEMBER_ID_BYTES_MAX {
+        if refuses(&limits::GROUP_NAME_BYTES, &self.group, "a member id", self.member.len(), max.name_bytes) {
             return refuse("MemberId is too long.");
         }
         match self.epoch {
@@ -82,7 +83,14 @@ impl Heartbeat {
         if self.assignor.as_ref().is_some_and(|name| Assignor::named(name).is_none()) {
             return Err(GroupError::UnsupportedAssignor);
         }
-        if self.bytes() > MEMBER_BYTES_MAX { Err(GroupError::MemberTooLarge) } else { Ok(()) }
+        let is_refused = refuses(
+            &limits::GROUP_MEMBER_BYTES,
+            &self.group,
+            "a member's subscription",
+            self.bytes(),
+            max.member_bytes,
+        );
+        if is_refused { Err(GroupError::MemberTooLarge) } else { Ok(()) }
     }
 
     /// Estimates how many bytes the group must keep of this heartbeat.
@@ -119,11 +127,11 @@ mod tests {
 
     #[test]
     fn each_field_has_its_rules() {
-        assert_eq!(join().check(), Ok(()));
+        assert_eq!(join().check(&Limits::FOR_TESTS), Ok(()));
         let some = || Some(TopicPartitions::from([(TopicId(Uuid::nil()), vec![1])]));
         for bad in [
             Heartbeat { member: String::new(), ..join() },
-            Heartbeat { member: "m".repeat(MEMBER_ID_BYTES_MAX + 1), ..join() },
+            Heartbeat { member: "m".repeat(Limits::FOR_TESTS.name_bytes + 1), ..join() },
             Heartbeat { instance: Some(String::new()), ..join() },
             Heartbeat { rack: Some(String::new()), ..join() },
             Heartbeat { rebalance_timeout_ms: None, ..join() },
@@ -133,7 +141,7 @@ mod tests {
             Heartbeat { epoch: LEAVE_STATIC, ..join() },
             Heartbeat { epoch: -3, ..join() },
         ] {
-            assert!(matches!(bad.check(), Err(GroupError::InvalidRequest(_))), "{bad:?}");
+            assert!(matches!(bad.check(&Limits::FOR_TESTS), Err(GroupError::InvalidRequest(_))), "{bad:?}");
         }
         for good in [
             Heartbeat { topics: None, regex: Some("a.*".into()), ..join() },
@@ -141,11 +149,11 @@ mod tests {
             Heartbeat { epoch: 5, owned: some(), ..join() },
             Heartbeat { assignor: Some("range".into()), ..join() },
         ] {
-            assert_eq!(good.check(), Ok(()), "{good:?}");
+            assert_eq!(good.check(&Limits::FOR_TESTS), Ok(()), "{good:?}");
         }
         let other = Heartbeat { assignor: Some("sticky".into()), ..join() };
-        assert_eq!(other.check(), Err(GroupError::UnsupportedAssignor));
-        let large = Heartbeat { topics: Some(vec!["t".repeat(249); 1_000]), ..join() };
-        assert_eq!(large.check(), Err(GroupError::MemberTooLarge));
+        assert_eq!(other.check(&Limits::FOR_TESTS), Err(GroupError::UnsupportedAssignor));
+        let large = Heartbeat { topics: Some(vec!["t".repeat(249); 20_000]), ..join() };
+        assert_eq!(large.check(&Limits::FOR_TESTS), Err(GroupError::MemberTooLarge));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::OffsetCommit;
-use crate::group::coordinator::{Coordinator, check_group_id_length};
+use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::handle::GroupHandle;
 use crate::group::machine::Machine;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 impl Coordinator {
     /// Commits all of the offsets or none. Resolves once they are replicated and visible.
     pub async fn commit_offsets(&self, commit: OffsetCommit) -> Result<(), GroupError> {
-        check_group_id_length(&commit.group)?;
+        self.check_group_id_length(&commit.group)?;
         let partition = self.runtime.partition_of(&commit.group)?;
         let handle = self.committing_group(&partition, &commit)?;
         let records = self.records_of(&commit);

@@ -7,7 +7,7 @@
 use super::log::{PendingAppend, Transaction};
 use super::records::OffsetRecord;
 use super::requests::OffsetCommit;
-use crate::group::coordinator::{Coordinator, check_group_id};
+use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::handle::{GroupHandle, GroupState};
 use crate::group::offsets_partition::OffsetsPartition;
@@ -41,7 +41,7 @@ impl Coordinator {
         producer: ProducerId,
         epoch: ProducerEpoch,
     ) -> Result<TransactionPlace, GroupError> {
-        check_group_id(group)?;
+        self.check_group_id(group)?;
         let partition = self.runtime.partition_of(group)?;
         let guard = partition.log.guard(producer, epoch)?;
         Ok(TransactionPlace { partition, transaction: Transaction { producer, epoch, guard } })

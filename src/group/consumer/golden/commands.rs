@@ -172,7 +172,7 @@ impl World {
     }
 
     fn send(&mut self, who: &str, beat: Heartbeat) {
-        if let Err(error) = beat.check() {
+        if let Err(error) = beat.check(&crate::group::limits::Limits::FOR_TESTS) {
             return self.note(who, Err(error), "");
         }
         let ticket = self.ticket(who);

@@ -3,7 +3,7 @@
 use super::stage::*;
 use crate::group::classic::requests::{Join, Joined, SyncGroup};
 use crate::group::error::GroupError;
-use crate::group::settings::{COMMITS_IN_FLIGHT_MAX, GROUPS_PER_PARTITION_MAX, Settings};
+use crate::group::settings::{COMMITS_IN_FLIGHT_MAX, Settings};
 use crate::ids::LeaderEpoch;
 use crate::metadata::group_change::{GroupHeader, GroupWrite, RebalanceReason};
 use crate::platform::clock;
@@ -253,7 +253,7 @@ async fn a_group_of_five_thousand_members_is_committed_in_several_commands() {
 async fn the_number_of_groups_of_a_partition_is_limited() {
     let stage = Stage::new().await;
     let begun = clock::now();
-    let names: Vec<String> = (0..GROUPS_PER_PARTITION_MAX).map(|n| format!("group-{n}")).collect();
+    let names: Vec<String> = (0..Settings::for_tests().rules.limits.groups).map(|n| format!("group-{n}")).collect();
     let alone = |name: &String| {
         let (name, stage) = (name.clone(), &stage);
         async move {
