@@ -15,6 +15,8 @@ pub struct ListenerConfig {
     pub advertised: String,
     pub protocol: SecurityProtocol,
     pub client_auth: ClientAuth,
+    /// Whether `client_auth` is the default for SSL listeners, and not a key of this one.
+    pub inherits_client_auth: bool,
     /// The listener's own files, or else those under `[tls]`. Empty without TLS.
     pub files: TlsFiles,
 }
@@ -47,9 +49,11 @@ impl ListenerConfig {
         if let Some((key, value)) = flat.get_key_value(&format!("{key}.protocol")) {
             self.protocol = choose(key, value, &SecurityProtocol::ALL.map(|protocol| (protocol.name(), protocol)))?;
         }
-        self.client_auth = match flat.get_key_value(&format!("{key}.client_auth")) {
+        let own_auth = flat.get_key_value(&format!("{key}.client_auth"));
+        self.inherits_client_auth = own_auth.is_none() && self.protocol == SecurityProtocol::Ssl;
+        self.client_auth = match own_auth {
             Some((key, value)) => ClientAuth::parse(key, value)?,
-            None if self.protocol == SecurityProtocol::Ssl => default_auth,
+            None if self.inherits_client_auth => default_auth,
             None => ClientAuth::None,
         };
         let (own, protocol) = (TlsFiles::of(flat, key)?, self.protocol.name());

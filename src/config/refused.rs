@@ -4,7 +4,7 @@
 //! dangerous. The message says where Highwater has such a setting.
 
 use super::definition::Kind;
-use super::without_effect::{BOOLEAN, DECIMAL, Family, INT, LIST, LONG, TEXT};
+use super::without_effect::{BOOLEAN, Family, INT, LIST, TEXT};
 
 const SECRET: Kind = Kind::Secret;
 
@@ -46,19 +46,14 @@ pub(super) const FAMILIES: &[Family] = &[
             ("ssl.keystore.key", "", SECRET),
             ("ssl.keystore.location", "", TEXT),
             ("ssl.keystore.password", "", SECRET),
-            ("ssl.keystore.type", "JKS", TEXT),
             ("ssl.truststore.certificates", "", SECRET),
             ("ssl.truststore.location", "", TEXT),
             ("ssl.truststore.password", "", SECRET),
-            ("ssl.truststore.type", "JKS", TEXT),
         ],
     },
     Family {
         doc: "Nodes use mutual TLS and check host names: set tls.between_nodes in the node's configuration.",
-        configs: &[
-            ("security.inter.broker.protocol", "PLAINTEXT", TEXT),
-            ("ssl.endpoint.identification.algorithm", "https", TEXT),
-        ],
+        configs: &[("security.inter.broker.protocol", "PLAINTEXT", TEXT)],
     },
     Family {
         doc: "A setting of Java's TLS. Remove it, and choose with ssl.enabled.protocols and ssl.cipher.suites.",
@@ -67,11 +62,7 @@ pub(super) const FAMILIES: &[Family] = &[
             ("ssl.allow.dn.changes", "false", BOOLEAN),
             ("ssl.allow.san.changes", "false", BOOLEAN),
             ("ssl.engine.factory.class", "", TEXT),
-            ("ssl.keymanager.algorithm", "SunX509", TEXT),
-            ("ssl.protocol", "TLSv1.3", TEXT),
             ("ssl.provider", "", TEXT),
-            ("ssl.secure.random.implementation", "", TEXT),
-            ("ssl.trustmanager.algorithm", "PKIX", TEXT),
         ],
     },
     Family {
@@ -96,17 +87,6 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        doc: "Highwater has no Kerberos. Use SCRAM, OAUTHBEARER or client certificates.",
-        configs: &[
-            ("sasl.kerberos.kinit.cmd", "/usr/bin/kinit", TEXT),
-            ("sasl.kerberos.min.time.before.relogin", "60000", LONG),
-            ("sasl.kerberos.principal.to.local.rules", "DEFAULT", LIST),
-            ("sasl.kerberos.service.name", "", TEXT),
-            ("sasl.kerberos.ticket.renew.jitter", "0.05", DECIMAL),
-            ("sasl.kerberos.ticket.renew.window.factor", "0.8", DECIMAL),
-        ],
-    },
-    Family {
         doc: "Highwater reads no JAAS. Create users with `highwater user create` or highwater.initial.users.file.",
         configs: &[("sasl.jaas.config", "", SECRET)],
     },
@@ -128,16 +108,6 @@ pub(super) const FAMILIES: &[Family] = &[
             ("sasl.client.callback.handler.class", "", TEXT),
             ("sasl.login.callback.handler.class", "", TEXT),
             ("sasl.login.class", "", TEXT),
-            ("sasl.login.connect.timeout.ms", "", INT),
-            ("sasl.login.read.timeout.ms", "", INT),
-            ("sasl.login.refresh.buffer.seconds", "300", INT),
-            ("sasl.login.refresh.min.period.seconds", "60", INT),
-            ("sasl.login.refresh.window.factor", "0.8", DECIMAL),
-            ("sasl.login.refresh.window.jitter", "0.05", DECIMAL),
-            ("sasl.login.retry.backoff.max.ms", "10000", LONG),
-            ("sasl.login.retry.backoff.ms", "100", LONG),
-            ("sasl.mechanism.controller.protocol", "GSSAPI", TEXT),
-            ("sasl.mechanism.inter.broker.protocol", "GSSAPI", TEXT),
             ("sasl.oauthbearer.assertion.algorithm", "RS256", TEXT),
             ("sasl.oauthbearer.assertion.claim.aud", "", TEXT),
             ("sasl.oauthbearer.assertion.claim.exp.seconds", "300", INT),

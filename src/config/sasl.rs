@@ -97,7 +97,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         "3600000",
         at_least(100),
-        "How often the issuer's keys are read again.",
+        "How often the issuer's keys are downloaded again. A file is read twice a second.",
     ),
     define(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 /// The node's keys from all sources, in dotted form.
 pub(super) type FlatKeys = BTreeMap<String, String>;
 
-pub(super) const KEYS: [&str; 5] = ["tls.certificate", "tls.key", "tls.ca", "tls.between_nodes", "tls.node_names"];
+pub(super) const KEYS: [&str; 6] =
+    ["tls.certificate", "tls.key", "tls.ca", "tls.crl", "tls.between_nodes", "tls.node_names"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SecurityProtocol {
@@ -53,6 +54,8 @@ pub struct TlsFiles {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
     pub files: TlsFiles,
+    /// A PEM file of revocation lists, for all ports.
+    pub crl: Option<PathBuf>,
     pub between_nodes: BetweenNodes,
     /// Patterns for the subject alternative names that only the certificates of nodes have.
     pub node_names: Vec<String>,
@@ -80,7 +83,7 @@ impl SecurityProtocol {
 }
 
 impl ClientAuth {
-    pub(super) fn parse(key: &str, value: &str) -> Result<ClientAuth, ConfigError> {
+    pub fn parse(key: &str, value: &str) -> Result<ClientAuth, ConfigError> {
         choose(key, value, &[("none", Self::None), ("requested", Self::Requested), ("required", Self::Required)])
     }
 }
@@ -131,7 +134,8 @@ impl TlsConfig {
         if !node_names.is_empty() && (files.certificate.is_none() || files.ca.is_none()) {
             return Err(ConfigError("tls.node_names needs tls.certificate and tls.ca: name their PEM files".into()));
         }
-        Ok(TlsConfig { files, between_nodes, node_names })
+        let crl = flat.get("tls.crl").filter(|path| !path.is_empty()).map(PathBuf::from);
+        Ok(TlsConfig { files, crl, between_nodes, node_names })
     }
 }
 

@@ -274,6 +274,45 @@ pub(super) const FAMILIES: &[Family] = &[
         configs: &[("transaction.state.log.load.buffer.size", "5242880", INT)],
     },
     Family {
+        doc: "No effect: Highwater has no Kerberos, and refuses the mechanism GSSAPI.",
+        configs: &[
+            ("sasl.kerberos.kinit.cmd", "/usr/bin/kinit", TEXT),
+            ("sasl.kerberos.min.time.before.relogin", "60000", LONG),
+            ("sasl.kerberos.principal.to.local.rules", "DEFAULT", LIST),
+            ("sasl.kerberos.service.name", "", TEXT),
+            ("sasl.kerberos.ticket.renew.jitter", "0.05", DECIMAL),
+            ("sasl.kerberos.ticket.renew.window.factor", "0.8", DECIMAL),
+        ],
+    },
+    Family {
+        doc: "No effect: nodes do not log in to each other. They show certificates.",
+        configs: &[
+            ("sasl.login.connect.timeout.ms", "", INT),
+            ("sasl.login.read.timeout.ms", "", INT),
+            ("sasl.login.refresh.buffer.seconds", "300", INT),
+            ("sasl.login.refresh.min.period.seconds", "60", INT),
+            ("sasl.login.refresh.window.factor", "0.8", DECIMAL),
+            ("sasl.login.refresh.window.jitter", "0.05", DECIMAL),
+            ("sasl.login.retry.backoff.max.ms", "10000", LONG),
+            ("sasl.login.retry.backoff.ms", "100", LONG),
+            ("sasl.mechanism.controller.protocol", "GSSAPI", TEXT),
+            ("sasl.mechanism.inter.broker.protocol", "GSSAPI", TEXT),
+        ],
+    },
+    Family {
+        doc: "No effect: Highwater's TLS is not Java's. It reads PEM files, always checks host names, and \
+              follows ssl.enabled.protocols.",
+        configs: &[
+            ("ssl.keystore.type", "JKS", TEXT),
+            ("ssl.truststore.type", "JKS", TEXT),
+            ("ssl.endpoint.identification.algorithm", "https", TEXT),
+            ("ssl.keymanager.algorithm", "SunX509", TEXT),
+            ("ssl.protocol", "TLSv1.3", TEXT),
+            ("ssl.secure.random.implementation", "", TEXT),
+            ("ssl.trustmanager.algorithm", "PKIX", TEXT),
+        ],
+    },
+    Family {
         doc: "No effect: Highwater does not take part in external two-phase commits (KIP-939).",
         configs: &[("transaction.two.phase.commit.enable", "false", BOOLEAN)],
     },

@@ -2,10 +2,13 @@
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use crate::config::broker::{BrokerConfigs, CLUSTER_WIDE};
+use crate::config::dynamic::PER_BROKER;
 use crate::config::{broker, dynamic, group, topic};
 use crate::metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
 use crate::metadata::image::Image;
 use crate::metadata::intent::IntentError;
+use crate::security::sasl::logins::{self, MECHANISMS};
+use crate::security::tls::algorithms;
 
 /// Groups that may have configs of their own. Such a group need not exist.
 const GROUPS_MAX: usize = 10_000;
@@ -55,12 +58,17 @@ fn check(image: &Image, given: &BrokerConfigs, change: ConfigChange) -> Result<C
             if !image.brokers.contains_key(id) {
                 return Err(MetadataError::UnknownBroker(*id).into());
             }
-            normalise_each(change, |name, value| match CLUSTER_WIDE.contains(&name) {
+            let change = normalise_each(change, |name, value| match CLUSTER_WIDE.contains(&name) {
                 true => Err(format!("'{name}' applies to the whole cluster; set it on the default of all brokers")),
                 false => broker_config(name, value),
-            })
+            })?;
+            check_listener_configs(image, given, &change).map_err(IntentError::InvalidConfig)?;
+            Ok(change)
         }
-        ConfigResource::BrokerDefault => normalise_each(change, broker_config),
+        ConfigResource::BrokerDefault => normalise_each(change, |name, value| match PER_BROKER.contains(&name) {
+            true => Err(format!("'{name}' can be changed for one broker at a time; name the broker's id")),
+            false => broker_config(name, value),
+        }),
         ConfigResource::Group(_) => {
             let is_group = |resource: &&ConfigResource| matches!(resource, ConfigResource::Group(_));
             let overrides = &image.configs.overrides;
@@ -76,6 +84,20 @@ fn check(image: &Image, given: &BrokerConfigs, change: ConfigChange) -> Result<C
             Ok(change)
         }
     }
+}
+
+/// Checks the mechanisms, TLS versions and cipher suites that a change sets. The controller's own file stands in for
+/// that of the broker.
+fn check_listener_configs(image: &Image, given: &BrokerConfigs, change: &ConfigChange) -> Result<(), String> {
+    let set = |name: &str| change.set.get(name).and_then(Option::as_deref);
+    set(MECHANISMS).map(logins::parse_mechanisms).transpose().map_err(|error| error.to_string())?;
+    if set(algorithms::PROTOCOLS).or(set(algorithms::SUITES)).is_none() {
+        return Ok(());
+    }
+    let known = image.configs.of(&change.resource);
+    let kept = |name: &str| known.get(name).filter(|_| !change.set.contains_key(name)).map(String::as_str);
+    let value = |name: &str| set(name).or(kept(name)).unwrap_or(given.text(name)).to_string();
+    algorithms::allowed(value).map(drop).map_err(|error| error.to_string())
 }
 
 /// Checks that a topic's compaction lags fit each other, if the change sets one of them.
@@ -125,7 +147,7 @@ fn normalise_each(
 fn broker_config(name: &str, value: &str) -> Result<String, String> {
     let value = broker::normalise(name, value).map_err(|e| e.to_string())?;
     if !dynamic::is_dynamic(name) {
-        return Err(format!("broker config '{name}' cannot be changed while brokers run; set it in the node's file"));
+        return Err(dynamic::refusal(name));
     }
     match topic::definitions().iter().find(|definition| definition.broker_synonym == Some(name)) {
         Some(definition) => topic::normalise(definition.name, &value).map_err(|e| e.to_string()),

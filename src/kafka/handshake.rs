@@ -1,6 +1,6 @@
 //! The first step of a connection: TLS, and the principal of the client's certificate.
 
-use super::context::RequestContext;
+use super::context::{RequestContext, Services};
 use crate::config::node::ListenerConfig;
 use crate::config::tls::SecurityProtocol;
 use crate::platform::network::TcpStream;
@@ -9,6 +9,7 @@ use crate::platform::tls::acceptor::Acceptor;
 use crate::platform::tls::pending::HANDSHAKES_MAX;
 use crate::platform::tls::stream::Stream;
 use crate::platform::tls::thread::HandshakeThread;
+use crate::security::tls::listener_configs::ListenerConfigs;
 use crate::security::tls::node::NodeTls;
 use std::io;
 use std::sync::Arc;
@@ -24,8 +25,15 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    pub fn new(tls: Arc<NodeTls>, listener: &ListenerConfig, is_replica: bool) -> io::Result<Handshake> {
-        let acceptor = if is_replica { tls.node_acceptor(&listener.name) } else { tls.client_acceptor(&listener.name) };
+    pub fn new(
+        tls: Arc<NodeTls>,
+        services: &Services,
+        listener: &ListenerConfig,
+        is_replica: bool,
+    ) -> io::Result<Handshake> {
+        let configs = ListenerConfigs::new(services.config.clone(), services.quorum.clone(), listener);
+        let acceptor =
+            if is_replica { tls.node_acceptor(&listener.name) } else { tls.client_acceptor(&listener.name, configs) };
         let thread = acceptor.is_tls().then(HandshakeThread::start).transpose()?.map(Arc::new);
         Ok(Handshake { tls, acceptor, thread, protocol: listener.protocol })
     }

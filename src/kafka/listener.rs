@@ -46,7 +46,7 @@ pub async fn serve(
         frame_deadline: Duration::from_millis(kafka.int("highwater.request.receive.timeout.ms").unsigned_abs()),
         idle: (!is_replica).then_some(idle),
     };
-    let handshake = Handshake::new(tls, &listener, is_replica)?;
+    let handshake = Handshake::new(tls, &services, &listener, is_replica)?;
     let acceptor = Acceptor { handshake, frames, listener: Arc::from(listener.name), is_replica, services, stop };
     tracing::debug!(listener = %acceptor.listener, %address, "bound");
     Ok((address, tokio::spawn(acceptor.accept(socket))))

@@ -1,6 +1,6 @@
 //! `highwater dev --secure`: the folder `security` inside a dev cluster's folder, as `security init` writes it.
 
-use crate::cli::security::folder::{CERTIFICATE_DAYS, SecurityFolder};
+use crate::cli::security::folder::{CERTIFICATE_DAYS, CRL, SecurityFolder};
 use crate::cli::security::plan::Plan;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,8 +37,10 @@ pub struct SecureConfig {
 pub fn config(root: &Path, node: u16) -> anyhow::Result<SecureConfig> {
     let security = SecurityFolder::open(&folder(root))?;
     let files = security.node_folder(node.into());
+    // Version 0.2.0 wrote no revocation list.
+    let has_crl = crate::platform::disk::exists(&files.join(CRL));
     Ok(SecureConfig {
-        network_sections: security.plan.node(node.into())?.network_sections(&files),
+        network_sections: security.plan.node(node.into())?.network_sections(&files, has_crl),
         broker_configs: security.plan.broker_configs(&files, &security.delegation_key()?),
     })
 }

@@ -1,9 +1,9 @@
 //! The arguments and the output of `highwater security`.
 
 use super::client_files::ClientLogin;
-use super::folder::{CERTIFICATE_DAYS, SecurityFolder};
+use super::folder::{CERTIFICATE_DAYS, CRL, SecurityFolder};
 use super::plan::Plan;
-use super::token_files;
+use super::{revocation, token_files};
 use crate::admin::gate::role::Role;
 use crate::cli::output::{self, Format};
 use crate::platform::disk::FolderLock;
@@ -11,6 +11,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use rustls::pki_types::ServerName;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf, absolute};
 
@@ -21,6 +22,7 @@ Examples:
   highwater security node 4=d.example,10.0.0.4           the files of a further node
   highwater security node 1 --out renewed                a new certificate for node 1
   highwater security client shop                         a client certificate for User:shop
+  highwater security revoke shop                         shut out the certificates of User:shop
   highwater security token prometheus --role viewer      a token for the admin port
   highwater security token prometheus --revoke")]
 pub struct Security {
@@ -56,6 +58,15 @@ enum Command {
         out: Option<PathBuf>,
         #[command(flatten)]
         validity: Validity,
+    },
+    /// Revoke the certificates of a client, or one certificate
+    Revoke {
+        /// Revoke all client certificates that were issued for this name so far
+        #[arg(value_parser = name, required_unless_present = "certificate")]
+        name: Option<String>,
+        /// Revoke the certificate of a client or a node in this file; D/issued has a copy of each
+        #[arg(long, value_name = "FILE", conflicts_with = "name")]
+        certificate: Option<PathBuf>,
     },
     /// Make a token for the admin port and print it, or revoke one
     Token(Token),
@@ -108,6 +119,7 @@ struct Token {
 pub fn run(Security { command, dir }: Security, format: Format) -> anyhow::Result<()> {
     let (written, message) = match command {
         Command::Token(wanted) => return token(wanted, &dir, format),
+        Command::Revoke { name, certificate } => return revoke(name, certificate, &dir, format),
         Command::Init(wanted) => init(wanted, &dir)?,
         Command::Node { node: (id, hosts), out, validity } => {
             let (mut folder, _lock) = open_for_change(&dir)?;
@@ -120,6 +132,13 @@ pub fn run(Security { command, dir }: Security, format: Format) -> anyhow::Resul
             let folder = SecurityFolder::open(&dir)?;
             let out = out.unwrap_or_else(|| folder.client_folder(&name));
             let settings = folder.write_client(&name, &out, validity.days, ClientLogin::Certificate, None)?;
+            if name == folder.plan.user {
+                output::note(&format!(
+                    "Warning: '{name}' is the super user, so this certificate may read and change everything, and a \
+                     new password does not shut it out. `highwater security revoke {name}` does, on nodes that have \
+                     tls.crl."
+                ));
+            }
             (out, format!("{settings}\nTo give the client rights: highwater acl add {name} may read topic orders"))
         }
     };
@@ -167,6 +186,27 @@ fn start_advice(folder: &SecurityFolder, id: i32, written: &Path) -> String {
         false => format!(", copy the files of {} to {} on its machine", written.display(), installed.display()),
     };
     format!("To start node {id}{copy}:\n  highwater serve --config {}", installed.join("highwater.toml").display())
+}
+
+fn revoke(name: Option<String>, file: Option<PathBuf>, dir: &Path, format: Format) -> anyhow::Result<()> {
+    let (folder, _lock) = open_for_change(dir)?;
+    let certificates = match file {
+        Some(file) => vec![revocation::certificate_in(&folder, &file)?],
+        None => revocation::certificates_of(&folder, &name.unwrap_or_default())?,
+    };
+    let path = revocation::revoke(&folder, &certificates)?;
+    output::note(&format!(
+        "Wrote {}. Copy it over {CRL} of nodes on other machines; they need no restart.\n\
+         A node obeys the list only if its configuration names the file: `crl` under [tls].",
+        path.display()
+    ));
+    let revoked: BTreeMap<_, _> = certificates.iter().map(|one| (one.serial(), &one.name)).collect();
+    match format {
+        Format::Json => output::json(&json!({ "file": path.to_string_lossy(), "revoked": revoked })),
+        Format::Table => revoked
+            .iter()
+            .try_for_each(|(serial, name)| output::line(format!("Revoked the certificate {serial} of {name}."))),
+    }
 }
 
 fn token(wanted: Token, dir: &Path, format: Format) -> anyhow::Result<()> {

@@ -12,6 +12,9 @@ use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
 
 pub const CERTIFICATE_DAYS: u16 = 730;
+pub const CRL: &str = "crl.pem";
+/// The folder with a copy of each certificate, by which it can be revoked later.
+pub const ISSUED: &str = "issued";
 const PLAN: &str = "plan.json";
 const TOKENS: &str = "admin-tokens";
 const DELEGATION_KEY: &str = "delegation-token.key";
@@ -33,6 +36,7 @@ impl SecurityFolder {
         new.write("users", &users_file::lines(&plan.user, &keys::for_all_mechanisms(&password)))?;
         let token = token_files::issue(&[new.path.join(TOKENS)], &plan.user, Role::Admin)?;
         let this = SecurityFolder { root: new.path, plan };
+        files::replace(&this.root.join(CRL), &this.revocation_lists()?)?;
         for node in &this.plan.nodes {
             this.write_node(node, &this.node_folder(node.id), days)?;
         }
@@ -95,9 +99,9 @@ impl SecurityFolder {
     ) -> anyhow::Result<String> {
         let authority = self.authority()?;
         let folder = NewFolder::create(out)?;
-        // A client with a password gets no certificate, because a certificate cannot be revoked.
         if matches!(login, ClientLogin::Certificate) {
             let Certified { certificate, key } = authority.client(name, days)?;
+            self.keep_copy(&authority, &certificate)?;
             folder.write("client.pem", &certificate)?;
             folder.write("client.key", &key)?;
             folder.write("keystore.pem", &(key + &certificate))?;
@@ -111,17 +115,32 @@ impl SecurityFolder {
 
     fn write_node(&self, node: &Node, out: &Path, days: u16) -> anyhow::Result<()> {
         ensure!(!node.hosts.is_empty(), "node {0} needs a host, such as {0}=kafka-{0}.example.org", node.id);
-        let Certified { certificate, key } = self.authority()?.node(node.id, &node.hosts, days)?;
+        let authority = self.authority()?;
+        let Certified { certificate, key } = authority.node(node.id, &node.hosts, days)?;
         let config = self.plan.node_config(node, &self.installed_folder(node.id), &self.delegation_key()?);
-        let mut texts = vec![("node.pem", certificate), ("node.key", key), ("highwater.toml", config)];
+        let mut texts = vec![("node.pem", certificate.clone()), ("node.key", key), ("highwater.toml", config)];
+        texts.push((CRL, self.revocation_lists()?));
         for shared in ["ca.pem", "users", TOKENS] {
             texts.push((shared, read_text(&self.root.join(shared))?));
         }
         let folder = NewFolder::create(out)?;
+        self.keep_copy(&authority, &certificate)?;
         texts.iter().try_for_each(|(name, text)| folder.write(name, text))
     }
 
-    fn authority(&self) -> anyhow::Result<Authority> {
+    fn keep_copy(&self, authority: &Authority, certificate: &str) -> anyhow::Result<()> {
+        let (issued, copies) = (authority.recognize(certificate)?, self.root.join(ISSUED));
+        disk::private::create_folder(&copies).with_context(|| format!("cannot create {}", copies.display()))?;
+        files::replace(&copies.join(format!("{}-{}.pem", issued.name, issued.serial())), certificate)
+    }
+
+    /// Returns the text of `crl.pem`, or an empty list if the folder has none yet.
+    pub fn revocation_lists(&self) -> anyhow::Result<String> {
+        let path = self.root.join(CRL);
+        if disk::exists(&path) { read_text(&path) } else { self.authority()?.revoke("", &[]) }
+    }
+
+    pub(super) fn authority(&self) -> anyhow::Result<Authority> {
         let (certificate, key) = (read_text(&self.root.join("ca.pem"))?, read_text(&self.root.join("ca.key"))?);
         Authority::load(Certified { certificate, key }).with_context(|| self.root.display().to_string())
     }

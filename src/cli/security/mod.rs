@@ -4,6 +4,7 @@
 //! args ─→ folder ─┬→ authority: the CA and its certificates
 //!                 ├→ plan: the nodes, their addresses and their configuration
 //!                 ├→ client_files: settings for librdkafka, Java, Python and this command
+//!                 ├→ revocation: the list of revoked certificates
 //!                 └→ token_files: the hashes of admin tokens
 //! ```
 
@@ -13,5 +14,6 @@ pub mod client_files;
 pub mod files;
 pub mod folder;
 pub mod plan;
+mod revocation;
 pub mod secret;
 mod token_files;

@@ -65,10 +65,11 @@ impl Node {
     }
 
     /// Returns the sections for TLS and the listeners. `folder` holds the node's files.
-    pub fn network_sections(&self, folder: &Path) -> String {
+    pub fn network_sections(&self, folder: &Path, has_crl: bool) -> String {
+        let crl = if has_crl { format!("crl = {}\n", quoted(folder.join("crl.pem").display())) } else { String::new() };
         let [certificate, key, ca] = ["node.pem", "node.key", "ca.pem"].map(|name| quoted(folder.join(name).display()));
         let mut text = format!(
-            "\n[tls]\ncertificate = {certificate}\nkey = {key}\nca = {ca}\n\
+            "\n[tls]\ncertificate = {certificate}\nkey = {key}\nca = {ca}\n{crl}\
              between_nodes = \"require\"\nnode_names = [\"*.{NODE_DOMAIN}\"]\n"
         );
         for (name, port, security) in [
@@ -133,7 +134,7 @@ impl Plan {
             quoted(self.data_dir.join(format!("node-{}", node.id)).display()),
             if is_controller { ", \"controller\"" } else { "" },
             addresses.collect::<Vec<_>>().join(", "),
-            node.network_sections(folder),
+            node.network_sections(folder, true),
         );
         for (name, value) in self.broker_configs(folder, delegation_key) {
             text += &format!("{} = {}\n", quoted(name), quoted(value));

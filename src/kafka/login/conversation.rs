@@ -7,6 +7,7 @@ use crate::kafka::names::text;
 use crate::kafka::outcome::{CloseReason, Outcome};
 use crate::kafka::reply::Reply;
 use crate::kafka::versions::{self, SASL_HANDSHAKE};
+use crate::metadata::image::config_layers::ConfigLayers;
 use crate::platform::clock;
 use crate::security::identity::Identity;
 use crate::security::sasl::counts;
@@ -82,6 +83,10 @@ impl Conversation {
                 let lifetime_ms = lifetime_ms.filter(|_| version >= 1).unwrap_or(0);
                 Outcome::reply(header, &response.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime_ms))
             }
+            // SASL_AUTHENTICATION_FAILED ends a Java client. After a closed connection it tries again.
+            Err(failure) if matches!(&failure, LoginFailure::Refused { refusal, .. } if refusal.is_temporary()) => {
+                Outcome::Close(failure.into())
+            }
             Err(failure) => {
                 let message = match &failure {
                     LoginFailure::Refused { refusal, .. } => format!("Authentication failed: {}", refusal.for_client()),
@@ -101,10 +106,9 @@ impl Conversation {
     }
 
     fn handshake(&mut self, header: &Header, request: &SaslHandshakeRequest) -> Outcome {
-        let offered = match &self.login {
-            Some(login) => std::slice::from_ref(&login.mechanism),
-            None => &self.services.logins.mechanisms,
-        };
+        let (image, node) = (self.services.quorum.image(), &self.services.config);
+        let mut offered = self.services.logins.offered(&ConfigLayers::new(&image.configs, &node.kafka, node.node_id));
+        offered.retain(|mechanism| self.login.as_ref().is_none_or(|login| login.mechanism == *mechanism));
         let names = offered.iter().map(|mechanism| text(mechanism.name()));
         let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
         let failure = match Mechanism::parse(&request.mechanism).filter(|wanted| offered.contains(wanted)) {

@@ -3,7 +3,7 @@
 use super::error::HandshakeError;
 use super::pending::PendingHandshakes;
 use super::read_ahead::ReadAhead;
-use super::stream::{PeerCheck, Stream};
+use super::stream::{PeerCheck, Recheck, Stream};
 use crate::platform::log_limit::LogLimit;
 use crate::platform::network::{self, TcpStream};
 use rustls::ServerConfig;
@@ -31,6 +31,7 @@ pub struct AcceptorSettings {
     /// Returns the config with the present certificates.
     pub config: Box<dyn Fn() -> Arc<ServerConfig> + Send + Sync>,
     pub check: Option<PeerCheck>,
+    pub recheck: Option<Recheck>,
     pub plaintext: Plaintext,
     pub handshake_timeout: Duration,
     /// Counts the refused connections.
@@ -89,7 +90,7 @@ impl TlsPort {
         }
         let accepting = TlsAcceptor::from((settings.config)()).accept(ReadAhead::new(socket)).into_fallible();
         let stream = match timeout_at(deadline, accepting).await {
-            Ok(Ok(tls)) => Stream::encrypted(tls.into(), peer),
+            Ok(Ok(tls)) => Stream::encrypted(tls.into(), peer, settings.recheck.clone()),
             Ok(Err((error, socket))) => {
                 linger(socket).await;
                 return Err(HandshakeError::Failed(error));

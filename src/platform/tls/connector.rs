@@ -4,7 +4,9 @@ use super::crypto::{self, Algorithms};
 use super::error::{TlsError, explain_io};
 use super::pem::PemFile;
 use super::read_ahead::ReadAhead;
-use super::stream::{PeerCheck, Stream};
+use super::stream::{PeerCheck, Recheck, Stream};
+use super::trust::{Signers, Trust};
+use super::verifier::client_config;
 use crate::platform::network;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -20,20 +22,28 @@ pub struct Connector {
     /// Returns the config with the present certificates.
     config: Option<Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>>,
     check: Option<PeerCheck>,
+    recheck: Option<Recheck>,
     /// The protocol that is named in the handshake (ALPN).
     protocol: Option<&'static [u8]>,
 }
 
 impl Connector {
     pub fn tls(config: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static, check: Option<PeerCheck>) -> Connector {
-        Connector { config: Some(Arc::new(config)), check, protocol: None }
+        Connector { config: Some(Arc::new(config)), check, recheck: None, protocol: None }
+    }
+
+    pub fn with_recheck(self, recheck: Option<Recheck>) -> Connector {
+        Connector { recheck, ..self }
     }
 
     /// Returns a TLS connector that trusts `ca`, or else the system's CAs. `pair` names its own certificate and key.
     pub fn from_files(ca: Option<&Path>, pair: Option<(&Path, &Path)>) -> Result<Connector, TlsError> {
-        let roots = ca.map_or_else(crypto::system_roots, |path| crypto::roots(&PemFile::read(path)?))?;
+        let trust = match ca {
+            Some(path) => Trust::of(&[PemFile::read(path)?], Signers::All, Arc::default())?,
+            None => Trust::of_system(Arc::default())?,
+        };
         let own = pair.map(|(chain, key)| crypto::certified_key(&PemFile::read(chain)?, &PemFile::read(key)?));
-        let config = Arc::new(Algorithms::default().client(own.transpose()?, Arc::new(roots))?);
+        let config = Arc::new(client_config(&Algorithms::default(), own.transpose()?, Arc::new(trust))?);
         Ok(Connector::tls(move || config.clone(), None))
     }
 
@@ -55,7 +65,7 @@ impl Connector {
         let connecting = Box::pin(connector.with_alpn(protocols).connect(name, ReadAhead::new(socket)));
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no TLS handshake within {timeout:?}"));
         let tls = tokio::time::timeout(timeout, connecting).await.map_err(late)?.map_err(handshake_failure)?;
-        let stream = Stream::encrypted(tls.into(), peer);
+        let stream = Stream::encrypted(tls.into(), peer, self.recheck.clone());
         if let Some(check) = &self.check {
             check(&stream.peer()).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
         }

@@ -1,8 +1,9 @@
 //! Errors of TLS files, settings and handshakes. Each message says what to do.
 
-use rustls::{AlertDescription, CertificateError};
+use rustls::{AlertDescription, CertificateError, OtherError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The reasons for which TLS cannot be set up.
@@ -34,7 +35,8 @@ pub enum FileProblem {
     Pkcs12,
     #[error(
         "is in the binary DER format, and Highwater reads PEM; convert a certificate with `openssl x509 -inform DER \
-         -in FILE -out new.pem`, and a key with `openssl pkey -inform DER -in FILE -out new.key`"
+         -in FILE -out new.pem`, a key with `openssl pkey -inform DER -in FILE -out new.key`, and a \
+         revocation list with `openssl crl -inform DER -in FILE -out crl.pem`"
     )]
     Der,
     #[error(
@@ -46,6 +48,10 @@ pub enum FileProblem {
     Damaged,
     #[error("holds no certificate: it needs a section that begins with -----BEGIN CERTIFICATE-----")]
     NoCertificate,
+    #[error("holds no revocation list: it needs a section that begins with -----BEGIN X509 CRL-----")]
+    NoRevocationList,
+    #[error("holds an indirect revocation list; use the list that each CA publishes itself")]
+    IndirectList,
     #[error("holds no private key in PEM format; name the file with the certificate's key")]
     NoKey,
     #[error("holds a key that cannot be used; use RSA with 2048 to 8192 bits, ECDSA on a NIST curve, or Ed25519")]
@@ -80,6 +86,11 @@ pub enum HandshakeError {
     Refused(String),
 }
 
+/// Returns the error for a certificate that is refused for a reason that rustls has no name for.
+pub(super) fn refusal(reason: impl Into<String>) -> rustls::Error {
+    CertificateError::Other(OtherError(Arc::new(io::Error::other(reason.into())))).into()
+}
+
 /// Describes an error of a TLS connection.
 pub fn explain_io(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -94,12 +105,13 @@ pub fn explain(error: &rustls::Error) -> String {
     use rustls::Error::*;
     let advice = match error {
         NoCertificatesPresented => "this port requires a client certificate",
-        InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+        InvalidCertificate(CertificateError::BadSignature) => {
+            "no trusted CA signed the certificate, or an RSA key in its chain has fewer than 2048 bits"
+        }
+        InvalidCertificate(CertificateError::UnknownIssuer) => {
             "no trusted CA signed the certificate: check the CA file, and that intermediate certificates are included"
         }
-        InvalidCertificate(CertificateError::Other(_)) => {
-            "the certificate must be of X.509 version 3, and must not be that of a CA"
-        }
+        InvalidCertificate(CertificateError::Other(reason)) => return format!("invalid certificate: {reason}"),
         InvalidMessage(_) => "the peer does not seem to speak TLS",
         AlertReceived(Alert::CertificateRequired) => "the peer requires a client certificate",
         AlertReceived(Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown | Alert::DecryptError) => {

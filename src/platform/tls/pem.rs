@@ -2,7 +2,7 @@
 
 use super::error::{FileProblem, TlsError};
 use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -47,8 +47,17 @@ impl PemFile {
 
     /// Returns the certificates in the order of the file: at least one.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-        match CertificateDer::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<_>, _>>() {
-            Ok(found) if found.is_empty() => Err(FileProblem::NoCertificate.at(&self.path)),
+        self.sections(FileProblem::NoCertificate)
+    }
+
+    /// Returns the revocation lists: at least one, so that a file that is being copied revokes no less than before.
+    pub fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+        self.sections(FileProblem::NoRevocationList)
+    }
+
+    fn sections<T: PemObject>(&self, if_none: FileProblem) -> Result<Vec<T>, TlsError> {
+        match T::pem_slice_iter(self.text.as_bytes()).collect::<Result<Vec<_>, _>>() {
+            Ok(found) if found.is_empty() => Err(if_none.at(&self.path)),
             Ok(found) => Ok(found),
             Err(_) => Err(FileProblem::Damaged.at(&self.path)),
         }

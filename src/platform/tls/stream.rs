@@ -9,6 +9,7 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
@@ -20,6 +21,7 @@ const UNSENT_BYTES_MAX: usize = 256 << 10;
 pub struct Stream {
     transport: Transport,
     peer: Peer,
+    recheck: Option<Recheck>,
 }
 
 enum Transport {
@@ -38,19 +40,48 @@ pub struct Peer {
 /// A further condition for peers whose certificate a trusted CA has signed. The error is the reason for a refusal.
 pub type PeerCheck = Arc<dyn Fn(&Peer) -> Result<(), String> + Send + Sync>;
 
-impl Stream {
-    pub(super) fn plain(socket: TcpStream, address: SocketAddr) -> Stream {
-        Stream { transport: Transport::Plain(socket), peer: Peer { address, certificates: Arc::default() } }
+/// Repeats a check of an open connection's peer after the TLS files have changed.
+#[derive(Clone)]
+pub struct Recheck {
+    /// Rises after each change of the files.
+    reloads: Arc<AtomicU64>,
+    /// The value of `reloads` before the last check that passed.
+    checked_at: u64,
+    check: PeerCheck,
+}
+
+impl Recheck {
+    pub fn new(reloads: Arc<AtomicU64>, check: PeerCheck) -> Recheck {
+        Recheck { reloads, checked_at: 0, check }
     }
 
-    pub(super) fn encrypted(mut tls: TlsStream<ReadAhead>, address: SocketAddr) -> Stream {
+    fn run(&mut self, peer: &Peer) -> io::Result<()> {
+        let reloads = self.reloads.load(Ordering::Acquire);
+        if reloads != self.checked_at {
+            (self.check)(peer).map_err(|reason| io::Error::new(io::ErrorKind::PermissionDenied, reason))?;
+            self.checked_at = reloads;
+        }
+        Ok(())
+    }
+}
+
+impl Stream {
+    pub(super) fn plain(socket: TcpStream, address: SocketAddr) -> Stream {
+        Stream {
+            transport: Transport::Plain(socket),
+            peer: Peer { address, certificates: Arc::default() },
+            recheck: None,
+        }
+    }
+
+    pub(super) fn encrypted(mut tls: TlsStream<ReadAhead>, address: SocketAddr, recheck: Option<Recheck>) -> Stream {
         tls.get_mut().0.enable();
         match &mut tls {
             TlsStream::Client(tls) => tls.get_mut().1.set_buffer_limit(Some(UNSENT_BYTES_MAX)),
             TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(Some(UNSENT_BYTES_MAX)),
         }
         let peer = Peer { address, certificates: tls.get_ref().1.peer_certificates().unwrap_or_default().into() };
-        Stream { transport: Transport::Tls(Box::new(Encrypted { tls, failure: None })), peer }
+        Stream { transport: Transport::Tls(Box::new(Encrypted { tls, failure: None })), peer, recheck }
     }
 
     pub fn peer(&self) -> Peer {
@@ -73,6 +104,9 @@ impl fmt::Debug for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if let Stream { recheck: Some(recheck), peer, .. } = &mut *self {
+            recheck.run(peer)?;
+        }
         match &mut self.transport {
             Transport::Plain(socket) => Pin::new(socket).poll_read(cx, into),
             Transport::Tls(encrypted) => encrypted.poll_read(cx, into),

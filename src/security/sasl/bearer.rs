@@ -5,6 +5,7 @@ use super::jwks::{self, IssuerKeys};
 use super::{keys, scram};
 use crate::config::broker::BrokerConfigs;
 use crate::config::definition::{ConfigError, items};
+use crate::platform::clock;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{DecodingKey, Validation};
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
@@ -69,7 +70,7 @@ impl BearerRules {
         if header.crit.is_some() {
             return Err(InvalidBearer("its header has critical extensions"));
         }
-        let keys = self.keys.candidates(&header).await;
+        let keys = self.keys.candidates(&header).await?;
         // The library refuses a list that mixes families of algorithms.
         let validation = Validation { algorithms: vec![header.alg], ..self.validation.clone() };
         Ok(UnverifiedToken { message, keys, validation, user_claim: self.user_claim.clone() })
@@ -77,16 +78,22 @@ impl BearerRules {
 }
 
 impl UnverifiedToken {
-    /// Returns the user, and the time in milliseconds until which the token is accepted.
+    /// Returns the user, and the time in milliseconds at which its session ends.
     pub fn verify(self) -> Result<(String, i64), Refusal> {
         let claims = self.verified_claims()?;
+        // The library accepts a list of issuers, and would let one of them speak for the others.
+        if !claims["iss"].is_string() {
+            return Err(InvalidBearer("its claim iss is not a single text"));
+        }
         let user = claims[&self.user_claim].as_str().filter(|user| keys::check_user_name(user).is_ok());
         let user = user.ok_or(InvalidBearer("it names no user; see sasl.oauthbearer.sub.claim.name"))?;
         if self.message.acts_as.is_some_and(|other| scram::unescape(&other).as_deref() != Some(user)) {
             return Err(Refusal::OtherAuthorizationId);
         }
-        let expiry_seconds = claims["exp"].as_f64().unwrap_or(0.0) + self.validation.leeway as f64;
-        Ok((user.into(), (expiry_seconds * 1_000.0) as i64))
+        let expiry_ms = (claims["exp"].as_f64().unwrap_or(0.0) * 1_000.0) as i64;
+        // A token that passed only thanks to the allowed clock skew would otherwise get a session of no length.
+        let skew_ms = if expiry_ms <= clock::wall_ms() { self.validation.leeway as i64 * 1_000 } else { 0 };
+        Ok((user.into(), expiry_ms + skew_ms))
     }
 
     fn verified_claims(&self) -> Result<Value, Refusal> {

@@ -19,11 +19,20 @@ pub enum Refusal {
     OtherAuthorizationId,
     #[error("a connection must keep its user and its kind of credentials when it logs in again")]
     OtherIdentity,
+    #[error(
+        "the token's key is unknown, and the issuer's keys cannot be read; check sasl.oauthbearer.jwks.endpoint.url"
+    )]
+    IssuerUnavailable,
     #[error("the node is stopping")]
     Stopping,
 }
 
 impl Refusal {
+    /// Whether the fault is the broker's, so that the same credentials may succeed later.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Refusal::IssuerUnavailable | Refusal::Stopping)
+    }
+
     /// Returns the reason that the client may learn. It does not tell whether a user exists.
     pub fn for_client(&self) -> String {
         match self {

@@ -1,16 +1,15 @@
 //! Keeps the public keys of the issuer of bearer tokens up to date (a JSON Web Key Set, RFC 7517).
 
 use super::counts;
+use super::error::Refusal;
+use super::key_set::{self, PublicKey};
 use crate::config::broker::BrokerConfigs;
 use crate::config::definition::ConfigError;
-use crate::platform::{disk, http};
-use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
-use serde::Deserialize;
-use serde_json::Value;
+use crate::platform::{clock, disk, http};
+use jsonwebtoken::{DecodingKey, Header};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -18,21 +17,26 @@ pub const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// The most keys against which one token is checked. Several keys fit a token that names none.
 const CANDIDATES_MAX: usize = 8;
+/// The most skipped keys of one set that get a line in the log.
+const SKIPPED_LINES_MAX: usize = 100;
 /// How long a download may take, and how long a login waits for new keys.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest pause between reads that logins cause. Anybody can present a token with an unknown key id.
 const READ_PAUSE: Duration = Duration::from_secs(2);
+/// How often a file is read.
+const FILE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The issuer's keys. A task refreshes them until this is dropped.
 pub struct IssuerKeys {
-    keys: watch::Receiver<Vec<PublicKey>>,
+    known: watch::Receiver<KnownKeys>,
     refresh: mpsc::Sender<()>,
 }
 
-struct PublicKey {
-    id: Option<String>,
-    algorithm: Option<Algorithm>,
-    key: DecodingKey,
+#[derive(Default)]
+struct KnownKeys {
+    keys: Vec<PublicKey>,
+    /// When the last read began; `None` if it failed.
+    read_at: Option<Instant>,
 }
 
 impl IssuerKeys {
@@ -41,74 +45,119 @@ impl IssuerKeys {
     pub async fn open(configs: &BrokerConfigs) -> Result<IssuerKeys, ConfigError> {
         let url = configs.text(URL);
         check_url(url)?;
+        let (publisher, known) = watch::channel(KnownKeys::default());
+        let mut reader = Reader { url: url.into(), document: None, publisher };
+        let first = reader.refresh().await;
         let unusable = |reason: String| ConfigError(format!("cannot use {URL} {url}: {reason}"));
-        let first = read(url.into()).await;
         match (file_path(url), &first) {
             (Some(_), Err(error)) => return Err(unusable(error.to_string())),
-            (Some(_), Ok(keys)) if keys.is_empty() => {
+            (Some(_), Ok(())) if known.borrow().keys.is_empty() => {
                 return Err(unusable("it has no public key for signatures".into()));
             }
             _ => {}
         }
-        let (publisher, keys) = watch::channel(Vec::new());
         let (refresh, requests) = mpsc::channel(1);
-        tokio::spawn(keep_fresh(configs.clone(), first, publisher, requests));
-        Ok(IssuerKeys { keys, refresh })
+        tokio::spawn(reader.keep_fresh(configs.clone(), first, requests));
+        Ok(IssuerKeys { known, refresh })
     }
 
-    /// Returns the keys that may have signed a token. If its key id is unknown, the issuer may have a new key, so this
-    /// waits for a refresh.
-    pub async fn candidates(&self, header: &Header) -> Vec<DecodingKey> {
-        let mut keys = self.keys.clone();
+    /// Returns the keys that may have signed a token. If its key id is unknown, the issuer may have a new key. Only a
+    /// read that began after this call can then prove the token wrong, so this waits for one.
+    pub async fn candidates(&self, header: &Header) -> Result<Vec<DecodingKey>, Refusal> {
+        let (mut known, asked_at) = (self.known.clone(), clock::now());
         let is_named = |key: &PublicKey| header.kid.is_none() || key.id == header.kid;
-        let is_known = keys.borrow_and_update().iter().any(is_named);
-        if !is_known {
-            // A full queue means that a refresh is due already. After a timeout the old keys decide.
+        let is_decided =
+            |known: &KnownKeys| known.keys.iter().any(is_named) || known.read_at.is_some_and(|at| at >= asked_at);
+        if !is_decided(&known.borrow()) {
+            // A full queue means that a refresh is due already.
             let _ = self.refresh.try_send(());
-            let _ = timeout(READ_TIMEOUT, keys.changed()).await;
+            let _ = timeout(READ_TIMEOUT, known.wait_for(|known| is_decided(known) || known.read_at.is_none())).await;
+        }
+        let known = known.borrow();
+        if !is_decided(&known) {
+            return Err(Refusal::IssuerUnavailable);
         }
         let fits = |key: &&PublicKey| {
             is_named(key)
                 && key.key.family() == header.alg.family()
                 && key.algorithm.is_none_or(|only| only == header.alg)
         };
-        keys.borrow().iter().filter(fits).take(CANDIDATES_MAX).map(|key| key.key.clone()).collect()
+        Ok(known.keys.iter().filter(fits).take(CANDIDATES_MAX).map(|key| key.key.clone()).collect())
     }
 }
 
-async fn keep_fresh(
-    configs: BrokerConfigs,
-    mut outcome: io::Result<Vec<PublicKey>>,
-    publisher: watch::Sender<Vec<PublicKey>>,
-    mut requests: mpsc::Receiver<()>,
-) {
-    let millis = |name| Duration::from_millis(configs.int(name).unsigned_abs());
-    let interval = millis("sasl.oauthbearer.jwks.endpoint.refresh.ms");
-    let backoff_first = millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
-    let backoff_max = millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
-    let (url, mut backoff) = (configs.text(URL), backoff_first);
-    loop {
-        match outcome {
-            Ok(keys) => {
-                if keys.is_empty() {
-                    tracing::warn!(url, "the issuer has no public key for signatures; all bearer tokens are refused");
+struct Reader {
+    url: String,
+    /// The document from which the published keys come.
+    document: Option<Vec<u8>>,
+    publisher: watch::Sender<KnownKeys>,
+}
+
+impl Reader {
+    async fn keep_fresh(
+        mut self,
+        configs: BrokerConfigs,
+        mut outcome: io::Result<()>,
+        mut requests: mpsc::Receiver<()>,
+    ) {
+        let is_file = file_path(&self.url).is_some();
+        let pause_max = if is_file { FILE_INTERVAL } else { Duration::MAX };
+        let pause = |name| Duration::from_millis(configs.int(name).unsigned_abs()).min(pause_max);
+        let interval = pause("sasl.oauthbearer.jwks.endpoint.refresh.ms");
+        let backoff_first = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
+        let backoff_max = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
+        let (mut backoff, mut reported) = (backoff_first, None);
+        loop {
+            match outcome.map_err(|error| error.to_string()) {
+                Ok(()) => {
+                    (backoff, reported) = (backoff_first, None);
+                    sleep(READ_PAUSE.min(interval)).await;
+                    let _ = timeout(interval.saturating_sub(READ_PAUSE), requests.recv()).await;
                 }
-                publisher.send_replace(keys);
-                backoff = backoff_first;
-                sleep(READ_PAUSE.min(interval)).await;
-                let _ = timeout(interval.saturating_sub(READ_PAUSE), requests.recv()).await;
+                Err(error) => {
+                    counts::JWKS_FAILURES.increment();
+                    if !is_file || reported.as_ref() != Some(&error) {
+                        let url = &self.url;
+                        tracing::warn!(
+                            url,
+                            error,
+                            "cannot read the issuer's keys; keeping the known ones and trying again"
+                        );
+                    }
+                    reported = Some(error);
+                    sleep(backoff.min(backoff_max)).await;
+                    backoff = backoff.saturating_mul(2);
+                }
             }
-            Err(error) => {
-                counts::JWKS_FAILURES.increment();
-                tracing::warn!(url, %error, "cannot read the issuer's keys; keeping the known ones and trying again");
-                sleep(backoff.min(backoff_max)).await;
-                backoff = backoff.saturating_mul(2);
+            if self.publisher.is_closed() {
+                return;
             }
+            outcome = self.refresh().await;
         }
-        if publisher.is_closed() {
-            return;
+    }
+
+    /// Reads the keys and publishes the outcome. After a failure the known keys stay.
+    async fn refresh(&mut self) -> io::Result<()> {
+        let began = clock::now();
+        let outcome = read(self.url.clone()).await.and_then(|document| self.publish(document));
+        self.publisher.send_modify(|known| known.read_at = outcome.is_ok().then_some(began));
+        outcome
+    }
+
+    fn publish(&mut self, document: Vec<u8>) -> io::Result<()> {
+        if self.document.as_ref() == Some(&document) {
+            return Ok(());
         }
-        outcome = read(url.into()).await;
+        let (set, url) = (key_set::parse(&document)?, &self.url);
+        for (key_id, reason) in set.skipped.iter().take(SKIPPED_LINES_MAX) {
+            tracing::warn!(url, key_id, reason, "skipping a key of the issuer");
+        }
+        if set.keys.is_empty() {
+            tracing::warn!(url, "the issuer has no public key for signatures; all bearer tokens are refused");
+        }
+        self.publisher.send_modify(|known| known.keys = set.keys);
+        self.document = Some(document);
+        Ok(())
     }
 }
 
@@ -130,51 +179,11 @@ fn file_path(url: &str) -> Option<&Path> {
     url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")).map(Path::new)
 }
 
-async fn read(url: String) -> io::Result<Vec<PublicKey>> {
+async fn read(url: String) -> io::Result<Vec<u8>> {
     let work = move || match file_path(&url) {
         Some(path) if disk::len(path)? > DOCUMENT_BYTES_MAX => Err(io::ErrorKind::FileTooLarge.into()),
-        Some(path) => parse(&disk::read_file(path)?.ok_or(io::ErrorKind::NotFound)?),
-        None => parse(&http::get(&url, DOCUMENT_BYTES_MAX, READ_TIMEOUT)?),
+        Some(path) => disk::read_file(path)?.ok_or_else(|| io::ErrorKind::NotFound.into()),
+        None => http::get(&url, DOCUMENT_BYTES_MAX, READ_TIMEOUT),
     };
     tokio::task::spawn_blocking(work).await?
-}
-
-/// Returns the public keys for signatures. Issuers publish other keys in the same set; those are left out.
-fn parse(document: &[u8]) -> io::Result<Vec<PublicKey>> {
-    #[derive(Deserialize)]
-    struct KeySet {
-        keys: Vec<Value>,
-    }
-    let set: KeySet = serde_json::from_slice(document)
-        .map_err(|error| io::Error::other(format!("it is not a JSON Web Key Set: {error}")))?;
-    Ok(set.keys.iter().filter_map(public_key).collect())
-}
-
-fn public_key(entry: &Value) -> Option<PublicKey> {
-    let is_for_signatures = entry["use"].as_str().is_none_or(|purpose| purpose == "sig")
-        && entry["key_ops"].as_array().is_none_or(|all| all.iter().any(|operation| operation == "verify"));
-    let algorithm = entry["alg"].as_str().map(str::parse).transpose().ok()?;
-    let jwk = Jwk::deserialize(entry).ok()?;
-    let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
-    is_for_signatures.then_some(PublicKey { id: jwk.common.key_id, algorithm, key })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_public_keys_for_signatures_are_kept() {
-        let document = br#"{"keys": [
-            {"kid": "shared", "kty": "oct", "k": "AQAB"},
-            {"kid": "use", "kty": "RSA", "use": "enc", "n": "AQAB", "e": "AQAB"},
-            {"kid": "ops", "kty": "RSA", "key_ops": ["encrypt"], "n": "AQAB", "e": "AQAB"},
-            {"kid": "alg", "kty": "RSA", "alg": "RSA-OAEP", "n": "AQAB", "e": "AQAB"},
-            {"kid": "future", "kty": "AKP"}, 7,
-            {"kid": "good", "kty": "RSA", "use": "sig", "alg": "RS256", "n": "AQAB", "e": "AQAB"}
-        ]}"#;
-        let ids: Vec<_> = parse(document).unwrap().into_iter().filter_map(|key| key.id).collect();
-        assert_eq!(ids, ["good"]);
-        assert!(parse(b"<html>").is_err() && parse(b"{}").is_err());
-    }
 }

@@ -7,13 +7,16 @@ use super::users_file::{self, Users};
 use super::workers::Workers;
 use crate::config::definition::{ConfigError, items};
 use crate::config::node::NodeConfig;
+use crate::metadata::image::config_layers::ConfigLayers;
 use std::time::Duration;
 
+pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// Clients convert a session's lifetime to nanoseconds, and a much longer one would overflow there.
 const SESSION_MS_MAX: i64 = 365 * 24 * 3_600_000;
 
 pub struct Logins {
-    pub mechanisms: Vec<Mechanism>,
+    /// The mechanisms at the node's start.
+    pub(super) mechanisms: Vec<Mechanism>,
     pub timeout: Duration,
     pub failure_delay: Duration,
     pub bearer_request_bytes_max: usize,
@@ -30,7 +33,7 @@ impl Logins {
     pub async fn open(config: &NodeConfig) -> Result<Logins, ConfigError> {
         let configs = &config.kafka;
         let has_sasl = config.is_broker && config.kafka_listeners.iter().any(|listener| listener.protocol.has_sasl());
-        let mechanisms = if has_sasl { parse_mechanisms(configs.text("sasl.enabled.mechanisms"))? } else { Vec::new() };
+        let mechanisms = if has_sasl { parse_mechanisms(configs.text(MECHANISMS))? } else { Vec::new() };
         let has_bearer = mechanisms.contains(&Mechanism::OAuthBearer);
         let bearer = if has_bearer { Some(BearerRules::open(configs).await?) } else { None };
         let first_users = match configs.text("highwater.initial.users.file") {
@@ -53,6 +56,12 @@ impl Logins {
         })
     }
 
+    /// Returns the mechanisms of new connections. OAUTHBEARER needs the issuer's keys, which only a start can set up.
+    pub fn offered(&self, configs: &ConfigLayers<'_>) -> Vec<Mechanism> {
+        let is_usable = |mechanism: &Mechanism| *mechanism != Mechanism::OAuthBearer || self.bearer.is_some();
+        items(&configs.text(MECHANISMS)).filter_map(Mechanism::parse).filter(is_usable).collect()
+    }
+
     /// Returns how long a session lasts that begins now, if it has an end. It never outlasts its token.
     pub fn session_lifetime_ms(&self, token_expiry_ms: Option<i64>, now_ms: i64) -> Option<i64> {
         let token_ms = token_expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now_ms));
@@ -60,7 +69,7 @@ impl Logins {
     }
 }
 
-fn parse_mechanisms(list: &str) -> Result<Vec<Mechanism>, ConfigError> {
+pub fn parse_mechanisms(list: &str) -> Result<Vec<Mechanism>, ConfigError> {
     let mechanisms: Option<Vec<_>> = items(list).map(Mechanism::parse).collect();
     mechanisms.filter(|mechanisms| !mechanisms.is_empty()).ok_or_else(|| {
         let known = Mechanism::ALL.map(Mechanism::name).join(", ");

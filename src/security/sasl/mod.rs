@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a message ─→ exchange ─┬→ PLAIN, scram ─→ keys of a user, of a decoy, or of a delegation token (tokens)
-//!                        └→ bearer ─→ the issuer's keys (jwks)
+//!                        └→ bearer ─→ the issuer's keys (jwks, key_set)
 //! ```
 //!
 //! `logins` holds a node's settings. `upkeep` creates the first users and removes expired tokens. `client` is the other
@@ -15,6 +15,7 @@ mod decoy;
 pub mod error;
 pub mod exchange;
 mod jwks;
+mod key_set;
 pub mod keys;
 pub mod logins;
 pub mod mechanism;

@@ -13,8 +13,9 @@ pub struct ClientFirst {
     /// The user's name, or the id of a delegation token.
     pub name: String,
     pub is_token: bool,
-    /// The first two attributes, which the final message must repeat.
-    header: String,
+    /// The first two attributes, which the final message must repeat: with and without the authorization id. franz-go
+    /// leaves that out. This is safe, because the id equals the user's name, which the proof signs.
+    headers: [String; 2],
     /// The rest of the message, which the proof signs.
     bare: String,
     nonce: String,
@@ -44,7 +45,8 @@ impl ClientFirst {
         let nonce = value(attributes.next(), "r=").filter(|nonce| nonce.bytes().all(|byte| byte.is_ascii_graphic()));
         let nonce = nonce.ok_or(Malformed("the nonce is missing or not printable"))?.into();
         let is_token = attributes.any(|extension| extension.eq_ignore_ascii_case("tokenauth=true"));
-        Ok(ClientFirst { name, is_token, header: format!("{flag},{acts_as},"), bare: bare.into(), nonce })
+        let headers = [format!("{flag},{acts_as},"), format!("{flag},,")];
+        Ok(ClientFirst { name, is_token, headers, bare: bare.into(), nonce })
     }
 
     /// `server_nonce` must be random and new.
@@ -65,7 +67,8 @@ impl Challenge {
     ) -> Result<Option<String>, Refusal> {
         let (without_proof, proof) = text(message)?.rsplit_once(",p=").ok_or(Malformed("the proof is missing"))?;
         let mut attributes = without_proof.split(',');
-        if value(attributes.next(), "c=") != Some(&BASE64_STANDARD.encode(&self.client_first.header)) {
+        let binding = value(attributes.next(), "c=");
+        if !self.client_first.headers.iter().any(|header| binding == Some(&BASE64_STANDARD.encode(header))) {
             return Err(Malformed("the channel binding differs from the first message"));
         }
         if !value(attributes.next(), "r=").is_some_and(|nonce| self.is_own_nonce(nonce)) {

@@ -7,10 +7,12 @@ use crate::platform::tls::connector::server_name;
 use crate::platform::tls::crypto::{self, Algorithms};
 use crate::platform::tls::error::{FileProblem, TlsError, explain};
 use crate::platform::tls::pem::PemFile;
+use crate::platform::tls::revocations::Revocations;
+use crate::platform::tls::trust::{Signers, Trust, Usage};
+use crate::platform::tls::verifier::{check_name, client_config, server_config};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, ServerConfig};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use x509_parser::certificate::X509Certificate;
 pub struct PortSettings {
     pub name: String,
     pub files: TlsFiles,
+    pub crl: Option<PathBuf>,
     pub algorithms: Algorithms,
     pub client_auth: ClientAuth,
     /// The addresses under which peers dial the port.
@@ -45,6 +48,7 @@ pub struct Contents {
     key: PemFile,
     /// The port's own CA file comes first.
     cas: Vec<PemFile>,
+    crl: Option<PemFile>,
 }
 
 /// The checked certificates of a port.
@@ -52,8 +56,10 @@ pub struct Credentials {
     pub server: Arc<ServerConfig>,
     /// Dials the same port of other nodes.
     pub client: Arc<ClientConfig>,
+    own: Arc<CertifiedKey>,
     /// Trusts only the port's own CAs.
-    verifier: Arc<dyn ClientCertVerifier>,
+    pub trust: Arc<Trust>,
+    algorithms: Algorithms,
     /// When the certificate or one of its issuers expires, in seconds since 1970.
     pub expiry_seconds: i64,
 }
@@ -68,32 +74,36 @@ impl PortSettings {
             _ => None,
         };
         let cas = self.files.ca.iter().chain(node_ca).map(|path| PemFile::read(path)).collect::<Result<_, _>>()?;
-        Ok(Contents { certificate, key, cas })
+        Ok(Contents { certificate, key, cas, crl: self.crl.as_deref().map(PemFile::read).transpose()? })
     }
 
     pub fn credentials(&self, contents: &Contents) -> Result<Credentials, TlsError> {
         let unusable = |reason| FileProblem::Certificate(reason).at(&contents.certificate.path);
         let own = crypto::certified_key(&contents.certificate, &contents.key)?;
         let chain = own.cert.clone();
-        let (mut roots, mut known) = (RootCertStore::empty(), chain.clone());
+        let mut known = chain.clone();
         for ca in &contents.cas {
-            roots.extend(crypto::roots(ca)?.roots);
             known.extend(ca.certificates()?);
         }
         let expiry_seconds = check_dates(&known).map_err(unusable)?;
-        let roots = Arc::new(roots);
-        let own_roots = contents.cas.first().map_or_else(|| Ok(RootCertStore::empty()), crypto::roots)?;
-        let verifier = self.verifier(Arc::new(own_roots))?;
-        let mut server = self.algorithms.server(own.clone(), self.verifier(roots.clone())?)?;
-        let client = match self.purpose {
-            Purpose::Admin { .. } => {
-                server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-                let system = roots.is_empty().then(crypto::system_roots).and_then(Result::ok);
-                self.algorithms.client(None, system.map_or(roots, Arc::new))?
-            }
-            _ => self.algorithms.client(Some(own), roots)?,
+        let revocations = Arc::new(contents.crl.as_ref().map(Revocations::of).transpose()?.unwrap_or_default());
+        let trust_in = |cas, signers| Trust::of(cas, signers, revocations.clone()).map(Arc::new);
+        let signers = if matches!(self.purpose, Purpose::Nodes { .. }) { Signers::All } else { Signers::MarkedAsCa };
+        let trust = trust_in(contents.cas.get(..1).unwrap_or_default(), signers)?;
+        let algorithms = self.algorithms.clone();
+        let (server, client) = if let Purpose::Admin { .. } = self.purpose {
+            // The admin port's acceptor checks each peer again, as a node or against `trust`.
+            let all = trust_in(&contents.cas[..], Signers::All)?;
+            let mut server = serve(&algorithms, &own, &all, self.client_auth)?;
+            server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+            let system = contents.cas.is_empty().then(|| Trust::of_system(revocations.clone())).and_then(Result::ok);
+            (server, client_config(&algorithms, None, system.map_or(all, Arc::new))?)
+        } else {
+            let client = client_config(&algorithms, Some(own.clone()), trust.clone())?;
+            (serve(&algorithms, &own, &trust, self.client_auth)?, client)
         };
-        let credentials = Credentials { server: Arc::new(server), client: Arc::new(client), verifier, expiry_seconds };
+        let (server, client) = (Arc::new(server), Arc::new(client));
+        let credentials = Credentials { server, client, own, trust, algorithms, expiry_seconds };
         let hosts = self.advertised.iter().try_for_each(|address| check_host(&chain[0], address));
         if let Purpose::Nodes { names } = &self.purpose {
             let checked = credentials.verify(&chain).and_then(|()| node_names::check(names, &chain)).and(hosts);
@@ -103,16 +113,6 @@ impl PortSettings {
         }
         Ok(credentials)
     }
-
-    fn verifier(&self, roots: Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let builder = WebPkiClientVerifier::builder_with_provider(roots, self.algorithms.provider.clone());
-        let built = match self.client_auth {
-            ClientAuth::None => Ok(WebPkiClientVerifier::no_client_auth()),
-            ClientAuth::Requested => builder.allow_unauthenticated().build(),
-            ClientAuth::Required => builder.build(),
-        };
-        built.map_err(|error| TlsError::Setting { name: "tls.ca", reason: error.to_string() })
-    }
 }
 
 impl Credentials {
@@ -120,14 +120,29 @@ impl Credentials {
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
         let (own, issuers) = chain.split_first().ok_or("the peer showed no certificate")?;
         let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_ms().unsigned_abs()));
-        self.verifier.verify_client_cert(own, issuers, now).map(drop).map_err(|error| explain(&error))
+        let algorithms = self.algorithms.provider.signature_verification_algorithms.all;
+        self.trust.verify(own, issuers, Usage::Client, now, algorithms).map_err(|error| explain(&error))
     }
+
+    /// Returns the config of a Kafka listener whose broker configs have changed since the node's start.
+    pub fn server_with(&self, algorithms: Option<&Algorithms>, auth: ClientAuth) -> Result<ServerConfig, TlsError> {
+        serve(algorithms.unwrap_or(&self.algorithms), &self.own, &self.trust, auth)
+    }
+}
+
+fn serve(
+    algorithms: &Algorithms,
+    own: &Arc<CertifiedKey>,
+    trust: &Arc<Trust>,
+    client_auth: ClientAuth,
+) -> Result<ServerConfig, TlsError> {
+    let clients = (client_auth != ClientAuth::None).then(|| trust.clone());
+    server_config(algorithms, own.clone(), clients, client_auth == ClientAuth::Required)
 }
 
 fn check_host(certificate: &CertificateDer<'_>, address: &str) -> Result<(), String> {
     let name = server_name(address).map_err(|error| error.to_string())?;
-    ParsedCertificate::try_from(certificate)
-        .and_then(|parsed| rustls::client::verify_server_name(&parsed, &name))
+    check_name(certificate, &name)
         .map_err(|_| format!("the advertised host {} is not among its subject alternative names", name.to_str()))
 }
 

@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: turns the subject of a certificate into a user's name (KIP-371).
 
-use super::subject;
+use super::{java_pattern, subject};
 use crate::metadata::access::principal::Principal;
 use crate::platform::tls::error::TlsError;
 use crate::platform::tls::stream::Peer;
@@ -76,8 +76,9 @@ fn first_rule(text: &str) -> Result<(Rule, &str), String> {
         _ => return Err(malformed()),
     };
     // The pattern is compiled alone first, so that a stray bracket cannot reach out of the anchors.
-    let anchored = Regex::new(pattern).and_then(|_| Regex::new(&format!(r"\A(?:{pattern})\z")));
-    let pattern = anchored.map_err(|error| error.to_string())?;
+    let translated = java_pattern::translate(pattern);
+    let anchored = Regex::new(&translated).and_then(|_| Regex::new(&format!(r"\A(?:{translated})\z")));
+    let pattern = anchored.map_err(|error| format!("cannot use the pattern '{pattern}': {error}"))?;
     Ok((Rule::Replace { replacement: translate(replacement, &pattern)?, pattern, change_case }, rest))
 }
 

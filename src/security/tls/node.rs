@@ -1,6 +1,7 @@
 //! All TLS of one node: an acceptor for each port, and the connectors to other nodes.
 
-use super::credentials::{PortSettings, Purpose};
+use super::credentials::{Credentials, PortSettings, Purpose};
+use super::listener_configs::ListenerConfigs;
 use super::mapping::{MappingError, MappingRules};
 use super::reload::{Reload, WatchedCredentials};
 use super::{algorithms, node_names};
@@ -9,11 +10,11 @@ use crate::config::tls::{BetweenNodes, ClientAuth, SecurityProtocol, TlsConfig};
 use crate::platform::tls::acceptor::{Acceptor, AcceptorSettings, Plaintext};
 use crate::platform::tls::connector::Connector;
 use crate::platform::tls::error::TlsError;
-use crate::platform::tls::stream::{Peer, PeerCheck};
+use crate::platform::tls::stream::{Peer, PeerCheck, Recheck};
 use crate::security::identity::Identity;
 use crate::telemetry::metrics;
 use crate::telemetry::metrics_page::Page;
-use rustls::ClientConfig;
+use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,18 +33,19 @@ pub struct NodeTls {
     /// Present if `tls.node_names` is set, which TLS between nodes requires.
     nodes: Option<Arc<WatchedCredentials>>,
     handshake_failures: Arc<AtomicU64>,
-    reloads: AtomicU64,
+    reloads: Arc<AtomicU64>,
     reload_failures: AtomicU64,
 }
 
 impl NodeTls {
     /// Reads and checks the files of all ports.
     pub fn load(config: &NodeConfig) -> Result<NodeTls, TlsError> {
-        let (tls, algorithms) = (&config.tls, algorithms::allowed(&config.kafka)?);
+        let (tls, algorithms) = (&config.tls, algorithms::allowed(|name| config.kafka.text(name).into())?);
         let load = |listener: &ListenerConfig, purpose| {
             let settings = PortSettings {
                 name: listener.name.clone(),
                 files: listener.files.clone(),
+                crl: tls.crl.clone(),
                 algorithms: algorithms.clone(),
                 client_auth: listener.client_auth,
                 advertised: vec![listener.advertised.clone()],
@@ -56,6 +58,7 @@ impl NodeTls {
         let nodes = PortSettings {
             name: "cluster and replica".into(),
             files: tls.files.clone(),
+            crl: tls.crl.clone(),
             algorithms: algorithms.clone(),
             client_auth: ClientAuth::Required,
             advertised: node_ports.map(|listener| listener.advertised.clone()).collect(),
@@ -72,16 +75,16 @@ impl NodeTls {
             admin: load(&admin_port(config), Purpose::Admin { node_ca: tls.files.ca.clone() }).transpose()?,
             nodes: (!tls.node_names.is_empty()).then(|| WatchedCredentials::load(nodes)).transpose()?,
             handshake_failures: Arc::default(),
-            reloads: AtomicU64::new(0),
+            reloads: Arc::default(),
             reload_failures: AtomicU64::new(0),
         })
     }
 
     /// Returns the acceptor of the Kafka listener with this name.
-    pub fn client_acceptor(&self, listener: &str) -> Acceptor {
+    pub fn client_acceptor(&self, listener: &str, configs: ListenerConfigs) -> Acceptor {
         let credentials = self.listeners.iter().find(|credentials| credentials.settings.name == listener);
-        let advice = "set the client's security.protocol to SSL or SASL_SSL";
-        self.acceptor(listener, credentials, Plaintext::Refused { advice }, None)
+        let plaintext = Plaintext::Refused { advice: "set the client's security.protocol to SSL or SASL_SSL" };
+        self.acceptor(listener, credentials, plaintext, None, move |credentials| configs.server(credentials))
     }
 
     /// Returns the acceptor of the admin port. If that has a CA of its own, `tls.ca` admits only nodes there.
@@ -95,7 +98,7 @@ impl NodeTls {
             }
             _ => Ok(()),
         });
-        self.acceptor("admin", self.admin.as_ref(), plaintext, Some(check))
+        self.acceptor("admin", self.admin.as_ref(), plaintext, Some(check), |credentials| credentials.server.clone())
     }
 
     /// Returns an acceptor for the cluster port or the replica listener.
@@ -105,13 +108,18 @@ impl NodeTls {
             BetweenNodes::Accept | BetweenNodes::Use => Plaintext::Served,
             BetweenNodes::Require => Plaintext::Refused { advice: "a node needs tls.between_nodes = use or require" },
         };
-        self.acceptor(listener, self.nodes.as_ref(), plaintext, Some(self.node_check()))
+        self.acceptor(listener, self.nodes.as_ref(), plaintext, Some(self.node_check()), |credentials| {
+            credentials.server.clone()
+        })
     }
 
     /// Returns the connector to the cluster ports and replica listeners of other nodes.
     pub fn node_connector(&self) -> Connector {
         match self.nodes.clone().filter(|_| self.config.between_nodes >= BetweenNodes::Use) {
-            Some(nodes) => Connector::tls(move || nodes.current().client.clone(), Some(self.node_check())),
+            Some(nodes) => {
+                let recheck = self.recheck(&nodes);
+                Connector::tls(move || nodes.current().client.clone(), Some(self.node_check())).with_recheck(recheck)
+            }
             None => Connector::default(),
         }
     }
@@ -120,7 +128,7 @@ impl NodeTls {
     pub fn admin_connector(&self) -> Connector {
         let uses_tls = self.admin_requires_tls || self.config.between_nodes >= BetweenNodes::Use;
         let Some(admin) = self.admin.clone().filter(|_| uses_tls) else { return Connector::default() };
-        let nodes = self.nodes.clone();
+        let (nodes, recheck) = (self.nodes.clone(), self.recheck(&admin));
         let config = move || {
             let mut config = ClientConfig::clone(&admin.current().client);
             if let Some(nodes) = &nodes {
@@ -128,7 +136,7 @@ impl NodeTls {
             }
             Arc::new(config)
         };
-        Connector::tls(config, None)
+        Connector::tls(config, None).with_recheck(recheck)
     }
 
     /// Tells whether a peer of any port is a node. Its chain is verified again, because that port may trust other CAs.
@@ -168,10 +176,10 @@ impl NodeTls {
         for credentials in self.all() {
             let counter = match credentials.reload() {
                 Reload::Unchanged => continue,
-                Reload::Done => &self.reloads,
+                Reload::Done => &*self.reloads,
                 Reload::Failed => &self.reload_failures,
             };
-            counter.fetch_add(1, Ordering::Relaxed);
+            counter.fetch_add(1, Ordering::Release);
         }
     }
 
@@ -184,17 +192,26 @@ impl NodeTls {
         Arc::new(move |peer| node_names::check(&names, &peer.certificates))
     }
 
+    /// Returns the check that ends the open connections of a revoked certificate.
+    fn recheck(&self, credentials: &Arc<WatchedCredentials>) -> Option<Recheck> {
+        let credentials = credentials.clone();
+        let check: PeerCheck = Arc::new(move |peer| credentials.current().trust.revocations.check(&peer.certificates));
+        self.config.crl.is_some().then(|| Recheck::new(self.reloads.clone(), check))
+    }
+
     fn acceptor(
         &self,
         listener: &str,
         credentials: Option<&Arc<WatchedCredentials>>,
         plaintext: Plaintext,
         check: Option<PeerCheck>,
+        server: impl Fn(&Credentials) -> Arc<ServerConfig> + Send + Sync + 'static,
     ) -> Acceptor {
         let Some(credentials) = credentials.cloned() else { return Acceptor::default() };
         Acceptor::tls(AcceptorSettings {
             listener: listener.to_string(),
-            config: Box::new(move || credentials.current().server.clone()),
+            recheck: self.recheck(&credentials),
+            config: Box::new(move || server(&credentials.current())),
             check,
             plaintext,
             handshake_timeout: self.handshake_timeout,

@@ -3,6 +3,11 @@
 use super::steps::*;
 use crate::security::fixture::*;
 use crate::support::wait_for;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::rsa::KeySize;
+use aws_lc_rs::signature::{KeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use highwater::security::sasl::client::Login;
 use jsonwebtoken::{EncodingKey, Header};
 use parking_lot::Mutex;
@@ -24,7 +29,7 @@ fn only_current_tokens_of_the_issuer_for_this_cluster_pass() {
     };
     let token = nodes.issuer.token("carol");
     log_in(&nodes.address(1, "sasl"), Login::Bearer { token: token.clone() }).unwrap();
-    assert!((3_000_000..=3_630_000).contains(&attempt(&token).unwrap().session_lifetime_ms));
+    assert!((3_000_000..=3_600_000).contains(&attempt(&token).unwrap().session_lifetime_ms));
     attempt(&with("aud", json!(["other", AUDIENCE]))).unwrap();
     attempt(&with("groups", json!("g".repeat(10_000)))).unwrap();
     attempt(&with("exp", json!(u64::MAX))).unwrap();
@@ -37,6 +42,8 @@ fn only_current_tokens_of_the_issuer_for_this_cluster_pass() {
         (with("exp", json!(1)), "expired"),
         (with("nbf", json!(u64::MAX)), "not begun"),
         (with("iss", json!("other")), "another issuer"),
+        (with("iss", json!(["other", ISSUER])), "not a single text"),
+        (with("nbf", json!("tomorrow")), "malformed"),
         (with("aud", json!("other")), "another audience"),
         (with("aud", json!([])), "another audience"),
         (with("exp", Value::Null), "lacks"),
@@ -49,11 +56,80 @@ fn only_current_tokens_of_the_issuer_for_this_cluster_pass() {
     }
     let as_admin = format!("n,a=admin,\x01auth=Bearer {token}\x01\x01");
     assert_refused(nodes.connect(1, "sasl").authenticate("OAUTHBEARER", as_admin.as_bytes()), "authorization id");
+}
 
-    // The next regular refresh is an hour away, so only the unknown key id can make the node read the file.
+#[test]
+fn a_session_ends_with_its_token() {
+    let mut nodes = nodes("sasl-session", 1);
+    nodes.oauth().set("sasl.oauthbearer.clock.skew.seconds", "1000").start();
+    let lifetime_ms = |seconds: i64| {
+        let mut claims = claims("carol");
+        claims["exp"] = json!(claims["iat"].as_i64().unwrap() + seconds);
+        nodes.connect(1, "sasl").login_bearer(&nodes.issuer.sign(&claims)).unwrap().session_lifetime_ms
+    };
+    assert!((500_000..=600_000).contains(&lifetime_ms(600)));
+    assert!((800_000..=900_000).contains(&lifetime_ms(-100)), "the broker's clock may be ahead of the issuer's");
+}
+
+#[test]
+fn a_key_that_is_removed_from_the_file_stops_logging_in() {
+    let mut nodes = nodes("sasl-jwks-file", 1);
+    nodes.oauth().start();
+    let attempt = |issuer: &Issuer| nodes.connect(1, "sasl").login_bearer(&issuer.token("carol"));
     let successor = Issuer::new("key-2");
     nodes.write("jwks.json", &successor.jwks());
-    wait_for("the new key counts", DEADLINE, || attempt(&successor.token("carol")).ok());
+    wait_for("the old key is refused", DEADLINE, || attempt(&nodes.issuer).err().filter(|why| why != "closed"));
+    attempt(&successor).unwrap();
+}
+
+#[test]
+fn rsa_keys_count_however_their_issuer_encodes_them() {
+    let key = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
+    // In DER the modulus follows eight bytes of headers, and begins with a zero byte.
+    let signed = &key.public_key().as_ref()[8..265];
+    let exact = URL_SAFE_NO_PAD.encode(&signed[1..]);
+    let last = char::from(exact.as_bytes()[exact.len() - 1] + 1);
+    let forms = [
+        ("leading-zero", URL_SAFE_NO_PAD.encode(signed)),
+        ("standard-alphabet", STANDARD.encode(&signed[1..])),
+        ("line-break", format!("{}\r\n{}", &exact[..76], &exact[76..])),
+        ("trailing-bits", format!("{}{last}", &exact[..exact.len() - 1])),
+    ];
+    let short = ("short", URL_SAFE_NO_PAD.encode(&signed[..129]));
+    let keys = forms.iter().chain([&short]).map(|(id, n)| json!({"kty": "RSA", "kid": id, "n": n, "e": "AAEAAQ=="}));
+    let mut nodes = nodes("sasl-rsa", 1);
+    let mut set: Value = serde_json::from_str(&nodes.issuer.jwks()).unwrap();
+    set["keys"].as_array_mut().unwrap().extend(keys);
+    nodes.oauth().write("jwks.json", &set.to_string());
+    nodes.start();
+    for (id, _) in &forms {
+        let parts = [json!({"alg": "RS256", "kid": id}), claims("carol")];
+        let (content, mut signature) = (parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join("."), [0; 256]);
+        key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), content.as_bytes(), &mut signature).unwrap();
+        let token = format!("{content}.{}", URL_SAFE_NO_PAD.encode(signature));
+        assert_eq!(nodes.connect(1, "sasl").login_bearer(&token).err(), None, "{id}");
+    }
+    assert_eq!(nodes.log(1).lines().filter(|line| line.contains("short") && line.contains("1024 bits")).count(), 1);
+}
+
+#[test]
+fn a_token_is_refused_for_good_only_if_the_issuers_keys_could_be_read() {
+    let document = Arc::new(Mutex::new("down".to_string()));
+    let mut nodes = nodes("sasl-issuer-down", 1);
+    nodes.oauth().set("sasl.oauthbearer.jwks.endpoint.url", &serve(document.clone()));
+    nodes.set("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "100").start();
+    let attempt = |issuer: &Issuer| nodes.connect(1, "sasl").login_bearer(&issuer.token("carol")).map(drop);
+    let successor = Issuer::new("key-2");
+    for issuer in [&nodes.issuer, &successor] {
+        *document.lock() = "down".into();
+        assert_eq!(attempt(issuer), Err("closed".into()));
+        *document.lock() = issuer.jwks();
+        let outcome =
+            wait_for("the keys arrive", DEADLINE, || Some(attempt(issuer)).filter(|one| *one != Err("closed".into())));
+        assert_eq!(outcome, Ok(()));
+    }
+    let refusal = wait_for("a final answer", DEADLINE, || attempt(&nodes.issuer).err().filter(|why| why != "closed"));
+    assert!(refusal.contains("no known key"), "{refusal}");
 }
 
 #[test]

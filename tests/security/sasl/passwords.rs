@@ -110,3 +110,17 @@ fn users_are_changed_on_all_nodes_and_a_restart_brings_none_back() {
     assert_eq!(salt(1, "nobody"), salt(2, "nobody"), "a changing salt betrays an unknown user");
     assert_ne!(salt(1, "nobody"), salt(1, "bob"), "a shared salt betrays unknown users");
 }
+
+#[test]
+fn scram_may_leave_its_authorization_id_out_of_the_final_message_as_franz_go_does() {
+    let mut nodes = nodes("sasl-authorization-id", 1);
+    nodes.start().login(1, "sasl", "alice");
+    let attempt = |header: &str| {
+        let (mut connection, bare) = (nodes.connect(1, "sasl"), "n=alice,r=nonce");
+        let challenge = connection.authenticate("SCRAM-SHA-256", format!("{header}{bare}").as_bytes())?.auth_bytes;
+        connection.continue_login(&scram_final(bare, &String::from_utf8_lossy(&challenge), &password("alice"), ""))
+    };
+    attempt("n,a=alice,").unwrap();
+    assert_refused(attempt("n,a=admin,"), "authorization id");
+    assert_refused(attempt("y,a=alice,"), "channel binding");
+}

@@ -4,7 +4,7 @@ use super::broker_loggers;
 use super::resource::{APPEND, BROKER, BROKER_LOGGER, DELETE, GROUP, SET, SUBTRACT, TOPIC};
 use crate::config::broker::{self, BrokerConfigs};
 use crate::config::definition::{self, Definition, Kind, items};
-use crate::config::dynamic::is_dynamic;
+use crate::config::dynamic::{self, is_dynamic};
 use crate::config::{group, topic};
 use crate::ids::*;
 use crate::kafka::authorize::proof::Authorized;
@@ -205,12 +205,16 @@ fn is_defined(target: &ConfigResource, name: &str) -> bool {
 }
 
 fn definition(target: &ConfigResource, name: &str) -> Result<&'static Definition, ErrorReply> {
+    if name.starts_with("listener.name.") {
+        let message = "configs of single listeners are keys under [listeners.NAME] in the node's configuration; \
+                       a node reloads changed certificate files by itself";
+        return Err(ErrorReply::new(Code::InvalidConfig, message));
+    }
     let definition = definition::find(definitions(target), name)
         .map_err(|error| ErrorReply::new(Code::InvalidConfig, error.to_string()))?;
     let is_broker = matches!(target, ConfigResource::Broker(_) | ConfigResource::BrokerDefault);
     if is_broker && !is_dynamic(name) {
-        let message = format!("{name} cannot change while the node runs; set it in the node's configuration");
-        return Err(ErrorReply::new(Code::InvalidRequest, message));
+        return Err(ErrorReply::new(Code::InvalidRequest, dynamic::refusal(name)));
     }
     Ok(definition)
 }

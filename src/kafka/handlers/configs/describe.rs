@@ -97,7 +97,8 @@ fn shown<'a>(
 /// Returns how many replicas a topic gets if its creator names no number.
 fn default_replicas(image: &Image, node: &NodeConfig) -> usize {
     let by_default = node.kafka.int("default.replication.factor");
-    usize::try_from(by_default).unwrap_or_else(|_| image.brokers.len().min(3))
+    let automatic = || image.brokers.values().filter(|broker| !broker.draining).count().clamp(1, 3);
+    usize::try_from(by_default).ok().filter(|count| *count > 0).unwrap_or_else(automatic)
 }
 
 #[cfg(test)]

@@ -57,12 +57,16 @@ pub struct DescribedConfig {
 pub fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replicas: usize) -> Vec<DescribedConfig> {
     let shown = |definition: &'static Definition| {
         let name = definition.name;
-        let values = match facts.iter().find(|(known, _)| *known == name) {
+        let mut values = match facts.iter().find(|(known, _)| *known == name) {
             Some((_, fact)) => {
                 vec![(name, fact.clone(), Source::Static), (name, definition.default.to_string(), Source::Default)]
             }
             None => sourced(layers.of_broker(definition), Source::Broker),
         };
+        if name == "default.replication.factor" {
+            // -1 leaves the choice to the controller, and tools would create topics with it or show it as a count.
+            values[0].1 = replicas.to_string();
+        }
         // Configs of the whole cluster can be set only on the default of all brokers.
         let read_only = !is_dynamic(name) || CLUSTER_WIDE.contains(&name);
         DescribedConfig::new(

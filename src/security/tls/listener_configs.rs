@@ -1,0 +1,50 @@
+//! Applies the TLS configs that were changed while the broker runs to the handshakes of a Kafka listener.
+
+use super::algorithms::{self, PROTOCOLS, SUITES};
+use super::credentials::Credentials;
+use crate::config::node::{ListenerConfig, NodeConfig};
+use crate::config::tls::ClientAuth;
+use crate::metadata::command::ConfigResource;
+use crate::metadata::image::config_layers::ConfigLayers;
+use crate::metadata::quorum::Quorum;
+use crate::platform::log_limit::LogLimit;
+use rustls::ServerConfig;
+use std::sync::Arc;
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+
+pub struct ListenerConfigs {
+    node: Arc<NodeConfig>,
+    quorum: Quorum,
+    /// `None` if the listener follows `ssl.client.auth`.
+    own_client_auth: Option<ClientAuth>,
+    log_limit: LogLimit,
+}
+
+impl ListenerConfigs {
+    pub fn new(node: Arc<NodeConfig>, quorum: Quorum, listener: &ListenerConfig) -> ListenerConfigs {
+        let own_client_auth = (!listener.inherits_client_auth).then_some(listener.client_auth);
+        ListenerConfigs { node, quorum, own_client_auth, log_limit: LogLimit::default() }
+    }
+
+    /// Returns the config for one handshake. A listener without a CA that requires certificates refuses all clients.
+    pub(super) fn server(&self, credentials: &Credentials) -> Arc<ServerConfig> {
+        let (image, me) = (self.quorum.image(), self.node.node_id);
+        let changed = image.configs.overrides.get(&ConfigResource::Broker(me));
+        if !changed
+            .is_some_and(|changed| [CLIENT_AUTH, PROTOCOLS, SUITES].iter().any(|name| changed.contains_key(*name)))
+        {
+            return credentials.server.clone();
+        }
+        let layers = ConfigLayers::new(&image.configs, &self.node.kafka, me);
+        let inherited = || ClientAuth::parse(CLIENT_AUTH, &layers.text(CLIENT_AUTH)).unwrap_or(ClientAuth::Required);
+        let client_auth = self.own_client_auth.unwrap_or_else(inherited);
+        let algorithms = algorithms::allowed(|name| layers.text(name).into()).inspect_err(|error| {
+            if let Some(left_out) = self.log_limit.admit() {
+                tracing::warn!(%error, left_out, "the TLS versions and suites of the node's file stay in use");
+            }
+        });
+        let config = credentials.server_with(algorithms.as_ref().ok(), client_auth);
+        Arc::new(config.expect("allowed algorithms have a suite for one of their versions"))
+    }
+}
