@@ -46,7 +46,7 @@ pub struct StartedParts {
     /// The reason why the quorum failed, if it did.
     pub fatal: watch::Sender<Option<String>>,
     pub cluster: Option<ClusterParts>,
-    /// The same partitions as `hosted`, for requests from other nodes.
+    /// The same partitions as `local_partitions`, for requests from other nodes.
     pub replicas: LocalReplicas,
     pub local_partitions: Option<LocalPartitions>,
     pub log_folders: Option<FolderSet>,

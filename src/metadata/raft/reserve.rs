@@ -48,7 +48,7 @@ pub struct Reserve {
 
 /// The part of the reserve that is held now.
 ///
-/// Invariant: the file has `bytes` allocated bytes, and `room` keeps the missing part from others.
+/// Invariant: the file has `bytes` allocated bytes, and `free_space` keeps the missing part from others.
 struct HeldSpace {
     file: Option<File>,
     bytes: u64,
@@ -157,8 +157,8 @@ impl Reserve {
             held.warned_used_up = true;
             tracing::error!(
                 path = %self.path.display(),
-                "the disk is full and the reserve of the metadata store is used up: make free_space, or this node ends at \
-                 the next metadata change that does not fit"
+                "the disk is full and the reserve of the metadata store is used up: free some space, or this node ends \
+                 at the next metadata change that does not fit"
             );
         }
     }

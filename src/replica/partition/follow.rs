@@ -231,7 +231,7 @@ impl Partition {
         if to < high_watermark {
             tracing::warn!(
                 partition = ?self, %to, %high_watermark, lost,
-                "truncated below the high watermark, actions an unclean election or the loss of the only copy's page \
+                "truncated below the high watermark, after an unclean election or the loss of the only copy's page \
                  cache: acknowledged records may be lost"
             );
         } else {
