@@ -2,6 +2,7 @@
 
 use super::definition::ConfigError;
 use super::tls::{ClientAuth, FlatKeys, SecurityProtocol, TlsFiles, choose};
+use std::net::Ipv6Addr;
 
 pub(super) const ADDRESS_FIELDS: [&str; 2] = ["bind", "advertised"];
 /// The fields of Kafka listeners and the admin port. The ports for other nodes follow `tls.between_nodes` instead.
@@ -91,11 +92,23 @@ impl ListenerConfig {
 
 /// Splits "host:port". An IPv6 host may be in brackets.
 pub fn host_and_port(address: &str) -> Result<(String, u16), ConfigError> {
-    let refuse = || ConfigError(format!("'{address}' is not an address of the form host:port"));
-    let (host, port) = address.rsplit_once(':').ok_or_else(refuse)?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    if host.is_empty() {
-        return Err(refuse());
+    let refuse = |advice: &str| ConfigError(format!("'{address}' is not an address of the form host:port{advice}"));
+    if address.contains(',') {
+        return Err(refuse("; give one address, and each further Kafka listener a table [listeners.NAME]"));
     }
-    Ok((host.to_string(), port.parse().map_err(|_| refuse())?))
+    if let Some((scheme, _)) = address.split_once("://") {
+        return Err(refuse(&format!("; leave out {scheme}://, because a listener's protocol has the key `protocol`")));
+    }
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| refuse(""))?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    if !is_host(host) {
+        return Err(refuse(""));
+    }
+    Ok((host.to_string(), port.parse().map_err(|_| refuse(""))?))
+}
+
+/// Tells whether the text is a host name or an IP address. An IPv6 address may have a zone, as in `fe80::1%eth0`.
+fn is_host(host: &str) -> bool {
+    let is_name = !host.is_empty() && host.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '-' | '_'));
+    is_name || host.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
 }

@@ -5,7 +5,9 @@
 
 use super::broker::BrokerConfigs;
 use super::definition::{ConfigError, unknown};
+use super::environment::key_of_variable;
 use super::listener::{ADDRESS_FIELDS, FIELDS};
+use super::paths;
 use super::tls::{self, ClientAuth, FlatKeys, TlsConfig};
 use crate::ids::BrokerId;
 use std::path::{Path, PathBuf};
@@ -38,11 +40,6 @@ const LOG_DIRS_MAX: usize = 64;
 const TOP_KEYS: [&str; 6] = ["node_id", "data_dir", "log_dirs", "roles", "rack", "controllers"];
 const FIXED_LISTENERS: [(&str, u16); 3] =
     [("replica_listener", 9095), ("cluster_listener", 9093), ("admin_listener", 9094)];
-/// Variables that belong to the command line and the log, and not to the node's configuration.
-const OTHER_VARIABLES: [&str; 5] = ["ADMIN", "BOOTSTRAP", "LOG", "CONFIG", "CLIENT_CONFIG"];
-/// Without the feature this name is unknown and so an error. Otherwise a test of the deliberate bugs could run a binary
-/// without them and not notice.
-const CHAOS_VARIABLE: Option<&str> = if cfg!(feature = "chaos-bugs") { Some("CHAOS_BUG") } else { None };
 
 impl NodeConfig {
     /// Merges the text of a TOML file, `HIGHWATER_…` variables and `key=value` overrides, and checks the result.
@@ -57,12 +54,12 @@ impl NodeConfig {
             flatten("", &toml::Value::Table(table), &mut flat)
                 .map_err(|error| ConfigError(format!("{}: {error}", path.display())))?;
         }
+        let mut home = None;
         for (variable, value) in environment {
-            if let Some(name) = variable.strip_prefix("HIGHWATER_")
-                && !OTHER_VARIABLES.contains(&name)
-                && CHAOS_VARIABLE != Some(name)
-            {
-                flat.insert(key_of_variable(name), value);
+            if let Some(key) = key_of_variable(&variable, &value) {
+                flat.insert(key, value);
+            } else if variable == "HOME" {
+                home = Some(value);
             }
         }
         for (key, value) in overrides {
@@ -71,6 +68,7 @@ impl NodeConfig {
                 || FIXED_LISTENERS.iter().any(|(table, _)| key.starts_with(table));
             flat.insert(if known { key.clone() } else { format!("kafka.{key}") }, value.clone());
         }
+        paths::expand_all(&mut flat, home.as_deref())?;
         assemble(flat)
     }
 
@@ -85,26 +83,6 @@ fn syntax_error(path: &Path, text: &str, error: &toml::de::Error) -> ConfigError
     let before = text.bytes().take(error.span().map_or(0, |span| span.start));
     let line = 1 + before.filter(|byte| *byte == b'\n').count();
     ConfigError(format!("{}: TOML parse error at line {line}: {}", path.display(), error.message()))
-}
-
-/// Turns the rest of a variable's name into a key: `KAFKA_NUM_PARTITIONS` into `kafka.num.partitions`, for example.
-fn key_of_variable(name: &str) -> String {
-    let name = name.to_lowercase();
-    if let Some(config) = name.strip_prefix("kafka_") {
-        return format!("kafka.{}", config.replace('_', "."));
-    }
-    if let Some(field) = name.strip_prefix("tls_") {
-        return format!("tls.{field}");
-    }
-    for suffix in FIELDS {
-        if let Some(listener) = name.strip_suffix(&format!("_{suffix}")) {
-            return match listener.strip_prefix("listeners_") {
-                Some(listener) => format!("listeners.{listener}.{suffix}"),
-                None => format!("{listener}.{suffix}"),
-            };
-        }
-    }
-    name
 }
 
 fn is_node_key(key: &str) -> bool {
@@ -265,7 +243,7 @@ fn controllers(list: &str) -> Result<Vec<(BrokerId, String)>, ConfigError> {
         let refuse = || ConfigError(format!("controllers: '{item}' is not of the form id@host:port"));
         let (id, address) = item.split_once('@').ok_or_else(refuse)?;
         let id = BrokerId(id.parse().map_err(|_| refuse())?);
-        host_and_port(address).map_err(|_| refuse())?;
+        host_and_port(address).map_err(|error| ConfigError(format!("controllers: node {id}: {error}")))?;
         if found.iter().any(|(other, _)| *other == id) {
             return Err(ConfigError(format!("controllers: node {id} is listed twice")));
         }
@@ -397,6 +375,49 @@ mod tests {
         assert!(message(late).contains("broker.session.timeout.ms (1500)"));
         let kafkas = format!("{late}\n\"broker.session.timeout.ms\" = 9000");
         assert_eq!(load(&kafkas, &[], &[]).map(|_| ()), Ok(()));
+    }
+
+    #[test]
+    fn variables_of_kubernetes_services_are_ignored_and_mistakes_are_not() {
+        for service in ["HIGHWATER", "HIGHWATER_KAFKA", "HIGHWATER_0", "HIGHWATER_TLS", "HIGHWATER_PORT"] {
+            for (suffix, value) in [
+                ("SERVICE_HOST", "10.0.0.1"),
+                ("SERVICE_PORT", "9092"),
+                ("SERVICE_PORT_KAFKA_TLS", "9092"),
+                ("PORT", "tcp://10.0.0.1:9092"),
+                ("PORT_9092_TCP", "tcp://10.0.0.1:9092"),
+                ("PORT_9092_TCP_PROTO", "tcp"),
+                ("PORT_9092_TCP_PORT", "9092"),
+                ("PORT_9092_UDP_ADDR", "10.0.0.1"),
+            ] {
+                assert_eq!(load(FILE, &[(&format!("{service}_{suffix}"), value)], &[]), load(FILE, &[], &[]));
+            }
+        }
+        assert!(load(FILE, &[("HIGHWATER_PORT", "9092")], &[]).is_err());
+    }
+
+    #[test]
+    fn paths_begin_at_the_home_directory_or_are_refused() {
+        let flags = [("data_dir", "~/hw"), ("log_dirs", "~/a, /b/~"), ("highwater.admin.audit.file", "~/audit")];
+        let config = load(FILE, &[("HOME", "/home/u")], &flags).unwrap();
+        assert_eq!(config.data_dir, Path::new("/home/u/hw"));
+        assert_eq!(config.log_dirs, [Path::new("/home/u/a"), Path::new("/b/~")]);
+        assert_eq!(config.kafka.text("highwater.admin.audit.file"), "/home/u/audit");
+        assert!(load(FILE, &[], &flags).unwrap_err().0.contains("HOME is not set"));
+        for path in ["~other/hw", "$HOME/hw"] {
+            assert!(load(FILE, &[("HOME", "/home/u")], &[("data_dir", path)]).unwrap_err().0.contains("full path"));
+        }
+    }
+
+    #[test]
+    fn an_address_is_one_host_and_one_port() {
+        let advertised = |address| load(FILE, &[], &[("listeners.host.advertised", address)]);
+        for good in ["a-b_c.example.:1", "10.0.0.1:1", "[::1]:1", "::1:1", "[fe80::1%eth0]:1"] {
+            assert!(advertised(good).is_ok(), "{good}");
+        }
+        for bad in ["SSL://a:1", "a:1,b:2", "a:1:2", " a:1", "a/b:1", "u@a:1", "${HOST}:1", ":1"] {
+            assert!(advertised(bad).unwrap_err().0.contains("host:port"), "{bad}");
+        }
     }
 
     #[test]
