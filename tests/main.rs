@@ -4,6 +4,7 @@
 #[cfg(feature = "chaos-bugs")]
 mod bugs;
 mod clients;
+mod commands;
 mod compaction;
 mod compose;
 mod damage;

@@ -194,6 +194,8 @@ fn replicas_move_under_load_with_the_target_killed_and_then_a_broker_is_removed(
     wait_for("broker 3 is removed", DEADLINE, || broker(&cluster, 3).is_none().then_some(()));
     assert!(removing.0.wait().expect("the command ends").success());
     reader.join().expect("stderr is read");
+    let status = cluster.cli(1, &["cluster", "status"]).stdout();
+    assert!(status.contains("voters 1,2,4;"), "broker 4 has the vote of broker 3:\n{status}");
     load.wait_acked(500, DEADLINE);
     wait_in_sync(&cluster, "t");
 

@@ -1,8 +1,11 @@
 //! Adds, removes and replaces controllers under load, as an operator does.
 
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::{Cluster, Finished, wait_for};
-use serde_json::Value;
+use crate::support::metrics::{scrape, sum};
+use crate::support::process::Process;
+use crate::support::{Cluster, Finished, HIGHWATER, wait_for};
+use serde_json::{Value, json};
+use std::process::Command;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -84,6 +87,96 @@ fn voters_are_added_and_removed_under_load_and_the_controller_may_leave() {
     });
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", 3));
+}
+
+fn status(cluster: &Cluster, node: u16) -> Value {
+    serde_json::from_str(&cluster.cli(node, &["cluster", "status", "-o", "json"]).stdout()).unwrap_or_default()
+}
+
+fn members(cluster: &Cluster, node: u16) -> Vec<i64> {
+    let described = describe(cluster, node).expect("described");
+    described["members"].as_array().expect("members").iter().filter_map(|member| member["node"].as_i64()).collect()
+}
+
+fn wait_fenced(cluster: &Cluster, asked: u16, node: u16) {
+    wait_for("the broker is fenced", DEADLINE, || {
+        let fenced = |found: &Value| found["id"] == node && found["state"] == "fenced";
+        status(cluster, asked)["nodes"].as_array()?.iter().any(fenced).then_some(())
+    });
+}
+
+#[test]
+fn every_view_of_a_node_without_a_quorum_says_so() {
+    let cluster = Cluster::start("no-quorum", 3, &[]);
+    cluster.create_topic("t", 1, 3, &[]);
+    let mut command = Command::new(HIGHWATER);
+    command.args(["cluster", "watch", "--admin", &cluster.admin(1)]);
+    let watch = Process::start("cluster watch", command, cluster.dir.join("watch.log"));
+    // Stop both nodes first, so that no majority is left to fence one of them.
+    for verb in ["pause", "kill"] {
+        for node in ["2", "3"] {
+            cluster.dev(&[verb, node]).assert_ok(verb);
+        }
+    }
+
+    let shown = cluster.cli(1, &["cluster", "status"]);
+    refused(&shown, "node 1 has no quorum, so its view is at least");
+    assert!(!shown.stdout().contains("alive") && !shown.stdout().contains("without leader 0"), "{}", shown.stdout());
+    wait_for("the watch warns", DEADLINE, || watch.log().contains("has no quorum").then_some(()));
+    let stale = status(&cluster, 1);
+    assert!(stale["stale_ms"].as_u64() >= Some(3_000) && stale["nodes"][1]["state"] == "unknown", "{stale}");
+    for command in [["topic", "list"], ["broker", "list"], ["acl", "list"]] {
+        assert!(cluster.cli(1, &command).stderr().contains("has no quorum"), "{command:?}");
+    }
+    assert!(cluster.dev(&["status"]).stderr().contains("has no quorum"));
+    let metrics = scrape(&cluster, 1).expect("the node answers");
+    assert!(metrics["highwater_quorum_lost"] == 1.0 && metrics["highwater_metadata_stale_seconds"] >= 3.0);
+
+    cluster.start_node(2);
+    let shown = wait_for("the quorum is back, without node 3", DEADLINE, || {
+        let shown = cluster.cli(1, &["cluster", "status"]);
+        (shown.ok() && shown.stdout().contains("voters 1,2,3; NOT ANSWERING: 3")).then_some(shown)
+    });
+    assert_eq!(shown.stderr(), "");
+    wait_for("the controller counts the dead voter", DEADLINE, || {
+        (sum(&cluster, &[1, 2], "highwater_quorum_voters_silent")? == 1.0).then_some(())
+    });
+}
+
+#[test]
+fn a_removed_broker_hands_its_vote_over_and_leaves_the_quorum() {
+    let cluster = Cluster::start_for_failover("removed-voter", 4, &[]);
+    let remove = |node: &str| {
+        let removed = cluster.cli(1, &["broker", "remove", node, "-o", "json"]);
+        let stdout = removed.assert_ok("broker remove").stdout();
+        serde_json::from_str::<Value>(stdout.lines().last().expect("a line")).expect("JSON")
+    };
+
+    // A learner leaves the quorum with its broker.
+    cluster.dev(&["pause", "4"]).assert_ok("pause");
+    wait_fenced(&cluster, 1, 4);
+    remove("4");
+    assert_eq!(members(&cluster, 1), [1, 2, 3]);
+
+    // No node can take the vote.
+    cluster.kill(3);
+    wait_fenced(&cluster, 1, 3);
+    let removed = remove("3");
+    assert!(removed["warning"].as_str().is_some_and(|text| text.contains("still one of 3 voters")), "{removed}");
+    assert_eq!(status(&cluster, 1)["silent_voters"], json!([3]));
+
+    // The paused node returns by itself, and the repeated command gives it the vote.
+    cluster.dev(&["resume", "4"]).assert_ok("resume");
+    wait_for("the removed node is ready again", DEADLINE, || {
+        let alive = |found: &Value| found["id"] == 4 && found["state"] == "alive";
+        status(&cluster, 4)["nodes"].as_array()?.iter().any(alive).then_some(())
+    });
+    wait_for("node 4 has the vote", DEADLINE, || (remove("3")["vote_to"] == 4).then_some(()));
+    assert_eq!(members(&cluster, 1), [1, 2, 4]);
+    cluster.kill(2);
+    wait_for("the cluster survives another failure", DEADLINE, || {
+        cluster.cli(1, &["cluster", "status"]).ok().then_some(())
+    });
 }
 
 #[test]

@@ -31,6 +31,7 @@ impl Cluster for ClusterService {
         let damaged = i32::try_from(self.local_partitions.gauges().damaged()).unwrap_or(i32::MAX);
         let mut answer = describe(self.node, &image, &self.quorum.status(), damaged);
         answer.image_hash = request.into_inner().image_hash.then(|| image.hash());
+        answer.stale_ms = self.quorum.stale_ms();
         Ok(Response::new(answer))
     }
 }
@@ -73,6 +74,7 @@ fn describe(answered_by: BrokerId, image: &Image, status: &QuorumStatus, damaged
         partitions: Some(partitions),
         image_index: image.index.0,
         image_hash: None,
+        stale_ms: None,
     }
 }
 

@@ -79,6 +79,7 @@ impl Events for EventsService {
         };
         let messages = stream::unfold(watcher_stream, |mut watcher_stream| async move {
             let item = watcher_stream.next().await?;
+            let item = item.map(|message| WatchResponse { stale_ms: watcher_stream.quorum.stale_ms(), ..message });
             Some((item, watcher_stream))
         });
         let while_allowed = move |message| recheck.as_ref().map_or(Ok(()), |Recheck(check)| check()).and(message);

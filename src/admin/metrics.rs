@@ -12,6 +12,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::topics::Partition;
 use crate::metadata::quorum::Quorum;
 use crate::metadata::quorum::status::QuorumStatus;
+use crate::metadata::voters::rules::is_reachable;
 use crate::platform::clock;
 use crate::platform::process::{self, Usage};
 use crate::replica::local_partitions::LocalPartitions;
@@ -78,7 +79,7 @@ impl Metrics {
         write_transactions(&page, self.transactions.get());
         crate::quota::counts::write(&page);
         crate::telemetry::limits::write(&page);
-        write_quorum(&page, &self.quorum.status());
+        write_quorum(&page, &self.quorum.status(), self.quorum.stale_ms());
         match process::usage() {
             Ok(usage) => write_process(&page, usage),
             // This kernel does not tell. A missing line is better than a wrong one.
@@ -259,7 +260,14 @@ fn write_transactions(page: &Page, parts: Option<&TransactionParts>) {
     page.set(&names::TRANSACTIONS_HANGING_ABORTED, parts.map_or(0, |parts| parts.hanging.aborted_total()));
 }
 
-fn write_quorum(page: &Page, status: &QuorumStatus) {
+fn write_quorum(page: &Page, status: &QuorumStatus, stale_ms: Option<u64>) {
+    let voters = || status.members.iter().filter(|member| member.voter);
+    let silent =
+        if status.leadership.is_controller { voters().filter(|voter| !is_reachable(voter)).count() } else { 0 };
+    page.set(&names::QUORUM_LOST, u64::from(stale_ms.is_some()));
+    page.set(&names::METADATA_STALE, stale_ms.unwrap_or(0) / 1_000);
+    page.set(&names::QUORUM_VOTERS, voters().count() as u64);
+    page.set(&names::QUORUM_VOTERS_SILENT, silent as u64);
     page.set(&names::CONTROLLER_ACTIVE, u64::from(status.leadership.is_controller));
     page.set(&names::RAFT_TERM, status.leadership.term);
     page.set(&names::RAFT_LOG_INDEX, status.last_log_index.0);

@@ -4,3 +4,6 @@ tonic::include_proto!("highwater.admin.v1");
 
 /// The encoded descriptors of every service, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The header of responses from a node without a quorum. It holds the age of the node's metadata in milliseconds.
+pub const STALE_HEADER: &str = "highwater-stale-ms";

@@ -1,5 +1,6 @@
 //! Routes a request on the admin port by its path.
 
+use super::proto::STALE_HEADER;
 use crate::telemetry::health::HealthState;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,9 +28,20 @@ pub struct AdminRouter {
     ready: watch::Receiver<HealthState>,
     metrics: Page,
     disk_troubles: Arc<dyn Fn() -> String + Send + Sync>,
+    stale_ms: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
 }
 
 impl AdminRouter {
+    /// Returns the router of a node whose services do not exist yet. It answers only `/healthz` and `/readyz`.
+    pub fn starting(ready: watch::Receiver<HealthState>) -> AdminRouter {
+        Routes::new().into_router(ready, Arc::new(|| Box::pin(async { Ok(None) })))
+    }
+
+    /// Sets the source of the metadata's age while the node has no quorum. Responses of the admin API then carry it.
+    pub fn with_stale_ms(self, age: impl Fn() -> Option<u64> + Send + Sync + 'static) -> AdminRouter {
+        AdminRouter { stale_ms: Arc::new(age), ..self }
+    }
+
     /// Sets the source of the lines about full and failed disks. Such disks fail only `/healthz/disks`, because a node
     /// that is restarted or taken out of service for them would serve even less.
     pub fn with_disk_troubles(self, lines: impl Fn() -> String + Send + Sync + 'static) -> AdminRouter {
@@ -61,7 +73,13 @@ impl Routes {
     }
 
     pub fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
-        AdminRouter { routes: self.0.into(), ready, metrics, disk_troubles: Arc::new(String::new) }
+        AdminRouter {
+            routes: self.0.into(),
+            ready,
+            metrics,
+            disk_troubles: Arc::new(String::new),
+            stale_ms: Arc::new(|| None),
+        }
     }
 }
 
@@ -78,9 +96,21 @@ impl Service<Request<Body>> for AdminRouter {
         let path = request.uri().path();
         let service = path.strip_prefix('/').and_then(|path| path.split_once('/')).map(|(service, _)| service);
         if let Some((_, route)) = self.routes.iter().find(|(name, _)| Some(*name) == service) {
-            return route(request);
+            let stale_ms = path.starts_with("/highwater.").then(|| (self.stale_ms)()).flatten();
+            let responding = route(request);
+            return Box::pin(async move {
+                let Ok(mut response) = responding.await;
+                if let Some(age_ms) = stale_ms {
+                    response.headers_mut().insert(STALE_HEADER, age_ms.into());
+                }
+                Ok(response)
+            });
         }
+        let is_starting = self.routes.is_empty();
         let answer = match path {
+            "/metrics" | "/healthz/disks" if is_starting => {
+                page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{}\n", *self.ready.borrow()))
+            }
             "/metrics" => {
                 let told = (self.metrics)();
                 return Box::pin(async move {
@@ -100,6 +130,7 @@ impl Service<Request<Body>> for AdminRouter {
                 HealthState::Ready => page(StatusCode::OK, PLAIN, "ready\n"),
                 other => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{other}\n")),
             },
+            _ if is_starting && is_grpc(&request) => Status::unavailable(self.ready.borrow().to_string()).into_http(),
             _ if is_grpc(&request) => Status::unimplemented(format!("no service answers {path}")).into_http(),
             _ => page(
                 StatusCode::NOT_FOUND,
@@ -148,6 +179,10 @@ mod tests {
         answer
     }
 
+    fn routes() -> Routes {
+        Routes::new().with(tonic_health::server::health_reporter().1)
+    }
+
     fn telling(text: Option<&'static str>) -> Page {
         Arc::new(move || Box::pin(async move { Ok(text.map(ToString::to_string)) }))
     }
@@ -155,16 +190,16 @@ mod tests {
     #[tokio::test]
     async fn the_metrics_are_prometheus_text_or_unavailable() {
         let (_ready, receiver) = watch::channel(HealthState::Ready);
-        let told = ask(&Routes::new().into_router(receiver.clone(), telling(Some("a 1\n"))), "/metrics", "").await;
+        let told = ask(&routes().into_router(receiver.clone(), telling(Some("a 1\n"))), "/metrics", "").await;
         let content = told.headers()[header::CONTENT_TYPE].to_str().unwrap().to_string();
         assert_eq!((told.status().as_u16(), content.as_str()), (200, PROMETHEUS));
-        assert_eq!(ask(&Routes::new().into_router(receiver, telling(None)), "/metrics", "").await.status(), 503);
+        assert_eq!(ask(&routes().into_router(receiver, telling(None)), "/metrics", "").await.status(), 503);
     }
 
     #[tokio::test]
     async fn probes_follow_readiness_and_unknown_paths_are_refused() {
         let (ready, receiver) = watch::channel(HealthState::Starting("opening the logs".into()));
-        let router = Routes::new().into_router(receiver, telling(None));
+        let router = routes().into_router(receiver, telling(None));
         assert_eq!(ask(&router, "/healthz", "").await.status(), 200);
         assert_eq!(ask(&router, "/readyz", "").await.status(), 503);
         ready.send_replace(HealthState::Ready);

@@ -25,17 +25,19 @@ use super::proto::transactions_server::TransactionsServer;
 use super::proto::users_server::UsersServer;
 use super::quorum::QuorumService;
 use super::reassignments::ReassignmentsService;
-use super::router::{Page, Routes};
+use super::router::{AdminRouter, Page, Routes};
 use super::topics::TopicsService;
 use super::transactions::TransactionsService;
+use crate::config::node::ListenerConfig;
 use crate::platform::network;
 use crate::platform::tls::grpc;
 use crate::security::acl::settings::AclSettings;
+use crate::security::tls::node::NodeTls;
 use crate::telemetry::health::HealthState;
 use futures::StreamExt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -50,24 +52,71 @@ const GRACE: Duration = Duration::from_secs(2);
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
-/// Binds the port and serves on it until `stop` turns true. The task ends with the last call, at most two seconds
-/// later. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics` are counted from
-/// this call on.
-pub async fn serve(
-    parts: AdminParts,
-    protection: Protection,
+/// The open admin port.
+pub struct AdminPort {
+    /// Empty until the node has the parts that the services need.
+    router: Arc<OnceLock<AdminRouter>>,
     stop: watch::Receiver<bool>,
     ready: watch::Receiver<HealthState>,
-) -> io::Result<(SocketAddr, JoinHandle<()>)> {
-    let listener = &parts.config.admin_listener;
-    let socket = network::listen(&listener.bind).await.map_err(|error| {
-        io::Error::new(error.kind(), format!("the admin listener cannot bind {}: {error}", listener.bind))
-    })?;
-    let address = socket.local_addr()?;
-    let connections = Connections::new(protection.is_on());
-    let calls_max = protection.is_on().then_some(CALLS_PER_CONNECTION_MAX);
-    let incoming = grpc::incoming(socket, parts.tls.admin_acceptor())?
-        .map(move |stream| stream.and_then(|stream| connections.admit(stream.peer(), stream)));
+}
+
+impl AdminPort {
+    /// Binds the port and serves on it until `stop` turns true. The task ends with the last call, at most two seconds
+    /// later. The port answers only probes at first, so that nobody restarts a node that waits for its cluster.
+    pub async fn open(
+        listener: &ListenerConfig,
+        tls: &Arc<NodeTls>,
+        protection: Protection,
+        stop: watch::Receiver<bool>,
+        ready: watch::Receiver<HealthState>,
+    ) -> io::Result<(AdminPort, SocketAddr, JoinHandle<()>)> {
+        let socket = network::listen(&listener.bind).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("the admin listener cannot bind {}: {error}", listener.bind))
+        })?;
+        let address = socket.local_addr()?;
+        let connections = Connections::new(protection.is_on());
+        let calls_max = protection.is_on().then_some(CALLS_PER_CONNECTION_MAX);
+        let incoming = grpc::incoming(socket, tls.admin_acceptor())?
+            .map(move |stream| stream.and_then(|stream| connections.admit(stream.peer(), stream)));
+        let port = AdminPort { router: Arc::default(), stop: stop.clone(), ready: ready.clone() };
+        let (router, starting) = (port.router.clone(), AdminRouter::starting(ready));
+        let service = tower::service_fn(move |request| {
+            Gate { protection: protection.clone(), router: router.get().unwrap_or(&starting).clone() }.serve(request)
+        });
+        let task = tokio::spawn(async move {
+            let serving = Server::builder()
+                .accept_http1(true)
+                .http2_keepalive_interval(Some(Duration::from_secs(20)))
+                .max_concurrent_streams(calls_max)
+                .serve_with_incoming_shutdown(service, incoming, stopped(stop.clone()));
+            let deadline = async {
+                stopped(stop).await;
+                tokio::time::sleep(GRACE).await;
+            };
+            tokio::select! {
+                served = serving => if let Err(error) = served {
+                    tracing::error!(%error, "the admin port stopped serving");
+                },
+                () = deadline => {}
+            }
+        });
+        Ok((port, address, task))
+    }
+
+    /// Starts the services. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics`
+    /// are counted from this call on.
+    pub async fn serve(self, parts: AdminParts) -> io::Result<()> {
+        let router = services(parts, self.stop, self.ready).await?;
+        self.router.get_or_init(|| router);
+        Ok(())
+    }
+}
+
+async fn services(
+    parts: AdminParts,
+    stop: watch::Receiver<bool>,
+    ready: watch::Receiver<HealthState>,
+) -> io::Result<AdminRouter> {
     let (node, connector) = (parts.config.node_id, parts.tls.admin_connector());
     let (reporter, health) = tonic_health::server::health_reporter();
     let broken = |error: tonic_reflection::server::Error| io::Error::other(format!("descriptors: {error}"));
@@ -121,36 +170,18 @@ pub async fn serve(
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
         .with(TransactionsServer::new(transactions))
-        .with(EventsServer::new(EventsService::new(parts.quorum, stop.clone())))
+        .with(EventsServer::new(EventsService::new(parts.quorum.clone(), stop.clone())))
         .with(UsersServer::new(access.clone()))
         .with(AclsServer::new(access))
         .with(health.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
         .with(reflection().build_v1().map_err(broken)?)
         .with(reflection().build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
-    let router = router.with_disk_troubles(move || log_folders::troubles(&folders));
-    let gate = Gate { protection, router };
-    let service = tower::service_fn(move |request| gate.clone().serve(request));
-
-    let task = tokio::spawn(async move {
-        let serving = Server::builder()
-            .accept_http1(true)
-            .http2_keepalive_interval(Some(Duration::from_secs(20)))
-            .max_concurrent_streams(calls_max)
-            .serve_with_incoming_shutdown(service, incoming, stopped(stop.clone()));
-        let deadline = async {
-            stopped(stop).await;
-            tokio::time::sleep(GRACE).await;
-        };
-        tokio::select! {
-            served = serving => if let Err(error) = served {
-                tracing::error!(%error, "the admin port stopped serving");
-            },
-            () = deadline => {}
-            () = follow_readiness(reporter, ready) => {}
-        }
-    });
-    Ok((address, task))
+    // A new health service says SERVING, so correct that before the first call reaches it.
+    reporter.set_service_status("", ServingStatus::NotServing).await;
+    tokio::spawn(follow_readiness(reporter, ready));
+    let quorum = parts.quorum;
+    Ok(router.with_disk_troubles(move || log_folders::troubles(&folders)).with_stale_ms(move || quorum.stale_ms()))
 }
 
 /// Builds the reflection service, which lists and describes the services of this port.
@@ -176,7 +207,7 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-/// Reports readiness to the health service. Never ends: when the sender is gone, the last status stays.
+/// Reports readiness to the health service. When the sender is gone, the last status stays.
 async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<HealthState>) {
     const SERVICES: [&str; 11] = [
         "",
@@ -198,7 +229,7 @@ async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<H
             reporter.set_service_status(service, status).await;
         }
         if ready.changed().await.is_err() {
-            return std::future::pending().await;
+            return;
         }
     }
 }

@@ -6,7 +6,7 @@ use super::settings::{millis, replica_config, session_timeout};
 use super::{folder, registration};
 use crate::admin::gate::protection::Protection;
 use crate::admin::parts::{AdminParts, LocalGroups, LocalTransactions, TransactionParts};
-use crate::admin::server as admin;
+use crate::admin::server::AdminPort;
 use crate::cluster::channel::Channel;
 use crate::cluster::node::ClusterMember;
 use crate::cluster::session::{self, SessionParts};
@@ -55,6 +55,7 @@ impl StartedParts {
 
         self.health.starting("opening the metadata log");
         let protection = Protection::load(&self.config, self.tls.clone())?;
+        let admin_port = self.open_admin_port(protection).await?;
         let (node, controller, replica_client) = self.start_quorum().await?;
         let log_ends = replica_client.clone();
         let (watched, fatal) = (node.quorum.clone(), self.fatal.clone());
@@ -87,9 +88,7 @@ impl StartedParts {
             tls: self.tls.clone(),
             config: self.config.clone(),
         };
-        let listener = self.config.admin_listener.clone();
-        let serving = admin::serve(parts, protection, self.ports_stop.subscribe(), self.health.watch()).await;
-        self.keep_port(&listener, serving)?;
+        admin_port.serve(parts).await.map_err(|source| port_error(&self.config.admin_listener, source))?;
         if !self.config.is_broker {
             self.health.ready();
             return Ok(());
@@ -173,6 +172,14 @@ impl StartedParts {
             network::listen(&listener.bind).await.map_err(|source| port_error(listener, source))?;
         }
         Ok(())
+    }
+
+    async fn open_admin_port(&mut self, protection: Protection) -> Result<AdminPort, BrokerError> {
+        let (listener, stop) = (self.config.admin_listener.clone(), self.ports_stop.subscribe());
+        let opened = AdminPort::open(&listener, &self.tls, protection, stop, self.health.watch()).await;
+        let (port, address, task) = opened.map_err(|source| port_error(&listener, source))?;
+        self.keep_port(&listener, Ok((address, task)))?;
+        Ok(port)
     }
 
     /// Starts the quorum and the cluster port on the control runtime.
@@ -286,7 +293,7 @@ impl StartedParts {
         }
     }
 
-    /// Lets `hosted` follow the image, and tells it the epoch of each later registration of this process.
+    /// Lets the partitions follow the image, and tells them the epoch of each later registration of this process.
     fn start_local_partitions(&mut self, local_partitions: LocalPartitions) {
         let (mut epochs, stop) = (self.epoch.subscribe(), self.hosted_stop.subscribe());
         epochs.mark_unchanged();

@@ -1,5 +1,7 @@
 //! `highwater broker`: list, disks, drain, undrain, remove.
 
+mod vote;
+
 use super::cluster_access::{BrokersClient, ClusterAccess, ReassignmentsClient, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::reassignments::{self, RemainingData};
@@ -7,6 +9,7 @@ use crate::admin::proto::{
     BrokerSummary, ListBrokersRequest, ListReassignmentsRequest, Liveness, MoveAwayRequest, Reassignment,
     SetDrainingRequest, UnregisterBrokerRequest,
 };
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::time::Duration;
@@ -48,6 +51,9 @@ enum Command {
     ///
     /// A live broker cannot be removed, because its process would register again. When it has no replicas left, the
     /// command tells you to stop the process, and waits for that.
+    ///
+    /// At the end the node leaves the metadata quorum. If it is a voter, another node gets its vote. If there is no
+    /// such node, the command warns; run it again when you have started one.
     Remove {
         broker: i32,
         /// Remove a dead broker at once, and copy its replicas to other brokers afterwards
@@ -166,7 +172,35 @@ async fn remove(
     format: Format,
 ) -> anyhow::Result<()> {
     // Move replicas first, so that a broker that cannot be removed is not drained for nothing.
-    brokers.move_away(MoveAwayRequest { broker }).await.map_err(call_error)?;
+    match brokers.move_away(MoveAwayRequest { broker }).await {
+        Ok(_) => empty_and_unregister(access, brokers, broker, force, format).await?,
+        Err(status) if status.code() == tonic::Code::NotFound && vote::is_left_over(access, broker).await? => {}
+        Err(status) => return Err(call_error(status)),
+    }
+    let vote::VoteOutcome { successor, warning } = vote::hand_over(access, broker).await.with_context(|| {
+        format!("broker {broker} is unregistered, but still a member of the quorum; run the command again")
+    })?;
+    if let Some(warning) = &warning {
+        output::note(&format!("warning: {warning}"));
+    }
+    if format == Format::Json {
+        return output::json_line(
+            &json!({"broker": broker, "removed": true, "vote_to": successor, "warning": warning}),
+        );
+    }
+    if let Some(successor) = successor {
+        output::line(format!("node {successor} votes instead of node {broker}"))?;
+    }
+    output::line(format!("broker {broker} is removed from the cluster"))
+}
+
+async fn empty_and_unregister(
+    access: &ClusterAccess,
+    mut brokers: BrokersClient,
+    broker: i32,
+    force: bool,
+    format: Format,
+) -> anyhow::Result<()> {
     brokers.set_draining(SetDrainingRequest { broker, draining: true }).await.map_err(call_error)?;
     let mut ticks = interval(LINE_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -217,8 +251,5 @@ async fn remove(
             _ => {}
         }
     }
-    match format {
-        Format::Json => output::json_line(&json!({"broker": broker, "removed": true})),
-        Format::Table => output::line(format!("broker {broker} is removed from the cluster")),
-    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! The file of `--client-config`: the addresses of a cluster, and the credentials for its Kafka and admin ports.
 
+use super::options;
 use crate::config::definition::unknown;
 use crate::platform::disk;
 use crate::platform::tls::connector::Connector;
@@ -63,9 +64,12 @@ impl ClientSettings {
     }
 
     fn of(file: &Path, values: &Values) -> anyhow::Result<ClientSettings> {
-        let path = |key: &str| values.get(key).map(|name| file.parent().unwrap_or(Path::new("")).join(name));
+        let path = |key: &str| -> anyhow::Result<Option<PathBuf>> {
+            let path = values.get(key).map(|name| options::path(name)).transpose().map_err(anyhow::Error::msg)?;
+            Ok(path.map(|path| file.parent().unwrap_or(Path::new("")).join(path)))
+        };
         let word = |key: &str| values.get(key).map(|word| word.to_uppercase());
-        let (ca, certificate, key) = (path("ca"), path("certificate"), path("key"));
+        let (ca, certificate, key) = (path("ca")?, path("certificate")?, path("key")?);
         ensure!(certificate.is_some() == key.is_some(), "give both `certificate` and `key`, or neither");
         let login = login(values)?;
         // Credentials travel in the clear only if the file asks for it.

@@ -1,18 +1,21 @@
 //! Finds the addresses of the cluster, and the first node that answers.
 
+use super::addresses::{self, AddressSource, Origin, Port};
 use super::client_settings::ClientSettings;
 use super::dev::folder::{ClusterFile, DEFAULT_FOLDER};
 use super::dev::secure;
-use super::options::GlobalOptions;
+use super::options::{ADMIN_VARIABLE, BOOTSTRAP_VARIABLE, GlobalOptions};
+use super::staleness::{ObservedChannel, Staleness};
 use crate::admin::proto;
 use crate::platform::tls::grpc;
+use crate::telemetry::escape::escaped;
 use crate::wire::grpc_error;
 use std::path::Path;
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -33,23 +36,34 @@ pub struct ClusterAccess {
     pub admin: Vec<String>,
     pub bootstrap: Vec<String>,
     pub settings: ClientSettings,
+    pub staleness: Staleness,
 }
 
 impl ClusterAccess {
-    pub fn of(global: &GlobalOptions) -> anyhow::Result<ClusterAccess> {
-        if let Some(path) = &global.client_config {
-            let settings = ClientSettings::read(path)?;
-            let admin = global.admin.clone().or(settings.admin.clone());
-            let bootstrap = global.bootstrap.clone().or(settings.bootstrap.clone());
-            let given = GlobalOptions { admin, bootstrap, ..global.clone() };
-            return Ok(ClusterAccess { settings, ..ClusterAccess::resolve(&given, None) });
-        }
+    /// Finds the cluster for a command that uses `port`. The list of the other port is empty if it is not known.
+    pub fn of(global: &GlobalOptions, port: Port) -> anyhow::Result<ClusterAccess> {
+        let [admin, bootstrap] = [ADMIN_VARIABLE, BOOTSTRAP_VARIABLE].map(|name| std::env::var(name).ok());
+        let settings = global.client_config.as_deref().map(ClientSettings::read).transpose()?.unwrap_or_default();
+        let mut sources = vec![
+            AddressSource::parse(Origin::Flags, global.admin.as_deref(), global.bootstrap.as_deref()),
+            AddressSource::parse(Origin::Variables, admin.as_deref(), bootstrap.as_deref()),
+            AddressSource::parse(Origin::ClientSettings, settings.admin.as_deref(), settings.bootstrap.as_deref()),
+        ];
         let dev = match ClusterFile::read(Path::new(DEFAULT_FOLDER)) {
+            _ if global.client_config.is_some() => None,
             // If the dev cluster's file is damaged, commands for other clusters must still work.
-            Err(_) if global.admin.is_some() && global.bootstrap.is_some() => None,
+            Err(_) if sources.iter().any(|source| source.of(port).is_some()) => None,
             read => read?,
         };
-        let mut access = ClusterAccess::resolve(global, dev.as_ref());
+        let defaults = || (vec!["127.0.0.1:9094".into()], vec!["127.0.0.1:9092".into()]);
+        let (admin, bootstrap) = dev.as_ref().map_or_else(defaults, dev_addresses);
+        sources.push(AddressSource { origin: Origin::Local, admin: Some(admin), bootstrap: Some(bootstrap) });
+        let choose = |wanted| match addresses::choose(&sources, wanted) {
+            Err(_) if wanted != port => Ok(Vec::new()),
+            chosen => chosen,
+        };
+        let (admin, bootstrap) = (choose(Port::Admin)?, choose(Port::Kafka)?);
+        let mut access = ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default() };
         if let Some(file) = dev.filter(|file| access.names_only(file)) {
             access.settings = ClusterAccess::of_dev(Path::new(DEFAULT_FOLDER), &file)?.settings;
         }
@@ -63,7 +77,7 @@ impl ClusterAccess {
             false => ClientSettings::default(),
         };
         let (admin, bootstrap) = dev_addresses(file);
-        Ok(ClusterAccess { admin, bootstrap, settings })
+        Ok(ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default() })
     }
 
     /// Tells whether all addresses belong to this dev cluster. Its credentials are not used for any other.
@@ -72,28 +86,23 @@ impl ClusterAccess {
         self.admin.iter().chain(&self.bootstrap).all(|address| admin.contains(address) || bootstrap.contains(address))
     }
 
-    fn resolve(global: &GlobalOptions, dev: Option<&ClusterFile>) -> ClusterAccess {
-        let defaults = || (vec!["127.0.0.1:9094".into()], vec!["127.0.0.1:9092".into()]);
-        let (admin, bootstrap) = dev.map_or_else(defaults, dev_addresses);
-        ClusterAccess {
-            admin: global.admin.as_deref().map_or(admin, split),
-            bootstrap: global.bootstrap.as_deref().map_or(bootstrap, split),
-            settings: ClientSettings::default(),
-        }
-    }
-
-    /// Returns a channel to the first admin address that answers.
+    /// Returns a channel to the first node that is ready, or else to the first that answers.
     pub async fn admin(&self) -> anyhow::Result<AdminChannel> {
         let mut failures = Vec::new();
         let rounds = if self.settings.admin_connector.is_tls() { TLS_ROUNDS } else { 1 };
         for _ in 0..rounds {
             let began = tokio::time::Instant::now();
             failures.clear();
+            let mut not_ready = None;
             for address in &self.admin {
                 match self.probe(address).await {
-                    Ok((channel, _)) => return Ok(channel),
+                    Ok((channel, true)) => return Ok(channel),
+                    Ok((channel, false)) => not_ready = not_ready.or(Some(channel)),
                     Err(error) => failures.push(format!("{address}: {error}")),
                 }
+            }
+            if let Some(channel) = not_ready {
+                return Ok(channel);
             }
             // Only a timeout is worth another round.
             if began.elapsed() < CONNECT_TIMEOUT {
@@ -111,7 +120,7 @@ impl ClusterAccess {
     /// Connects and asks for health; any answer counts. Returns the channel, and whether the node is ready.
     pub async fn probe(&self, address: &str) -> Result<(AdminChannel, bool), String> {
         let asked = async {
-            let channel = self.connect(endpoint(address)?.timeout(CALL_TIMEOUT)).await?;
+            let channel = self.connect(address, endpoint(address)?.timeout(CALL_TIMEOUT)).await?;
             let health = HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await;
             let health = health.map_err(|status| grpc_error::reason(&status))?.into_inner();
             Ok((channel, health.status() == tonic_health::pb::health_check_response::ServingStatus::Serving))
@@ -121,17 +130,18 @@ impl ClusterAccess {
 
     /// Returns a channel for a stream, which has no deadline of its own.
     pub async fn stream_channel(&self, address: &str) -> Result<AdminChannel, String> {
-        self.connect(endpoint(address)?).await
+        self.connect(address, endpoint(address)?).await
     }
 
-    async fn connect(&self, endpoint: Endpoint) -> Result<AdminChannel, String> {
+    async fn connect(&self, address: &str, endpoint: Endpoint) -> Result<AdminChannel, String> {
         let connected = grpc::connect(endpoint, &self.settings.admin_connector, CONNECT_TIMEOUT).await;
         let channel = connected.map_err(|error| grpc_error::root_cause(&error))?;
+        let channel = self.staleness.observe(channel, address);
         Ok(InterceptedService::new(channel, Authorization(self.settings.authorization.clone())))
     }
 }
 
-pub type AdminChannel = InterceptedService<Channel, Authorization>;
+pub type AdminChannel = InterceptedService<ObservedChannel, Authorization>;
 
 /// Adds the admin token to each call.
 #[derive(Clone)]
@@ -151,10 +161,6 @@ fn dev_addresses(file: &ClusterFile) -> (Vec<String>, Vec<String>) {
     (file.addresses(|ports| ports.admin), file.addresses(|ports| ports.kafka))
 }
 
-fn split(list: &str) -> Vec<String> {
-    list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(ToString::to_string).collect()
-}
-
 fn endpoint(address: &str) -> Result<Endpoint, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|_| format!("'{address}' is not an address of the form host:port"))?;
@@ -169,7 +175,7 @@ pub fn call_error(status: Status) -> anyhow::Error {
         }
         _ => "",
     };
-    anyhow::Error::msg(grpc_error::reason(&status) + advice)
+    anyhow::anyhow!("{}{advice}", escaped(&grpc_error::reason(&status)))
 }
 
 pub type ClusterClient = proto::cluster_client::ClusterClient<AdminChannel>;
@@ -219,19 +225,9 @@ impl ClusterAccess {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::Format;
-
-    fn global(admin: Option<&str>) -> GlobalOptions {
-        GlobalOptions {
-            admin: admin.map(ToString::to_string),
-            bootstrap: None,
-            client_config: None,
-            output: Format::Table,
-        }
-    }
 
     #[test]
-    fn options_win_over_the_dev_cluster_and_that_over_the_defaults() {
+    fn the_credentials_of_a_dev_cluster_are_only_for_its_addresses() {
         let dev = ClusterFile {
             nodes: 2,
             port: 19_092,
@@ -240,13 +236,11 @@ mod tests {
             disks: None,
             secure: false,
         };
-        assert_eq!(ClusterAccess::resolve(&global(None), None).admin, ["127.0.0.1:9094"]);
-        let found = ClusterAccess::resolve(&global(None), Some(&dev));
-        assert_eq!(found.admin, ["127.0.0.1:19094", "127.0.0.1:19104"]);
-        assert_eq!(found.bootstrap, ["127.0.0.1:19092", "127.0.0.1:19102"]);
-        let given = ClusterAccess::resolve(&global(Some("a:1, b:2,")), Some(&dev));
-        assert_eq!(given.admin, ["a:1", "b:2"]);
-        assert_eq!(given.bootstrap, found.bootstrap);
-        assert!(found.names_only(&dev) && !given.names_only(&dev));
+        let mut access = ClusterAccess::of_dev(Path::new("d"), &dev).unwrap();
+        assert_eq!(access.admin, ["127.0.0.1:19094", "127.0.0.1:19104"]);
+        assert_eq!(access.bootstrap, ["127.0.0.1:19092", "127.0.0.1:19102"]);
+        assert!(access.names_only(&dev));
+        access.admin.push("a:1".into());
+        assert!(!access.names_only(&dev));
     }
 }

@@ -1,10 +1,13 @@
 //! Parses the command line and runs the command.
 
+use super::addresses::Port;
 use super::cluster_access::ClusterAccess;
 use super::options::GlobalOptions;
 use super::output;
 use super::{acl, broker, cluster, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user};
-use clap::{Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::io;
 use std::process::ExitCode;
 
@@ -74,7 +77,7 @@ pub enum Command {
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
 /// or configuration.
 pub fn main() -> ExitCode {
-    let Cli { global, command } = Cli::parse();
+    let Cli { global, command } = parse();
     let command = match command {
         Command::Serve(serve) => return serve::run(serve),
         Command::Log(log) => return exit_code(log::run(log, global.output)),
@@ -93,8 +96,9 @@ pub fn main() -> ExitCode {
         if let Command::Dev(dev) = command {
             return dev::run(dev, format).await;
         }
-        let access = ClusterAccess::of(&global)?;
-        match command {
+        let port = if matches!(command, Command::Produce(_) | Command::Consume(_)) { Port::Kafka } else { Port::Admin };
+        let access = ClusterAccess::of(&global, port)?;
+        let done = match command {
             Command::Serve(_) | Command::Log(_) | Command::Security(_) | Command::Dev(_) => {
                 unreachable!("handled above")
             }
@@ -108,11 +112,34 @@ pub fn main() -> ExitCode {
             Command::Txn(txn) => txn::run(txn, &access, format).await,
             Command::Produce(produce) => produce::run(produce, &access, format).await,
             Command::Consume(consume) => consume::run(consume, &access, format).await,
-        }
+        };
+        access.staleness.warn();
+        done
     });
     // Do not wait: a reader of standard input may still be blocked in the kernel.
     runtime.shutdown_background();
     exit_code(done)
+}
+
+/// Parses the command line, and ends the process if it is wrong. The addresses in the result come only from flags.
+fn parse() -> Cli {
+    let mut definition = Cli::command();
+    let matches = definition.get_matches_mut();
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut definition).exit());
+    let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    cli.global.admin.take_if(|_| !is_flag("admin"));
+    cli.global.bootstrap.take_if(|_| !is_flag("bootstrap"));
+    let acts_on = match cli.command {
+        Command::Dev(_) => "`highwater dev` acts on the cluster in --dir",
+        Command::Serve(_) => "`highwater serve` takes its addresses from --config and --set",
+        Command::Log(_) | Command::Security(_) => "this command acts on files of this machine",
+        _ => return cli,
+    };
+    if let Some(id) = ["admin", "bootstrap", "client_config"].into_iter().find(|id| is_flag(id)) {
+        let message = format!("{acts_on}; leave out --{}", id.replace('_', "-"));
+        definition.error(ErrorKind::ArgumentConflict, message).exit();
+    }
+    cli
 }
 
 fn exit_code(done: anyhow::Result<()>) -> ExitCode {
@@ -139,7 +166,6 @@ fn failed(error: &anyhow::Error) -> ExitCode {
 mod tests {
     use super::*;
     use crate::cli::output::Format;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_well_formed() {

@@ -8,6 +8,7 @@ use super::record_bytes;
 use clap::Args;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -18,6 +19,9 @@ const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 ///
 /// Without options it prints only new records. The records of one partition are in order, but those of different
 /// partitions are mixed. The command commits no offsets.
+///
+/// A pipe or a file gets the bytes as they are stored. A terminal gets control characters escaped, and binary data as
+/// hexadecimal digits. `-o json` adds the partition, the offset, the timestamp and the headers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -73,6 +77,7 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
     drop(sender);
     let mut unfinished: BTreeSet<usize> = partitions.into_iter().collect();
     let mut left = consume.max.unwrap_or(u64::MAX);
+    let (mut out, is_terminal) = (output::many_lines(), io::stdout().is_terminal());
     while left > 0 && !unfinished.is_empty() {
         let fetched = tokio::select! {
             Some(fetched) = fetched.recv() => fetched,
@@ -86,10 +91,13 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
         for record in fetched.records.iter().take(usize::try_from(left).unwrap_or(usize::MAX)) {
             left -= 1;
             match format {
-                Format::Json => output::json_line(&to_json(fetched.partition, record))?,
-                Format::Table => output::line(text(record, consume.key_separator.as_deref()))?,
+                Format::Json => {
+                    writeln!(out, "{}", output::escaped_json(to_json(fetched.partition, record).to_string()))?
+                }
+                Format::Table => write_record(&mut out, record, consume.key_separator.as_deref(), is_terminal)?,
             }
         }
+        out.flush()?;
         if consume.until_end && fetched.next >= fetched.last_stable {
             unfinished.remove(&fetched.partition);
         }
@@ -97,16 +105,23 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
     Ok(())
 }
 
-fn words(bytes: Option<&[u8]>) -> String {
-    bytes.map_or_else(|| "null".to_string(), |bytes| String::from_utf8_lossy(bytes).into_owned())
-}
-
-fn text(record: &ReceivedRecord, separator: Option<&str>) -> String {
-    let value = words(record.value.as_deref());
-    match separator {
-        None => value,
-        Some(separator) => format!("{}{separator}{value}", words(record.key.as_deref())),
+fn write_record(
+    out: &mut impl Write,
+    record: &ReceivedRecord,
+    separator: Option<&str>,
+    is_terminal: bool,
+) -> io::Result<()> {
+    let mut write = |bytes: Option<&[u8]>, end: &str| {
+        match bytes {
+            Some(bytes) if !is_terminal => out.write_all(bytes)?,
+            _ => out.write_all(record_bytes::shown(bytes).as_bytes())?,
+        }
+        out.write_all(end.as_bytes())
+    };
+    if let Some(separator) = separator {
+        write(record.key.as_deref(), separator)?;
     }
+    write(record.value.as_deref(), "\n")
 }
 
 /// Returns a record as JSON. Keys and values that are not text become hexadecimal digits under another name.
@@ -116,5 +131,20 @@ fn to_json(partition: usize, record: &ReceivedRecord) -> Value {
     });
     record_bytes::put(&mut object, "key", record.key.as_deref());
     record_bytes::put(&mut object, "value", record.value.as_deref());
+    record_bytes::put_headers(&mut object, record.headers.iter().map(|(key, value)| (key.as_str(), value.as_deref())));
     object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_no_control_characters() {
+        let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
+        let record = ReceivedRecord { offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+        let mut out = Vec::new();
+        write_record(&mut out, &record, Some("\t"), true).unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
+    }
 }

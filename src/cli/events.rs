@@ -4,6 +4,7 @@ use super::output::list;
 use super::times;
 use crate::admin::proto::event::Kind;
 use crate::admin::proto::{ElectionReason, Event, FenceReason};
+use crate::telemetry::escape::escaped;
 use serde_json::{Value, json};
 
 pub mod watcher;
@@ -104,12 +105,13 @@ impl EventLines {
     }
 
     pub fn line(&mut self, index: u64, event: &Event, now_ms: i64) -> String {
+        let words = escaped(&words(event)).into_owned();
         // Nodes of an earlier release report no times. A new event happens now; the time of an old one is not known.
         let Some(at_ms) = event.at_ms.or((!self.is_past).then_some(now_ms)) else {
-            return format!("--:--:-- {index:>6} {}", words(event));
+            return format!("--:--:-- {index:>6} {words}");
         };
         let (day, time) = day_and_time(at_ms);
-        let line = format!("{time} {index:>6} {}", words(event));
+        let line = format!("{time} {index:>6} {words}");
         if day == self.day {
             return line;
         }

@@ -1,9 +1,12 @@
 //! The node's log: lines on standard error, filtered by `HIGHWATER_LOG`.
 
+use crate::telemetry::escape::escaped;
 use crate::telemetry::former_names::with_present_names;
 use crate::telemetry::log_levels::{self, LogLevels};
 use std::io::IsTerminal;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 /// The variable with the filter, such as `info` or `info,highwater::replica=debug`.
 pub const VARIABLE: &str = "HIGHWATER_LOG";
@@ -20,6 +23,7 @@ pub fn start() {
         Err(error) => (DEFAULT, EnvFilter::new(DEFAULT), Some(error)),
     };
     let log = tracing_subscriber::fmt()
+        .fmt_fields(EscapedFields)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
@@ -36,5 +40,16 @@ pub fn start() {
     log_levels::install(LogLevels::new(start, Box::new(apply)));
     if let Some(error) = refused {
         tracing::warn!(%error, "the filter in {VARIABLE} is wrong, so the default '{DEFAULT}' is used");
+    }
+}
+
+/// Escapes the message and all fields of a log line, so that no text from a client can forge another line.
+struct EscapedFields;
+
+impl<'writer> FormatFields<'writer> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escaped(&text))
     }
 }

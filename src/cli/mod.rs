@@ -10,9 +10,11 @@
 //! ```
 //!
 //! Each noun has a file, with a folder for its larger commands. `options` are shared by all commands, and `output`
-//! prints lines, tables and JSON. `client_settings` holds the credentials for both ports.
+//! prints lines, tables and JSON. `client_settings` holds the credentials for both ports. `addresses` decides
+//! which cluster is meant, and `staleness` notices a node without a quorum.
 
 mod acl;
+mod addresses;
 mod broker;
 mod client;
 mod client_settings;
@@ -34,7 +36,9 @@ mod reassignments;
 mod record_bytes;
 mod security;
 mod serve;
+mod staleness;
 mod times;
 mod topic;
 mod txn;
 mod user;
+mod voters;

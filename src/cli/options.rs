@@ -1,22 +1,26 @@
 //! Options that several commands share.
 
 use super::output::Format;
+use crate::config::paths;
 use clap::Args;
 use std::path::PathBuf;
+
+pub const ADMIN_VARIABLE: &str = "HIGHWATER_ADMIN";
+pub const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
 
 /// The options that every command takes, before or after its name.
 #[derive(Clone, Debug, Args)]
 pub struct GlobalOptions {
     /// Admin addresses of the nodes, tried in turn [default: those of the cluster in ./highwater-dev, or
     /// 127.0.0.1:9094]
-    #[arg(long, global = true, env = "HIGHWATER_ADMIN", value_name = "HOST:PORT,…", help_heading = "Global options")]
+    #[arg(long, global = true, env = ADMIN_VARIABLE, value_name = "HOST:PORT,…", help_heading = "Global options")]
     pub admin: Option<String>,
     /// Kafka addresses of the nodes, tried in turn [default: those of the cluster in ./highwater-dev, or
     /// 127.0.0.1:9092]
     #[arg(
         long,
         global = true,
-        env = "HIGHWATER_BOOTSTRAP",
+        env = BOOTSTRAP_VARIABLE,
         value_name = "HOST:PORT,…",
         help_heading = "Global options"
     )]
@@ -35,6 +39,11 @@ pub fn name_and_value(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_string(), value.trim().to_string())),
         _ => Err(format!("'{text}' is not of the form NAME=VALUE")),
     }
+}
+
+/// Parses a path, and expands a leading `~`. Shells leave that as it is in `--dir=~/cluster`.
+pub fn path(text: &str) -> Result<PathBuf, String> {
+    paths::expand(text, std::env::var("HOME").ok().as_deref()).map(PathBuf::from)
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Prints the output: lines, tables for people, and JSON for programs.
+//!
+//! Every function here escapes control characters, because clients choose many of the names that commands print.
 
 use crate::platform::clock;
+use crate::telemetry::escape::{escaped, needs_escape};
 use clap::ValueEnum;
 use serde_json::Value;
 use std::io::{self, Write};
@@ -14,30 +17,52 @@ pub enum Format {
 
 /// Prints one line and flushes it. An error usually means a closed pipe, at which `println!` would panic.
 pub fn line(text: impl AsRef<str>) -> anyhow::Result<()> {
+    write_line(&escaped(text.as_ref()))
+}
+
+/// Prints a text of several lines. Line feeds stay, so the text must hold no names that clients chose.
+pub fn lines(text: impl AsRef<str>) -> anyhow::Result<()> {
+    write_line(&escaped_lines(text.as_ref()))
+}
+
+fn write_line(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
-    out.write_all(text.as_ref().as_bytes())?;
+    out.write_all(text.as_bytes())?;
     out.write_all(b"\n")?;
     out.flush()?;
     Ok(())
 }
 
-/// Standard output for many lines. Flush it at the end.
+fn escaped_lines(text: &str) -> String {
+    text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
+}
+
+/// Standard output for many lines, which the caller escapes itself. Flush it at the end.
 pub fn many_lines() -> impl Write {
     io::BufWriter::with_capacity(64 << 10, io::stdout().lock())
 }
 
-/// Prints one line on standard error, and ignores a failure, at which `eprintln!` would panic.
+/// Prints a text on standard error, like [`lines`]. Ignores a failure, at which `eprintln!` would panic.
 pub fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(io::stderr(), "{}", escaped_lines(text));
 }
 
 pub fn json(value: &Value) -> anyhow::Result<()> {
-    line(format!("{value:#}"))
+    write_line(&escaped_json(format!("{value:#}")))
 }
 
 /// Prints one JSON value on one line.
 pub fn json_line(value: &Value) -> anyhow::Result<()> {
-    line(value.to_string())
+    write_line(&escaped_json(value.to_string()))
+}
+
+/// Escapes the control characters that JSON allows in strings. The value stays the same.
+pub fn escaped_json(json: String) -> String {
+    let is_unsafe = |character: char| character != '\n' && needs_escape(character);
+    if !json.contains(is_unsafe) {
+        return json;
+    }
+    json.chars().map(|c| if is_unsafe(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
 }
 
 /// A table whose columns are as wide as their widest cell. Numbers are aligned to the right.
@@ -54,7 +79,7 @@ impl Table {
 
     pub fn row(&mut self, cells: Vec<String>) {
         assert_eq!(cells.len(), self.head.len(), "a row has a cell for each column");
-        self.rows.push(cells);
+        self.rows.push(cells.iter().map(|cell| escaped(cell).into_owned()).collect());
     }
 
     /// Returns the lines, without trailing blanks.

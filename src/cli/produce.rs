@@ -21,6 +21,8 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 /// Each line becomes the value of a record. A record with a key goes to the partition that Kafka's own clients would
 /// choose. Records without keys go to all partitions in turn. With --acks all, which is the default, each record is
 /// written once and in order, even if a leader dies meanwhile. Exit code 0 means that all lines are acked.
+///
+/// Lines end with LF or CRLF. A byte order mark at the start of the input is dropped.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -29,9 +31,12 @@ Examples:
   seq 1 100000 | highwater produce numbers --acks 1")]
 pub struct Produce {
     topic: String,
-    /// Split each line at this text into key and value
+    /// Split each line at this text into key and value; empty lines are skipped
     #[arg(long, short = 'k', value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Keep every byte except the LF that ends a line, also a CR before it and a byte order mark
+    #[arg(long)]
+    raw: bool,
     /// The acks that a record needs
     #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
     acks: Acks,
@@ -48,9 +53,10 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
     let mut refused = None;
     while let Some(line) = lines.recv().await {
         number += 1;
-        let record = line.and_then(|line| record(line, produce.key_separator.as_deref()));
-        match record {
-            Ok(record) => {
+        let line = line.and_then(|line| if produce.raw { Ok(line) } else { text_line(line, number == 1) });
+        match line.and_then(|line| record(line, produce.key_separator.as_deref())) {
+            Ok(None) => {}
+            Ok(Some(record)) => {
                 if !producer.send(record).await {
                     break;
                 }
@@ -99,14 +105,33 @@ fn next_line(input: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
     Ok(Some(line))
 }
 
-fn record(line: Vec<u8>, separator: Option<&str>) -> anyhow::Result<RecordToSend> {
+/// Removes the bytes that editors on Windows put around the text of a line.
+fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
+    if is_first {
+        anyhow::ensure!(
+            !line.starts_with(b"\xff\xfe") && !line.starts_with(b"\xfe\xff"),
+            "begins like UTF-16 text; convert the input with `iconv -f UTF-16 -t UTF-8`, or give --raw for binary data"
+        );
+        if let Some(text) = line.strip_prefix("\u{feff}".as_bytes()) {
+            line = text.to_vec();
+        }
+    }
+    line.pop_if(|last| *last == b'\r');
+    Ok(line)
+}
+
+/// Returns the record of a line; `None` for an empty line that would need a key.
+fn record(line: Vec<u8>, separator: Option<&str>) -> anyhow::Result<Option<RecordToSend>> {
     let Some(separator) = separator.filter(|separator| !separator.is_empty()) else {
-        return Ok(RecordToSend { key: None, value: Bytes::from(line) });
+        return Ok(Some(RecordToSend { key: None, value: Bytes::from(line) }));
     };
+    if line.is_empty() {
+        return Ok(None);
+    }
     let at = line.windows(separator.len()).position(|window| window == separator.as_bytes());
     let at = at.ok_or_else(|| anyhow::anyhow!("does not contain the key separator '{separator}'"))?;
     let line = Bytes::from(line);
-    Ok(RecordToSend { key: Some(line.slice(..at)), value: line.slice(at + separator.len()..) })
+    Ok(Some(RecordToSend { key: Some(line.slice(..at)), value: line.slice(at + separator.len()..) }))
 }
 
 #[cfg(test)]
@@ -115,9 +140,9 @@ mod tests {
 
     #[test]
     fn a_line_splits_at_the_first_separator() {
-        let split = record(b"alice::a::b".to_vec(), Some("::")).unwrap();
+        let split = record(b"alice::a::b".to_vec(), Some("::")).unwrap().unwrap();
         assert_eq!((split.key.as_deref(), &split.value[..]), (Some(&b"alice"[..]), &b"a::b"[..]));
-        let whole = record(b"alice:a".to_vec(), None).unwrap();
+        let whole = record(b"alice:a".to_vec(), None).unwrap().unwrap();
         assert_eq!((whole.key, &whole.value[..]), (None, &b"alice:a"[..]));
         assert!(record(b"alice".to_vec(), Some(":")).unwrap_err().to_string().contains("':'"));
     }

@@ -38,7 +38,9 @@ enum Command {
         #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u32).range(1..=600))]
         timeout: u32,
     },
-    /// Take the vote from a node; it still follows the metadata log
+    /// Take the vote from a node; a broker still follows the metadata log
+    ///
+    /// Also forgets a member without a vote, if it is stopped and is not a registered broker.
     Remove {
         node: i32,
         /// Remove the voter only if it votes with this data folder

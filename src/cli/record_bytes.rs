@@ -1,25 +1,13 @@
 //! Shows keys, values and headers: as text where they are text, and otherwise as hexadecimal digits.
 
+use crate::telemetry::escape::escaped;
 use serde_json::{Value, json};
 
 /// Returns the bytes on one line. Control characters are escaped, because they could change the terminal.
 pub fn shown(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "null".to_string() };
     let Ok(text) = std::str::from_utf8(bytes) else { return format!("0x{}", hex(bytes)) };
-    let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() || changes_direction(letter) {
-            shown.extend(letter.escape_default());
-        } else {
-            shown.push(letter);
-        }
-    }
-    shown
-}
-
-/// Whether the letter makes a terminal show others in another order.
-fn changes_direction(letter: char) -> bool {
-    matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    escaped(text).into_owned()
 }
 
 /// Puts the bytes into a JSON object. If they are no text, they become hexadecimal digits under another name.
@@ -29,6 +17,16 @@ pub fn put(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
         Some(Ok(text)) => object[name] = json!(text),
         Some(Err(bytes)) => object[format!("{name}_hex")] = json!(hex(bytes)),
     }
+}
+
+/// Puts a record's headers into a JSON object. They are a list, because keys may repeat.
+pub fn put_headers<'a>(object: &mut Value, headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>) {
+    let header = |(key, value): (&str, Option<&[u8]>)| {
+        let mut header = json!({ "key": key });
+        put(&mut header, "value", value);
+        header
+    };
+    object["headers"] = headers.map(header).collect();
 }
 
 fn hex(bytes: &[u8]) -> String {

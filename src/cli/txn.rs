@@ -116,7 +116,8 @@ fn print_description(found: DescribeTransactionResponse, format: Format) -> anyh
     }
     table(&[summary]).print()?;
     let names: Vec<String> = partitions.map(|one| format!("{}-{}", one.topic, one.partition)).collect();
-    output::line(format!("\npartitions: {}", if names.is_empty() { "none".to_string() } else { names.join(" ") }))
+    output::line("")?;
+    output::line(format!("partitions: {}", if names.is_empty() { "none".to_string() } else { names.join(" ") }))
 }
 
 /// Prints the result of a search. Fails if some partitions were not searched, so that no script takes them for clean.
@@ -133,7 +134,7 @@ fn print_hanging(found: &FindHangingResponse, format: Format) -> anyhow::Result<
         hanging_table(&found.transactions).print()?;
         let command =
             format!("highwater txn abort --topic {topic} --partition {partition} --start-offset {start_offset}");
-        output::line(format!("\nto abort the first: {command}"))?;
+        output::lines(format!("\nto abort the first: {command}"))?;
     } else if gaps.is_empty() {
         output::line("no transaction hangs")?;
     }

@@ -76,6 +76,7 @@ async fn create(wanted: Create, access: &ClusterAccess, format: Format) -> anyho
     let destination = match &wanted.out {
         None => None,
         Some(path) => {
+            anyhow::ensure!(!access.bootstrap.is_empty(), "--out needs the cluster's Kafka port; add --bootstrap");
             let settings = &access.settings;
             let ca = settings.ca.as_ref().filter(|_| settings.login.is_some() && settings.kafka_connector.is_tls());
             let ca = ca.context("--out copies your own client settings, which must use SASL_SSL and name a `ca`")?;

@@ -5,9 +5,12 @@ use super::peers::{self, is_from};
 use super::proto::{JoinAnswer, JoinRequest, join_answer::Outcome};
 use super::sessions::Sessions;
 use crate::ids::*;
+use crate::metadata::command::BrokerRegistration;
 use crate::metadata::image::Image;
+use crate::metadata::quorum::error::MembershipError;
 use crate::metadata::quorum::status::QuorumMember;
 use crate::metadata::raft::types::RaftNodeId;
+use crate::platform::address::host_and_port;
 use crate::wire::grpc_error;
 use tonic::Status;
 
@@ -25,6 +28,17 @@ pub async fn join(node: &ClusterMember, sessions: &Sessions, request: JoinReques
         lost_voter_directory: text(lost_voter),
         lost_broker_directory: text(lost_broker),
     })
+}
+
+/// Admits a broker as a learner again if it was removed while its process was paused or cut off. Such a process only
+/// registers again, and does not ask to join.
+pub async fn readmit(node: &ClusterMember, registration: &BrokerRegistration) -> Result<(), MembershipError> {
+    if node.quorum.status().members.iter().any(|m| m.node.node == registration.broker) {
+        return Ok(());
+    }
+    let member = RaftNodeId { node: registration.broker, directory: registration.directory };
+    let endpoint = &registration.cluster_endpoint;
+    node.quorum.add_learner(member, host_and_port(&endpoint.host, endpoint.port)).await
 }
 
 /// Returns the other folder with which the joiner's node id votes, and the one with which its broker was last

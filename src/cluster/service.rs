@@ -70,6 +70,9 @@ impl ClusterService {
         if !self.sessions.may_register(broker, registration.incarnation).await {
             return duplicate();
         }
+        if let Err(error) = admission::readmit(&self.node, &registration).await {
+            return Outcome::Refused(format!("cannot make the broker a member of the quorum again: {error}"));
+        }
         match self.controller.register(registration).await {
             Ok((_, Answer::Registered { epoch })) => Outcome::BrokerEpoch(epoch.0),
             Ok((_, Answer::Refused(MetadataError::DuplicateBroker(_)))) => duplicate(),

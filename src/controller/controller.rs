@@ -6,7 +6,7 @@ use super::error::{ControllerError, check_leads};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
-use super::voters::VoterChanges;
+use super::voters::{VoterChanges, warn_of_remaining_vote};
 use super::{access, configs, groups, isr_change, moves, producer_ids, releases, topics, unclean};
 use crate::config::node::NodeConfig;
 use crate::ids::*;
@@ -131,6 +131,7 @@ impl Controller {
             Intent::UnregisterBroker { broker, force } => match moves::unregister(&image, broker, force) {
                 Ok(command) => {
                     let (index, answer) = self.propose(command).await?;
+                    warn_of_remaining_vote(&self.quorum, broker);
                     Ok((index, one_result(answer)))
                 }
                 Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),

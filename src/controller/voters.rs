@@ -30,6 +30,9 @@ impl VoterChanges {
         change: VoterChange,
     ) -> Result<Result<VoterOutcome, VoterError>, ControllerError> {
         let Ok(_turn) = self.one_at_a_time.try_lock() else { return Ok(Err(VoterError::InProgress)) };
+        if let Some(learner) = rules::learner_to_forget(&quorum.status(), &quorum.image(), &change) {
+            return forget(quorum, learner).await;
+        }
         let next = match plan_change(quorum, &change).await {
             Ok(next) => next,
             // A node that lost the leadership hears no voter, which says nothing about them. So report the lost
@@ -53,6 +56,22 @@ impl VoterChanges {
             tracing::info!("this controller lost its vote; it hands the leadership over to a voter");
         }
         Ok(outcome)
+    }
+}
+
+async fn forget(quorum: &Quorum, learner: RaftNodeId) -> Result<Result<VoterOutcome, VoterError>, ControllerError> {
+    if let Err(error) = quorum.remove_learner(learner).await {
+        return refusal(error).map(Err);
+    }
+    tracing::info!(%learner, "removed a learner from the quorum; it joins again if it is started");
+    let voters = quorum.status().members.into_iter().filter(|m| m.voter).map(|m| m.node).collect();
+    Ok(Ok(VoterOutcome { voters, warning: None }))
+}
+
+/// Warns if a broker that was unregistered leaves its vote behind.
+pub(super) fn warn_of_remaining_vote(quorum: &Quorum, broker: BrokerId) {
+    if quorum.status().members.iter().any(|m| m.voter && m.node.node == broker) {
+        tracing::warn!(%broker, "an unregistered broker is still a voter; `highwater broker remove` hands its vote over");
     }
 }
 

@@ -33,6 +33,7 @@ use super::raft::state_machine::StateMachine;
 use super::raft::types::*;
 use super::update::Update;
 use crate::ids::*;
+use crate::platform::clock;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::tls::connector::Connector;
 use openraft::ServerState;
@@ -41,7 +42,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, broadcast, watch};
 use tokio::time::timeout as within;
 
@@ -80,6 +81,7 @@ struct Core {
     failover: Failover,
     connector: Connector,
     stopping: AtomicBool,
+    started: Instant,
     /// The end of the log when this node started.
     log_end_at_start: Option<LogId>,
     /// Permits for commands inside the Raft core, one for each KiB.
@@ -140,6 +142,7 @@ impl Quorum {
             failover,
             connector: config.connector,
             stopping,
+            started: clock::now(),
             log_end_at_start,
             proposed,
         });

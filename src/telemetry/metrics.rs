@@ -305,6 +305,19 @@ pub static JWKS_FAILURES: Metric =
 
 pub static CONTROLLER_ACTIVE: Metric =
     gauge("highwater_controller_active", "0 or 1", "1 on the node that acts as the controller, 0 elsewhere.");
+pub static QUORUM_LOST: Metric =
+    gauge("highwater_quorum_lost", "0 or 1", "1 while this node has no contact with a majority of the voters.");
+pub static METADATA_STALE: Metric = gauge(
+    "highwater_metadata_stale_seconds",
+    "seconds",
+    "Time since this node lost the quorum, and so the least age of its metadata; 0 with a quorum.",
+);
+pub static QUORUM_VOTERS: Metric = gauge("highwater_quorum_voters", "voters", "Voters of the metadata quorum.");
+pub static QUORUM_VOTERS_SILENT: Metric = gauge(
+    "highwater_quorum_voters_silent",
+    "voters",
+    "On the controller, the voters that have not answered it for two seconds; 0 on other nodes.",
+);
 pub static RAFT_TERM: Metric =
     gauge("highwater_raft_term", "terms", "The Raft term; it grows with each controller election.");
 pub static RAFT_LOG_INDEX: Metric =
@@ -406,6 +419,10 @@ pub static ALL: &[&Metric] = &[
     &SESSIONS_EXPIRED,
     &JWKS_FAILURES,
     &CONTROLLER_ACTIVE,
+    &QUORUM_LOST,
+    &METADATA_STALE,
+    &QUORUM_VOTERS,
+    &QUORUM_VOTERS_SILENT,
     &RAFT_TERM,
     &RAFT_LOG_INDEX,
     &RAFT_COMMIT_INDEX,

@@ -67,7 +67,7 @@ const OPERATIONS: [(&str, Check); 11] = [
     }),
     ("remove a broker", |reader, output| {
         assert!(output.contains("broker 3 is removed from the cluster"));
-        assert_eq!(rows(&reader.ask(&["cluster", "status"]), 3)[0][1], "-", "the state of node 3");
+        assert!(rows(&reader.ask(&["quorum", "describe"]), 3).is_empty(), "node 3 is no member any more");
     }),
     ("transactions", |_, output| assert!(output.contains("transactional id  state"), "{output}")),
     ("check the files", |_, output| {

@@ -57,6 +57,9 @@ pub fn scrape(cluster: &Cluster, node: u16) -> Option<Samples> {
 
 pub fn scrape_at(address: &str) -> Option<Samples> {
     let (head, body) = get_at(address, "/metrics")?;
+    if head.starts_with("http/1.1 503") && body.starts_with("starting") {
+        return None;
+    }
     assert!(head.starts_with("http/1.1 200"), "{head}");
     assert!(head.contains("content-type: text/plain; version=0.0.4"), "{head}");
     Some(parse(&body))

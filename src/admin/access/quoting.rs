@@ -1,5 +1,7 @@
 //! Quotes words as bash does, so that a printed sentence can be pasted into a command or read back from a file.
 
+use crate::telemetry::escape::needs_escape;
+
 /// Returns the word, in quotes if it needs them. Control characters are escaped, so a sentence is always one line.
 pub fn quote(word: &str) -> String {
     if !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-:@/=,+".contains(c)) {
@@ -7,7 +9,7 @@ pub fn quote(word: &str) -> String {
     }
     let escape = |c: char| match c {
         '\'' => r"'\''".to_string(),
-        c if c.is_control() => format!(r"'$'\u{:04x}''", u32::from(c)),
+        c if needs_escape(c) => format!(r"'$'\u{:04x}''", u32::from(c)),
         c => c.to_string(),
     };
     format!("'{}'", word.chars().map(escape).collect::<String>())

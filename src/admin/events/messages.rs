@@ -21,13 +21,13 @@ pub fn messages(index: RaftIndex, events: Vec<proto::Event>) -> impl Iterator<It
         let tail = rest.split_off(EVENTS_PER_MESSAGE.min(rest.len()));
         let events = std::mem::replace(&mut rest, tail);
         ended = rest.is_empty();
-        Some(WatchResponse { index: index.0, events, partial: !ended })
+        Some(WatchResponse { index: index.0, events, partial: !ended, stale_ms: None })
     })
 }
 
 /// Returns a message without events, which says that this node has reached `index`.
 pub fn progress(index: RaftIndex) -> WatchResponse {
-    WatchResponse { index: index.0, events: Vec::new(), partial: false }
+    WatchResponse { index: index.0, events: Vec::new(), partial: false, stale_ms: None }
 }
 
 fn ids(brokers: &[BrokerId]) -> Vec<i32> {

@@ -42,6 +42,7 @@ pub struct ReceivedRecord {
     pub timestamp_ms: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
+    pub headers: Vec<(String, Option<Bytes>)>,
 }
 
 /// The result of one fetch from one partition; `records` may be empty.
@@ -206,6 +207,7 @@ fn read(
                     timestamp_ms: record.timestamp_ms,
                     key: owned(record.key),
                     value: owned(record.value),
+                    headers: record.headers().map(|(key, value)| (key.to_string(), owned(value))).collect(),
                 });
             }
         }

@@ -76,7 +76,7 @@ struct UpArgs {
 #[derive(Debug, Args)]
 struct FolderArgs {
     /// Folder of the cluster
-    #[arg(long, short = 'd', value_name = "D", default_value = DEFAULT_FOLDER)]
+    #[arg(long, short = 'd', value_name = "D", default_value = DEFAULT_FOLDER, value_parser = crate::cli::options::path)]
     dir: PathBuf,
 }
 

@@ -155,6 +155,7 @@ struct Line {
     pid: Option<i32>,
     ports: Ports,
     described: Option<Node>,
+    in_cluster: Option<&'static str>,
     is_controller: bool,
 }
 
@@ -167,6 +168,8 @@ pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
     } else {
         None
     };
+    let controller = described.as_ref().and_then(cluster::status::controller);
+    let find = |node: u16| described.as_ref()?.nodes.iter().find(|described| described.id == i32::from(node));
     let lines: Vec<Line> = file
         .ids()
         .zip(&found)
@@ -179,17 +182,16 @@ pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
             },
             pid: found.as_ref().map(|found| found.pid.as_raw_nonzero().get()),
             ports: file.ports(node),
-            described: described
-                .as_ref()
-                .and_then(|cluster| cluster.nodes.iter().find(|described| described.id == i32::from(node)).cloned()),
-            is_controller: described.as_ref().is_some_and(|cluster| cluster.controller == Some(i32::from(node))),
+            described: find(node).cloned(),
+            in_cluster: described.as_ref().zip(find(node)).map(|(cluster, node)| cluster::status::state(cluster, node)),
+            is_controller: controller == Some(i32::from(node)),
         })
         .collect();
     if format == Format::Json {
         let nodes: Vec<Value> = lines.iter().map(to_json).collect();
         return output::json(&json!({
             "dir": folder.root, "nodes": nodes,
-            "controller_id": described.as_ref().and_then(|cluster| cluster.controller),
+            "controller_id": controller,
         }));
     }
     let mut table = Table::new(&[
@@ -215,7 +217,7 @@ pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
             line.ports.cluster.to_string(),
             line.ports.admin.to_string(),
             line.ports.replica.to_string(),
-            or_dash(described.map(cluster::state)),
+            or_dash(line.in_cluster),
             if line.is_controller { "*".to_string() } else { String::new() },
             or_dash(described.map(|node| node.leaders)),
             or_dash(described.map(|node| format!("{}/{}", node.in_sync, node.replicas))),
@@ -225,7 +227,10 @@ pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
 }
 
 async fn describe(access: &ClusterAccess) -> Option<DescribeClusterResponse> {
-    tokio::time::timeout(STATUS_DEADLINE, cluster::describe(access)).await.ok()?.ok()
+    let describing = async { cluster::status::describe(access.admin().await?).await };
+    let described = tokio::time::timeout(STATUS_DEADLINE, describing).await.ok()?.ok();
+    access.staleness.warn();
+    described
 }
 
 fn to_json(line: &Line) -> Value {
@@ -233,7 +238,7 @@ fn to_json(line: &Line) -> Value {
         "node": line.node, "process": line.state, "pid": line.pid,
         "kafka_port": line.ports.kafka, "cluster_port": line.ports.cluster,
         "admin_port": line.ports.admin, "replica_port": line.ports.replica,
-        "state": line.described.as_ref().map(cluster::state),
+        "state": line.in_cluster,
         "leaders": line.described.as_ref().map(|node| node.leaders),
         "replicas": line.described.as_ref().map(|node| node.replicas),
         "in_sync": line.described.as_ref().map(|node| node.in_sync),

@@ -189,7 +189,7 @@ fn print_start_message(
     wanted: &StartOptions,
     took: Duration,
 ) -> anyhow::Result<()> {
-    output::line(format!(
+    output::lines(format!(
         "\nHighwater {}: {} nodes in {}, ready after {:.1} s\n",
         env!("CARGO_PKG_VERSION"),
         file.nodes,
@@ -211,7 +211,7 @@ fn print_start_message(
     let dir = folder::dir_option(&wanted.dir);
     let client = secure::client_folder(&wanted.dir);
     if file.secure {
-        output::line(format!(
+        output::lines(format!(
             "\nClients need SASL_SSL. The settings of the super user are in {}:\n  \
              librdkafka.properties (kcat -F), java.properties, python.py, highwater.toml",
             client.display()
@@ -225,7 +225,7 @@ fn print_start_message(
         format!(" --admin {}", file.addresses(|ports| ports.admin).join(","))
     };
     let victim = file.nodes.min(2);
-    output::line(format!(
+    output::lines(format!(
         "\nbootstrap.servers={}\n\nTry in another shell:\n  \
          highwater cluster watch{elsewhere}\n  \
          highwater topic create orders --partitions 6{elsewhere}\n  \

@@ -143,7 +143,7 @@ mod tests {
 
     fn message(index: u64, events: std::ops::Range<i32>, partial: bool) -> WatchResponse {
         let event = |broker| Event { kind: Some(Kind::BrokerShuttingDown(BrokerShuttingDown { broker })), at_ms: None };
-        WatchResponse { index, events: events.map(event).collect(), partial }
+        WatchResponse { index, events: events.map(event).collect(), partial, stale_ms: None }
     }
 
     #[test]

@@ -223,7 +223,7 @@ impl<W: Write> Printer<W> {
     /// Prints one object on a line, with the file that it comes from.
     fn json(&mut self, path: &Path, mut object: Value) -> anyhow::Result<()> {
         object["file"] = json!(path.to_string_lossy());
-        Ok(writeln!(self.out, "{object}")?)
+        Ok(writeln!(self.out, "{}", output::escaped_json(object.to_string()))?)
     }
 }
 
@@ -328,12 +328,7 @@ fn record_to_json(batch: &StoredBatch, record: &Record<'_>) -> Value {
     let mut object = json!({ "offset": record.offset.0, "timestamp_ms": record.timestamp_ms });
     record_bytes::put(&mut object, "key", record.key);
     record_bytes::put(&mut object, "value", record.value);
-    let header = |(key, value): (&str, Option<&[u8]>)| {
-        let mut header = json!({ "key": key });
-        record_bytes::put(&mut header, "value", value);
-        header
-    };
-    object["headers"] = record.headers().map(header).collect();
+    record_bytes::put_headers(&mut object, record.headers());
     if let Some(Marker { outcome, coordinator_epoch }) = marker(batch, record) {
         object["transaction"] = json!(format!("{outcome:?}").to_lowercase());
         object["coordinator_epoch"] = json!(coordinator_epoch);
@@ -345,7 +340,7 @@ fn record_to_json(batch: &StoredBatch, record: &Record<'_>) -> Value {
 pub(super) fn fields_to_text(fields: &[(&'static str, Field)]) -> String {
     let shown = fields.iter().map(|(name, value)| match value {
         Field::Number(number) => format!("{}: {number}", camel_case(name)),
-        Field::Text(text) => format!("{}: {text}", camel_case(name)),
+        Field::Text(text) => format!("{}: {}", camel_case(name), record_bytes::shown(Some(text.as_bytes()))),
     });
     shown.collect::<Vec<_>>().join(" ")
 }

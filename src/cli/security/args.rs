@@ -144,7 +144,7 @@ pub fn run(Security { command, dir }: Security, format: Format) -> anyhow::Resul
     };
     match format {
         Format::Json => output::json(&json!({ "dir": written.to_string_lossy() })),
-        Format::Table => output::line(message),
+        Format::Table => output::lines(message),
     }
 }
 

@@ -98,6 +98,16 @@ impl Quorum {
         Some(hint.to_string())
     }
 
+    /// Returns for how long this node has been without a quorum; `None` while it has one. Its metadata is at least that
+    /// old. A node that never had a quorum counts from its start.
+    pub fn stale_ms(&self) -> Option<u64> {
+        self.disconnection_hint()?;
+        let now = clock::now();
+        let ages = [self.core.failover.followed_age(), self.core.contacts.quorum_age(now)];
+        let age = ages.into_iter().flatten().min().unwrap_or(now.saturating_duration_since(self.core.started));
+        Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+    }
+
     /// Returns how long a message to this node takes, there and back, if that is known.
     pub fn round_trip(&self, node: BrokerId) -> Option<Duration> {
         let members = self.core.raft.metrics().borrow().membership_config.clone();

@@ -10,7 +10,7 @@ pub enum VoterChange {
     /// Gives a vote to a member that only follows the log. `directory`: only if it has that data folder.
     Add { node: BrokerId, directory: Option<DirectoryId> },
     /// Takes a voter's vote away. The node then only follows the log, or is forgotten if it hosts no broker. `force`:
-    /// even if no majority of the remaining voters answers.
+    /// even if no majority of the remaining voters answers. Also forgets a learner that is gone.
     Remove { node: BrokerId, directory: Option<DirectoryId>, force: bool },
     /// Passes the vote of a node whose data folder is lost to its new folder, in one step. `force`: even if the old
     /// folder still answers.
@@ -34,7 +34,10 @@ pub enum VoterError {
          {node}` gives its vote to the new one"
     )]
     VotesWithOtherFolder { node: BrokerId, voting: DirectoryId },
-    #[error("node {0} is not a voter")]
+    #[error(
+        "node {0} is not a voter. To take a member without a vote out of the cluster, stop it and run `highwater \
+         broker remove {0}`"
+    )]
     NotAVoter(BrokerId),
     #[error("node {node} has data folder {actual}, not {asked}")]
     OtherDirectory { node: BrokerId, asked: DirectoryId, actual: DirectoryId },

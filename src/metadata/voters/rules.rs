@@ -2,6 +2,7 @@
 
 use super::request::{VoterChange, VoterError};
 use crate::ids::*;
+use crate::metadata::image::Image;
 use crate::metadata::quorum::status::{QuorumMember, QuorumStatus};
 use crate::metadata::raft::types::RaftNodeId;
 use std::collections::BTreeSet;
@@ -65,6 +66,16 @@ pub fn plan(status: &QuorumStatus, change: &VoterChange, fresh: Duration) -> Res
         return Err(VoterError::WouldLoseMajority { reachable, voters: next.voters.len(), needed });
     }
     Ok(next)
+}
+
+/// Returns the learner that a removal forgets: one that does not answer, and whose node has neither a vote nor a
+/// registered broker. Kafka's RemoveRaftVoter always names a directory, and so never matches a learner.
+pub fn learner_to_forget(status: &QuorumStatus, image: &Image, change: &VoterChange) -> Option<RaftNodeId> {
+    let VoterChange::Remove { node, directory: None, .. } = *change else { return None };
+    if voter(status, node, None).is_ok() || image.brokers.contains_key(&node) {
+        return None;
+    }
+    status.members.iter().find(|m| m.node.node == node && !is_reachable(m)).map(|m| m.node)
 }
 
 /// Warns of an even number of voters. It survives no more failures than one voter less, and needs one more to agree.

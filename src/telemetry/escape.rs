@@ -1,0 +1,37 @@
+//! Escapes text that users choose, such as group ids and certificate subjects, for terminals and logs.
+
+use std::borrow::Cow;
+
+/// Returns the text as one line that cannot control a terminal. A line feed becomes `\n`, and ESC becomes `\u{1b}`.
+pub fn escaped(text: &str) -> Cow<'_, str> {
+    if !text.contains(needs_escape) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if needs_escape(character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+/// Tells whether the character ends a line, controls a terminal, or changes the direction of the text.
+pub fn needs_escape(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_characters_that_break_lines_or_control_terminals_change() {
+        assert_eq!(escaped(r#"Größe 中 C:\x "a""#), r#"Größe 中 C:\x "a""#);
+        assert_eq!(escaped("a\r\n\tb\x1b[2J\x7f\u{9b}"), r"a\r\n\tb\u{1b}[2J\u{7f}\u{9b}");
+        assert_eq!(escaped("\u{2028}\u{202e}"), r"\u{2028}\u{202e}");
+    }
+}
