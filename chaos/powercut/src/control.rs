@@ -34,6 +34,13 @@ pub enum Fault {
     /// reads of it fail with EIO. So does a write of a part of it, because the kernel must read the rest. The page is
     /// good again once it is written whole or cut off.
     BadPage { file: PathBuf, page: u64 },
+    /// The file still holds the error of an earlier write-back. A process's first sync of it fails with EIO, and loses
+    /// nothing.
+    OldError { file: PathBuf },
+    /// A syncfs through a path below this one succeeds and makes nothing durable, as on FUSE.
+    IgnoredSyncfs { below: PathBuf },
+    /// A syncfs through a path below this one waits until the fault ends, as it does for other programs' writes.
+    StalledSyncfs { below: PathBuf },
 }
 
 impl Fault {
@@ -44,6 +51,9 @@ impl Fault {
             Fault::Full { below, bytes } => (format!("full={bytes}"), below),
             Fault::SlowRead { below, bytes_per_second } => (format!("slow-read={bytes_per_second}"), below),
             Fault::BadPage { file, page } => (format!("bad-page={page}"), file),
+            Fault::OldError { file } => ("old-error".to_string(), file),
+            Fault::IgnoredSyncfs { below } => ("ignored-syncfs".to_string(), below),
+            Fault::StalledSyncfs { below } => ("stalled-syncfs".to_string(), below),
         };
         [word.as_bytes(), b" ", below.as_os_str().as_bytes(), b"\n"].concat()
     }
@@ -55,6 +65,9 @@ impl Fault {
         match std::str::from_utf8(&line[..at]).ok()? {
             "sync" => Some(Fault::Sync { below }),
             "write" => Some(Fault::Write { below }),
+            "old-error" => Some(Fault::OldError { file: below }),
+            "ignored-syncfs" => Some(Fault::IgnoredSyncfs { below }),
+            "stalled-syncfs" => Some(Fault::StalledSyncfs { below }),
             other => match other.split_once('=')? {
                 ("full", bytes) => Some(Fault::Full { below, bytes: bytes.parse().ok()? }),
                 ("slow-read", rate) => Some(Fault::SlowRead { below, bytes_per_second: rate.parse().ok()? }),
@@ -101,6 +114,9 @@ mod tests {
             Fault::Write { below: below.clone() },
             Fault::Full { below: below.clone(), bytes: 77 },
             Fault::BadPage { file: below.clone(), page: 3 },
+            Fault::OldError { file: below.clone() },
+            Fault::IgnoredSyncfs { below: below.clone() },
+            Fault::StalledSyncfs { below: below.clone() },
             Fault::SlowRead { below, bytes_per_second: 1_000 },
         ];
         for fault in faults {

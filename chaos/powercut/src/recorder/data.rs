@@ -182,6 +182,9 @@ impl Recorder {
     }
 
     pub(super) fn sync_file(&self, fd: RawFd, key: Key, call: impl FnOnce() -> isize) -> isize {
+        if self.faults.take_old_error(fd) {
+            return sys::refuse(libc::EIO);
+        }
         let file = self.file(fd, key);
         let mark = file.as_ref().map(|file| lock_mutex(file).mark());
         if let Some(file) = &file

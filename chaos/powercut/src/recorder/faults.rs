@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 const PAGE_BYTES: u64 = 4096;
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) struct Faults {
     /// The mapped control file, which another process writes.
@@ -111,6 +112,26 @@ impl Faults {
         let path = sys::path_of(fd).ok()?;
         let fails = |fault: &Fault| matches!(fault, Fault::Sync { below: folder } if below(&path, folder.as_os_str().as_bytes()));
         lock_mutex(&self.active_faults).iter().any(fails).then_some(libc::EIO)
+    }
+
+    /// Returns whether an open file holds an old error, and forgets that error.
+    pub fn take_old_error(&self, fd: RawFd) -> bool {
+        let Some(path) = self.are_any().then(|| sys::path_of(fd).ok()).flatten() else { return false };
+        let mut active_faults = lock_mutex(&self.active_faults);
+        let before = active_faults.len();
+        active_faults.retain(|fault| !matches!(fault, Fault::OldError { file } if file.as_os_str().as_bytes() == path));
+        active_faults.len() < before
+    }
+
+    /// Waits while a syncfs through `path` is stalled. Returns whether it then takes effect.
+    pub fn on_syncfs(&self, path: &[u8]) -> bool {
+        let is_set =
+            |is_it: &dyn Fn(&Fault) -> bool| self.are_any() && lock_mutex(&self.active_faults).iter().any(is_it);
+        let covers = |folder: &Path| below(path, folder.as_os_str().as_bytes());
+        while is_set(&|fault| matches!(fault, Fault::StalledSyncfs { below } if covers(below))) {
+            std::thread::sleep(STALL_CHECK_INTERVAL);
+        }
+        !is_set(&|fault| matches!(fault, Fault::IgnoredSyncfs { below } if covers(below)))
     }
 
     /// Returns the paths below which syncs fail.

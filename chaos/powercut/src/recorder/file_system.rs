@@ -19,6 +19,9 @@ impl Recorder {
         }
         self.count();
         let path = sys::path_of(fd).unwrap_or_default();
+        if !self.faults.on_syncfs(&path) {
+            return 0;
+        }
         let mut failing = self.faults.failing_syncs();
         failing.retain(|folder| {
             let folder = folder.as_os_str().as_bytes();
