@@ -11,6 +11,7 @@ mod damage;
 mod dev;
 mod disk;
 mod failover;
+mod file_systems;
 mod floors;
 mod folders;
 mod groups;

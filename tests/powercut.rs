@@ -1,5 +1,6 @@
 //! Cuts the power of real nodes. Acknowledged records and metadata must survive.
 
+mod journal;
 mod log_store;
 mod many_logs;
 

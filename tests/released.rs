@@ -6,6 +6,7 @@
 mod cluster;
 mod format_two;
 mod layout;
+mod rollback;
 mod story;
 mod surface;
 

@@ -19,6 +19,9 @@ use std::sync::LazyLock;
 
 const STOPPED_CLEANLY: u8 = 1;
 const CORRECT_CHECKSUMS: u8 = 2;
+const CUT_JOURNAL: u8 = 4;
+/// A shorter journal counts as damaged.
+const JOURNAL_BYTES: usize = 1 << 20;
 
 static SAMPLE: LazyLock<Vec<SampleFile>> = LazyLock::new(sample_log::files);
 
@@ -33,6 +36,9 @@ pub fn run(input: &[u8]) {
     for file in files.iter_mut().filter(|file| file.exists) {
         if flags & CORRECT_CHECKSUMS != 0 {
             correct_checksums(file);
+        }
+        if file.path.ends_with(JOURNAL) && flags & CUT_JOURNAL == 0 {
+            file.bytes.resize(JOURNAL_BYTES, 0);
         }
         let path = root.path().join(&file.path);
         fs::create_dir_all(path.parent().expect("a folder"))

@@ -19,13 +19,16 @@ pub enum BrokerError {
     Folder { path: PathBuf, source: io::Error },
     #[error(
         "the disk of {path} failed (see above): this node stops, so that replicas elsewhere take over. Replace the \
-         disk and start the node again; it then copies its partitions from other brokers"
+         disk, or give a thin volume more space, and start the node again; it then copies its partitions from \
+         other brokers"
     )]
     DiskFailed { path: PathBuf },
     #[error("{path} belongs to node {theirs}, this is node {mine}: correct `node_id` or `data_dir`")]
     OtherNode { path: PathBuf, theirs: BrokerId, mine: BrokerId },
     #[error("{path} cannot be read: {reason}; if the folder is lost, move it aside and the node joins again empty")]
     Identity { path: PathBuf, reason: String },
+    #[error("{path} has a format that this release of Highwater cannot read. Leave it in place. Format {advice}")]
+    NewerFormat { path: PathBuf, advice: String },
     #[error(
         "{path} was part of cluster {cluster} but holds no metadata: a node must not vote again with its votes \
          forgotten. Move the whole data folder aside; the node then joins again under a new identity"

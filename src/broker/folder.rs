@@ -1,7 +1,7 @@
 //! The data folder: its lock, its identity, and whether the last stop was clean.
 //!
 //! ```text
-//! <data_dir>/meta.json    node id, directory id, cluster id once known
+//! <data_dir>/meta.json    format, node id, directory id, cluster id once known
 //!            metadata/    the quorum's log and snapshot
 //!            partitions/  the logs, unless `log_dirs` names other folders
 //!            log-folders.json  the log folders of the last run
@@ -9,6 +9,7 @@
 //! ```
 
 use super::error::BrokerError;
+use super::format::Format;
 use crate::ids::*;
 use crate::log::error::FolderError;
 use crate::platform::{disk, random};
@@ -20,15 +21,19 @@ use std::time::Duration;
 
 const IDENTITY: &str = "meta.json";
 const CLEAN_STOP: &str = "clean-stop";
-const FORMAT: u32 = 1;
 const FULL_DISK_RETRY_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
-    version: u32,
+    version: Format,
     node_id: BrokerId,
     directory_id: DirectoryId,
     cluster_id: Option<ClusterId>,
+}
+
+#[derive(Deserialize)]
+struct FormatOnly {
+    version: Format,
 }
 
 /// The locked data folder. The lock is released when this value is dropped.
@@ -53,7 +58,7 @@ impl DataFolder {
             Some(bytes) => read_identity(path, node, &bytes)?,
             None => {
                 let directory_id = DirectoryId(random::uuid());
-                let fresh = Identity { version: FORMAT, node_id: node, directory_id, cluster_id: None };
+                let fresh = Identity { version: Format::PLAIN, node_id: node, directory_id, cluster_id: None };
                 write_identity(path, &fresh).map_err(failed)?;
                 fresh
             }
@@ -85,10 +90,18 @@ impl DataFolder {
     /// Stores the id of the cluster that the folder belongs to. Call this only once the quorum holds metadata, because
     /// a folder with a cluster id and no metadata counts as having lost it.
     pub fn remember_cluster(&mut self, cluster: ClusterId) -> Result<(), BrokerError> {
-        if self.identity.cluster_id != Some(cluster) {
-            let known = Identity { cluster_id: Some(cluster), ..self.identity.clone() };
-            write_identity(&self.path, &known).map_err(|source| self.failed(source))?;
-            self.identity = known;
+        self.store(Identity { cluster_id: Some(cluster), ..self.identity.clone() })
+    }
+
+    /// Stores the folder's format, durably.
+    pub fn set_format(&mut self, version: Format) -> Result<(), BrokerError> {
+        self.store(Identity { version, ..self.identity.clone() })
+    }
+
+    fn store(&mut self, identity: Identity) -> Result<(), BrokerError> {
+        if identity != self.identity {
+            write_identity(&self.path, &identity).map_err(|source| self.failed(source))?;
+            self.identity = identity;
         }
         Ok(())
     }
@@ -131,10 +144,12 @@ pub async fn retry_while_full<T>(
 
 fn read_identity(path: &Path, node: BrokerId, bytes: &[u8]) -> Result<Identity, BrokerError> {
     let damaged = |reason: String| BrokerError::Identity { path: path.join(IDENTITY), reason };
-    let identity: Identity = serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
-    if identity.version != FORMAT {
-        return Err(damaged(format!("format {} is not known to this version of highwater", identity.version)));
+    // Look at the format first, because another one may have other fields.
+    let FormatOnly { version } = serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
+    if let Some(advice) = version.refusal() {
+        return Err(BrokerError::NewerFormat { path: path.to_path_buf(), advice });
     }
+    let identity: Identity = serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
     if identity.node_id != node {
         return Err(BrokerError::OtherNode { path: path.to_path_buf(), theirs: identity.node_id, mine: node });
     }
@@ -220,9 +235,20 @@ mod tests {
     }
 
     #[test]
+    fn a_newer_format_is_refused_with_its_advice() {
+        let root = tempfile::tempdir().unwrap();
+        for (version, advice) in [("9", "start the release that wrote it"), (r#""3: stop it twice""#, "stop it twice")]
+        {
+            disk::write_atomic(&root.path().join(IDENTITY), format!(r#"{{"version":{version}}}"#).as_bytes()).unwrap();
+            let refusal = DataFolder::open(root.path(), BrokerId(1)).err().unwrap().to_string();
+            assert!(refusal.contains(advice) && !refusal.contains("move it aside"), "{refusal}");
+        }
+    }
+
+    #[test]
     fn damage_is_an_error_and_never_a_new_identity() {
         let root = tempfile::tempdir().unwrap();
-        for bytes in [&b"{"[..], b"{}", br#"{"version":9,"node_id":1,"directory_id":"x","cluster_id":null}"#] {
+        for bytes in [&b"{"[..], b"{}", br#"{"version":1,"node_id":1,"directory_id":"x","cluster_id":null}"#] {
             disk::write_atomic(&root.path().join(IDENTITY), bytes).unwrap();
             assert!(matches!(DataFolder::open(root.path(), BrokerId(1)), Err(BrokerError::Identity { .. })));
         }

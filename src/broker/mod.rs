@@ -11,8 +11,10 @@
 //! Raft, sessions and the cluster port live on a runtime of their own (`control`), the rest on the caller's.
 
 mod control;
+mod durability;
 mod error;
 mod folder;
+mod format;
 mod node;
 mod parts;
 mod privacy;

@@ -27,7 +27,7 @@ pub async fn run(config: NodeConfig, stop: impl Future<Output = ()>) -> Result<(
     let result = {
         let serving = async {
             parts.start().await?;
-            supervise(&parts).await
+            supervise(&mut parts).await
         };
         tokio::select! {
             result = serving => result,
@@ -49,14 +49,15 @@ pub async fn run(config: NodeConfig, stop: impl Future<Output = ()>) -> Result<(
 
 /// Keeps the node's health up to date while the node runs: ready, out of touch or fenced. Returns when the disk or the
 /// quorum fails.
-async fn supervise(parts: &StartedParts) -> Result<(), BrokerError> {
-    let quorum = &parts.cluster.as_ref().expect("started nodes are in a cluster").node.quorum;
+async fn supervise(parts: &mut StartedParts) -> Result<(), BrokerError> {
+    let quorum = parts.cluster.as_ref().expect("started nodes are in a cluster").node.quorum.clone();
     let mut updates = quorum.subscribe();
     loop {
         if let Ok(Err(RecvError::Closed)) = tokio::time::timeout(DISK_CHECK_INTERVAL, updates.recv()).await {
             return Err(BrokerError::QuorumFailed("it sends no more updates".to_string()));
         }
         parts.check_log_folders()?;
+        parts.start_journals()?;
         if quorum.is_removed() && !parts.config.is_broker {
             parts.health.starting("removed from the quorum: stop this controller, or start it again to join anew");
         } else if let Some(why) = quorum.disconnection_hint() {

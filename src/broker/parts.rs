@@ -3,6 +3,7 @@
 use super::control::ControlRuntime;
 use super::error::BrokerError;
 use super::folder::DataFolder;
+use super::format::Format;
 use crate::cluster::node::ClusterMember;
 use crate::cluster::session;
 use crate::cluster::states::LocalReplicas;
@@ -12,6 +13,7 @@ use crate::log::flusher_set::FlusherSet;
 use crate::log::folder_set::FolderSet;
 use crate::metadata::image::Image;
 use crate::metadata::intent::ControllerChannel;
+use crate::platform::disk;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::tls::node::{NodeTls, warn_of_open_ports};
@@ -50,6 +52,7 @@ pub struct StartedParts {
     pub replicas: LocalReplicas,
     pub local_partitions: Option<LocalPartitions>,
     pub log_folders: Option<FolderSet>,
+    pub are_journals_started: bool,
     pub flusher: Option<FlusherSet>,
     /// The task that follows the image.
     pub local_partitions_task: Option<JoinHandle<()>>,
@@ -86,10 +89,24 @@ impl StartedParts {
             replicas: LocalReplicas::default(),
             local_partitions: None,
             log_folders: None,
+            are_journals_started: false,
             flusher: None,
             local_partitions_task: None,
             ports: Vec::new(),
         })
+    }
+
+    /// Shuts out older releases, and then starts the journals. Does nothing while the data folder's disk is full,
+    /// because the node must serve meanwhile. Flushes then sync their segments, until a later call succeeds.
+    pub fn start_journals(&mut self) -> Result<(), BrokerError> {
+        let Some(folders) = self.log_folders.as_ref().filter(|_| !self.are_journals_started) else { return Ok(()) };
+        match self.folder.set_format(Format::with_journal()) {
+            Err(BrokerError::Folder { source, .. }) if disk::is_transient(&source) => return Ok(()),
+            stored => stored?,
+        }
+        folders.online().try_for_each(|folder| folder.start_journal())?;
+        self.are_journals_started = true;
+        Ok(())
     }
 
     /// Fails once every log folder is offline.

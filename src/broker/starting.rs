@@ -75,6 +75,7 @@ impl StartedParts {
         self.health.starting("opening the logs");
         let (local_partitions, log_folders) = self.open_logs(&node.quorum, channel.clone()).await?;
         super::privacy::protect_folders(&self.config);
+        super::durability::warn_of_volatile_directories(&self.config, &node.quorum.image(), &log_folders);
         let registration = registration.complete(&log_folders);
         let local_groups = LocalGroups::default();
         let local_transactions = LocalTransactions::default();
@@ -248,7 +249,6 @@ impl StartedParts {
             Ok(opened.map_err(|e| BrokerError::Runtime(io::Error::other(e)))??)
         };
         let folders = folder::retry_while_full(&self.health, opened).await?;
-        folders.online().try_for_each(|folder| folder.start_journal())?;
         let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
         let flusher = FlusherSet::start(&folders, threads);
         self.flusher = Some(flusher.clone());
@@ -264,6 +264,7 @@ impl StartedParts {
         self.replicas.set(local_partitions.clone());
         self.local_partitions = Some(local_partitions.clone());
         self.log_folders = Some(folders.clone());
+        self.start_journals()?;
         Ok((local_partitions, folders))
     }
 

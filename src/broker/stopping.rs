@@ -1,10 +1,14 @@
 //! Stops the parts of a node, in the reverse order of the start. Leaders are handed over first, and the marker of a
 //! clean stop is written last (replication.md, rule 17).
 
+use super::folder::DataFolder;
+use super::format::Format;
 use super::parts::StartedParts;
 use crate::cluster::session;
+use crate::config::node::NodeConfig;
 use crate::ids::*;
 use crate::log::flusher_set::FlusherSet;
+use crate::log::folder::LogFolder;
 use crate::metadata::image::Image;
 use crate::metadata::intent::{ControllerChannel, Intent};
 use crate::metadata::quorum::Quorum;
@@ -23,7 +27,7 @@ const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl StartedParts {
     /// Stops the started parts in reverse order.
-    pub async fn stop(self) {
+    pub async fn stop(mut self) {
         self.health.stopping("handing over leaders");
         self.wants_shutdown.send_replace(true);
         let me = self.config.node_id;
@@ -62,6 +66,7 @@ impl StartedParts {
             let _ = self.control.run(async move { quorum.shutdown().await }).await;
         }
         self.control.stop().await;
+        admit_older_releases(&self.config, &mut self.folder);
         if closed && let Err(error) = self.folder.end_use() {
             tracing::warn!(%error, "cannot mark this stop as clean; the next start will recover the logs");
         }
@@ -74,6 +79,18 @@ impl StartedParts {
             stop.send_replace(true);
         }
         self.control.stop().await;
+    }
+}
+
+/// Lowers the format of the data folder, unless a journal is left.
+fn admit_older_releases(config: &NodeConfig, folder: &mut DataFolder) {
+    if let Some(directory) = config.log_folders().iter().find(|path| LogFolder::has_journal(path)) {
+        tracing::warn!(
+            directory = %directory.display(),
+            "a journal is left, so older releases refuse this node's data; before a rollback, start and stop it again"
+        );
+    } else if let Err(error) = folder.set_format(Format::PLAIN) {
+        tracing::warn!(%error, "older releases refuse this node's data; before a rollback, start and stop it again");
     }
 }
 

@@ -269,6 +269,9 @@ impl PartitionLog {
                 self.writer.first_ms = None;
             }
             self.writer.reserved = position;
+            // Keep the next flush out of the journal, so that it syncs the cut. A replay would take those batches for
+            // the records of a later run.
+            self.names_made += 1;
             file.set_len(position).map_err(|e| {
                 tracing::error!(
                     folder = %self.folder.display(), error = %e,

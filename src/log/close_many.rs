@@ -8,16 +8,13 @@
 //! which is cheaper than making four files and reading them again.
 
 use super::folder::context::Context;
-use super::folder::shared_sync::{SMALL_SEGMENT_BYTES, SharedSync};
+use super::folder::shared_sync::SMALL_SEGMENT_BYTES;
+use super::parallel;
 use super::partition_log::PartitionLog;
 use crate::platform::disk;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// Threads that close the logs of one folder.
-const CLOSING_THREADS: usize = 8;
 
 /// Closes the logs, and returns whether all of them closed cleanly. No flush of them may be under way.
 pub fn close_all(logs: &mut [PartitionLog]) -> bool {
@@ -25,7 +22,7 @@ pub fn close_all(logs: &mut [PartitionLog]) -> bool {
     logs.sort_by_key(|log| Arc::as_ptr(&log.context));
     let mut is_clean = true;
     for logs in logs.chunk_by_mut(|a, b| Arc::ptr_eq(&a.context, &b.context)) {
-        is_clean &= match SharedSync::is_for(logs.len()) {
+        is_clean &= match logs[0].context.shared_sync.is_for(logs.len()) {
             true => close_together(&logs[0].context.clone(), logs),
             false => for_each(logs, |log| log.close().is_ok()),
         };
@@ -51,18 +48,8 @@ fn sync(context: &Context) -> bool {
 
 /// Runs `step` for every log, on several threads. Returns whether it returned true for all.
 fn for_each(logs: &mut [&mut PartitionLog], step: impl Fn(&mut PartitionLog) -> bool + Sync) -> bool {
-    let threads = logs.len().min(CLOSING_THREADS);
-    let (waiting, all_well) = (Mutex::new(logs.iter_mut()), AtomicBool::new(true));
-    let next = || waiting.lock().next();
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                while let Some(log) = next() {
-                    all_well.fetch_and(step(log), Ordering::Relaxed);
-                }
-            });
-        }
-    });
+    let (threads, all_well) = (logs.len().min(parallel::THREADS_MAX), AtomicBool::new(true));
+    parallel::for_each(logs.iter_mut(), threads, |log| _ = all_well.fetch_and(step(log), Ordering::Relaxed));
     all_well.into_inner()
 }
 

@@ -65,6 +65,21 @@ impl Damage {
         disk::write_atomic(&folder.join(DAMAGE_FILE), self.encode().as_bytes())
     }
 
+    /// Notes that a log which is not open may have lost its newest records. The opening moves the note's offsets down
+    /// to the log's end. An earlier note stays, because it has the replica reported too.
+    pub(super) fn note_lost_end(folder: &Path, cause: &str) -> io::Result<()> {
+        if Damage::load(folder)?.is_some() {
+            return Ok(());
+        }
+        let (end, reason) = (Offset(i64::MAX), format!("the newest records may be lost, because {cause}"));
+        Damage { from: end, to: end, reason }.store(folder)
+    }
+
+    /// As [`Damage::note_lost_end`], for an error that a segment still held from an earlier run.
+    pub(super) fn note_failed_write_back(folder: &Path, error: &io::Error) -> io::Result<()> {
+        Damage::note_lost_end(folder, &format!("the disk failed to write them before this start: {error}"))
+    }
+
     /// Removes the note, durably. If it came back, good records would be given up.
     pub(super) fn remove_note(folder: &Path) -> io::Result<()> {
         disk::remove_file(&folder.join(DAMAGE_FILE))?;

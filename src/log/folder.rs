@@ -35,8 +35,8 @@ pub(super) mod remover;
 pub(super) mod shared_sync;
 pub mod strays;
 
-/// Bound on files open at once over all logs of a folder.
-pub const OPEN_FILES_MAX: usize = 4096;
+/// Bound on files open at once over all logs of a node. A third of them is for the segments in the journals.
+pub const OPEN_FILES_MAX: usize = 6144;
 /// Characters of the topic's name in the folder's name. The whole must stay below 255 bytes, also when the folder is
 /// set aside and then removed, which lengthens its name.
 const TOPIC_NAME_CHARS: usize = 170;
@@ -116,12 +116,13 @@ impl LogFolder {
         })?;
         let loss_marker = path.join(LOSS_MARKER);
         let may_have_lost_writes = disk::exists(&loss_marker);
-        let mut context = Context {
+        let journaled_max = open_files_max.div_ceil(3);
+        let context = Context {
             may_have_lost_writes,
-            files: OpenFiles::new(open_files_max, free_space.clone()),
+            files: OpenFiles::new(open_files_max - journaled_max, free_space.clone()),
             remover: Remover::start().map_err(failed)?,
             recent: Arc::default(),
-            journal: Journal::new(&path, free_space.clone()).map_err(failed)?,
+            journal: Journal::new(&path, journaled_max, free_space.clone()).map_err(failed)?,
             shared_sync: SharedSync::open(&path).map_err(failed)?,
             free_space,
             offline: AtomicBool::new(false),
@@ -146,8 +147,7 @@ impl LogFolder {
                 ),
             }
         }
-        Self::replay_journal(&path, &names, &mut context).map_err(failed)?;
-        let may_have_lost_writes = context.may_have_lost_writes;
+        Self::replay_journal(&path, &names, &context, clean).map_err(failed)?;
         if !may_have_lost_writes {
             context.shared_sync.note_found(names.keys().copied().collect());
         }
@@ -259,7 +259,7 @@ impl LogFolder {
         let bytes = disk::bytes_in(&path).map_err(failed)?;
         let name = strays::stray_name(&name, now_ms);
         let aside = self.inner.path.join(&name);
-        disk::rename(&path, &aside).map_err(failed)?;
+        disk::rename_folder(&path, &aside).map_err(failed)?;
         self.forget(id);
         self.inner.strays.lock().add(name, Stray { since_ms: now_ms, bytes });
         disk::sync_dir(&self.inner.path).map_err(failed)?;

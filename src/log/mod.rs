@@ -32,6 +32,7 @@
 //! | `folder/` | one log folder: its logs, and the open files, free space and errors that they share |
 //! | `folder_set/`, `flusher_set` | all folders of a node: placement, failures, moves |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
+//! | `parallel` | many syncs on several threads |
 //! | `checksum_line` | the CRC at the end of a small text file |
 //! | `config`, `error` | the configs and errors of a log |
 
@@ -43,6 +44,7 @@ mod epochs;
 mod flush_limits;
 mod journal;
 mod known_damage;
+mod parallel;
 mod producer_snapshot;
 mod producers;
 mod recent;

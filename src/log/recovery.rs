@@ -5,7 +5,7 @@
 //! and syncs the remaining log before anyone reads it.
 //!
 //! Many logs share one sync before the first is opened (`folder/shared_sync`). If only the active segment of such a log
-//! is checked, and it is whole, the recovery writes and syncs nothing.
+//! is checked, and it is whole, the recovery writes nothing.
 
 use super::checkpoint::{CHECKPOINT_FILE, Checkpoint, Content, EPOCH_FILE};
 use super::compaction::state::{self, COMPACTION_FILE, CompactionState};
@@ -46,7 +46,7 @@ pub(super) fn open(
     clean: bool,
     now_ms: i64,
 ) -> Result<Opened, ReadError> {
-    let is_durable = context.offline_if_sync_failed(context.shared_sync.covers(id, clean))?;
+    let is_durable = context.shared_sync.covers(id, clean);
     swap::finish_interrupted(folder, &context.remover)?;
     let files = list_log_files(folder, context)?;
     let noted = Damage::load(folder)?;
@@ -63,7 +63,7 @@ pub(super) fn open(
         }
         None => None,
     };
-    let recovery = Recovery { folder, context, config, compaction, is_durable, now_ms };
+    let recovery = Recovery { folder, context, config, compaction, is_durable, is_synced: is_durable && clean, now_ms };
     if files.bases.is_empty() {
         if compaction != CompactionState::default() {
             // A crash came between the removal of all records and that of the file.
@@ -88,6 +88,8 @@ pub(super) fn open(
         }
         other => other?,
     };
+    // The recovery may have noted a failed write-back.
+    let noted = if noted.is_some() { noted } else { Damage::load(folder)? };
     recovery.with_notes(opened, noted)
 }
 
@@ -157,6 +159,9 @@ struct Recovery<'a> {
     compaction: CompactionState,
     /// The files are on the disk as they were found.
     is_durable: bool,
+    /// A clean stop has synced the segments. Otherwise one may hold a write error, which a shared sync does not report
+    /// once another program has seen it.
+    is_synced: bool,
     now_ms: i64,
 }
 
@@ -273,7 +278,7 @@ impl Recovery<'_> {
             (damage, length) = (checked.lost, checked.length);
             is_unchanged &= !checked.was_cut;
             if !is_unchanged {
-                if segment.size() > 0 || checked.was_cut {
+                if checked.was_cut {
                     dirty.push(segment.log.get()?);
                 }
                 dirty.extend(self.offline_if_failed(segment.write_indexes())?);
@@ -330,13 +335,9 @@ impl Recovery<'_> {
     fn remaining_damage(&self, opened: &Opened, noted: Damage) -> Result<Option<Damage>, ReadError> {
         let Opened { segments, log_start, log_end, epochs, .. } = opened;
         let first = segments.partition_point(|s| s.base <= noted.from).saturating_sub(1);
-        let mut files = Vec::new();
         for segment in segments[first..].iter().take_while(|s| s.base < noted.to && s.size() > 0) {
-            let file = segment.log.get()?;
-            if self.context.may_have_lost_writes {
-                file.drop_cached_pages()?;
-            }
-            files.push(file);
+            // The bytes may have been filled in and not been synced.
+            self.agree_with_disk(&*segment.log.get()?)?;
         }
         let gaps_end = opened.compaction.gaps_end;
         let view = View { segments: segments.clone(), log_start: *log_start, gaps_end, epochs: epochs.clone() };
@@ -350,12 +351,19 @@ impl Recovery<'_> {
             folder = %self.folder.display(), from = %noted.from, to = %noted.to,
             "the records that were noted as damaged are good again"
         );
-        // The bytes may have been filled in and not been synced.
-        for file in files {
-            self.offline_if_failed(file.sync_data().map_err(final_unless_open_failure))?;
-        }
         self.offline_if_failed(Damage::remove_note(self.folder))?;
         Ok(None)
+    }
+
+    /// Syncs a segment before it is read, so that the page cache shows only bytes that the disk has.
+    fn agree_with_disk(&self, file: &File) -> io::Result<()> {
+        let old_error = self.offline_if_failed(file.sync_inherited())?;
+        match old_error {
+            // The loss of the whole folder is reported, and the earlier run may have taken the file's error.
+            _ if self.context.may_have_lost_writes => file.drop_cached_pages(),
+            Some(error) => self.offline_if_failed(Damage::note_failed_write_back(self.folder, &error)),
+            None => Ok(()),
+        }
     }
 
     /// Scans one segment, cuts it at the first bad batch, and rebuilds its indexes.
@@ -368,10 +376,10 @@ impl Recovery<'_> {
     ) -> io::Result<CheckedSegment> {
         let segment = Segment::empty(&self.context.files, self.folder, base);
         let file = segment.log.get()?;
-        if self.context.may_have_lost_writes {
-            file.drop_cached_pages()?;
-        }
         let length = file.len()?;
+        if length > 0 && !self.is_synced {
+            self.agree_with_disk(&file)?;
+        }
         let mut since_index = 0;
         let newest_epoch = epochs.latest().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
         let first_of = |base| Place { gaps_end: self.compaction.gaps_end, ..Place::at(base) };

@@ -13,12 +13,13 @@ mod error;
 #[cfg(test)]
 pub mod faults;
 mod file;
+pub mod file_system;
 pub mod free_space;
 mod lock;
 pub mod private;
 
 pub use self::error::{is_full, is_open_failure, is_transient, is_unreadable};
-pub use self::file::{File, Reach, file_system_sync_reports_errors, sync_file_system};
+pub use self::file::{File, Reach, sync_file_system};
 pub use self::lock::FolderLock;
 
 use self::error::open_failure;
@@ -87,6 +88,22 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     #[cfg(test)]
     faults::count_change(from)?;
     fs::rename(from, to)
+}
+
+/// As [`rename`], for a folder. An overlay file system cannot rename a folder of its lower layer. Its files then move
+/// one by one, the last name first, so a crash may leave some under each name.
+pub fn rename_folder(from: &Path, to: &Path) -> io::Result<()> {
+    match rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+        renamed => return renamed,
+    }
+    create_dir_all_durable(to)?;
+    for Entry { name, is_folder } in list(from)?.iter().rev() {
+        let move_entry = if *is_folder { rename_folder } else { rename };
+        move_entry(&from.join(name), &to.join(name))?;
+    }
+    sync_dir(to)?;
+    fs::remove_dir(from)
 }
 
 /// Removes a file; one that is not there is no error.

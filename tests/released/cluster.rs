@@ -42,7 +42,8 @@ impl Format {
 pub struct FixedNodes {
     pub dir: PathBuf,
     pub format: Format,
-    binary: PathBuf,
+    /// The program of the next start, and of commands.
+    pub binary: PathBuf,
     running: Vec<Option<Child>>,
     /// Only one such cluster may run on a machine at a time.
     _lock: File,

@@ -125,12 +125,17 @@ impl PowerCutCluster {
     /// Starts a node whose data folder is a separate file system in memory with `mib` MiB. Only the node's mount
     /// namespace has it, so other processes must use the path from [`PowerCutCluster::own_disk`].
     pub fn start_on_small_disk(&mut self, node: u16, mib: u32) {
+        self.start_on_mount(node, "tmpfs", &format!("size={mib}m"));
+    }
+
+    /// As [`PowerCutCluster::start_on_small_disk`], with any file system and its options.
+    pub fn start_on_mount(&mut self, node: u16, file_system: &str, options: &str) {
         fs::create_dir_all(self.data(node)).expect("a folder");
         let log = File::options().create(true).append(true).open(self.cluster.node_dir(node).join("log"));
         let mut command = Command::new("unshare");
         // `unshare` and `sh` replace themselves with the node, so the child process is the node.
-        command.args(["-rm", "sh", "-c", "mount -t tmpfs -o size=$0m highwater $1 && shift && exec \"$@\""]);
-        command.arg(mib.to_string()).arg(self.data(node)).arg(HIGHWATER).args(["serve", "--config"]);
+        command.args(["-rm", "sh", "-c", "mount -t $0 -o $1 highwater $2 && shift 2 && exec \"$@\""]);
+        command.args([file_system, options]).arg(self.data(node)).arg(HIGHWATER).args(["serve", "--config"]);
         command.arg(self.config(node)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.expect("a log"));
         if cfg!(feature = "chaos-bugs") {
             command.arg("--i-want-chaos-bugs");

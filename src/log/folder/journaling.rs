@@ -1,13 +1,12 @@
 //! The life of a folder's journal: replayed when the folder opens, started with the broker, removed at a clean stop.
 
-use super::LogFolder;
-use super::context::{Context, note_loss};
+use super::context::Context;
+use super::{LogFolder, PARTITIONS};
 use crate::ids::TopicPartition;
 use crate::log::error::FolderError;
 use crate::log::journal::checkpointer::Checkpointer;
-use crate::log::journal::entry::SegmentName;
+use crate::log::journal::file::FILE_NAMES;
 use crate::log::journal::replay::Replay;
-use crate::log::segment::file_name;
 use crate::platform::disk;
 use std::collections::BTreeMap;
 use std::io;
@@ -18,23 +17,21 @@ impl LogFolder {
     pub(super) fn replay_journal(
         path: &Path,
         names: &BTreeMap<TopicPartition, String>,
-        context: &mut Context,
+        context: &Context,
+        clean: bool,
     ) -> io::Result<()> {
-        let replay = Replay::read(path)?;
-        if replay.is_damaged() {
-            tracing::error!(
-                folder = %path.display(),
-                "the journal is damaged, so the newest records may be lost; they are copied from other replicas"
-            );
-            note_loss(&context.loss_marker)?;
-            context.may_have_lost_writes = true;
-        }
-        let locate = |SegmentName { log, base }| Some(path.join(names.get(&log)?).join(file_name(base, "log")));
-        replay.finish(locate, !context.may_have_lost_writes).inspect_err(|error| {
+        let logs = names.iter().map(|(id, name)| (*id, path.join(name))).collect();
+        // A folder that has failed keeps its journal, even if the node stops cleanly later.
+        Replay::read(path)?.finish(&logs, clean && !context.may_have_lost_writes).inspect_err(|error| {
             if !disk::is_transient(error) && !disk::is_open_failure(error) {
                 context.go_offline();
             }
         })
+    }
+
+    /// Whether the log directory at `path` has a journal, open or not.
+    pub fn has_journal(path: &Path) -> bool {
+        FILE_NAMES.iter().any(|name| disk::exists(&path.join(PARTITIONS).join(name)))
     }
 
     /// Lets small flushes use the journal from now on.

@@ -65,7 +65,7 @@ impl Remover {
     }
 }
 
-/// Renames `path` to `….deleted`, and returns that path. Returns `None` if it is not there.
+/// Renames `path` to `….deleted`, and returns that path. Returns `None` if nothing is left to remove.
 pub fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
     let mut name = path.as_os_str().to_os_string();
     // The random part is needed because a path of the same name can be removed again before this one is gone.
@@ -74,8 +74,19 @@ pub fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
     match disk::rename(path, &aside) {
         Ok(()) => Ok(Some(aside)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        // An overlay file system cannot rename a directory of its lower layer.
+        Err(e) if e.kind() == io::ErrorKind::CrossesDevices => remove_in_place(path).map(|()| None),
         Err(e) => Err(e),
     }
+}
+
+/// Removes a log's directory under its own name. The checkpoint goes first and the oldest segment last, so that a crash
+/// leaves a log without a gap, which the next start checks.
+fn remove_in_place(directory: &Path) -> io::Result<()> {
+    for entry in disk::list(directory)?.iter().rev().filter(|entry| !entry.is_folder) {
+        disk::remove_file(&directory.join(&entry.name))?;
+    }
+    disk::remove_dir_all(directory)
 }
 
 fn remove(path: &Path) {

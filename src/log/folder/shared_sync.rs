@@ -1,6 +1,7 @@
 //! One sync of the file system in place of several for each log, when a node with many logs starts or stops.
 //!
-//! Such a sync also waits for the writes of other programs. So a folder with few logs syncs them one by one.
+//! Such a sync also waits for the writes of other programs. So a folder with few logs syncs them one by one. So
+//! does a folder whose file system or kernel is not known to honour it.
 
 use crate::ids::TopicPartition;
 use crate::platform::disk::{self, File};
@@ -18,38 +19,48 @@ pub const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
 pub struct SharedSync {
     /// Open since the start, so that a sync through it reports every write-back that has failed since.
     folder: File,
+    is_honoured: bool,
     /// Logs of an earlier run that this run has not touched.
     untouched: Mutex<BTreeSet<TopicPartition>>,
-    /// The outcome of the sync at the start. A failed sync is never tried again (replication.md, rule 19).
-    first: OnceLock<Result<(), String>>,
+    /// Whether the sync at the start has succeeded.
+    first: OnceLock<bool>,
 }
 
 impl SharedSync {
     pub fn open(folder: &Path) -> io::Result<SharedSync> {
-        Ok(SharedSync { folder: File::open_to_read(folder)?, untouched: Mutex::default(), first: OnceLock::new() })
+        let is_honoured = disk::file_system::honours_syncfs(folder);
+        Ok(SharedSync {
+            folder: File::open_to_read(folder)?,
+            is_honoured,
+            untouched: Mutex::default(),
+            first: OnceLock::new(),
+        })
     }
 
     /// Whether so many logs of one folder share their syncs.
-    pub fn is_for(logs: usize) -> bool {
-        logs >= SHARING_LOGS_MIN && disk::file_system_sync_reports_errors()
+    pub fn is_for(&self, logs: usize) -> bool {
+        logs >= SHARING_LOGS_MIN && self.is_honoured
     }
 
     /// Notes the logs that an earlier run has left in the folder.
     pub fn note_found(&self, logs: BTreeSet<TopicPartition>) {
-        if Self::is_for(logs.len()) {
+        if self.is_for(logs.len()) {
             *self.untouched.lock() = logs;
         }
     }
 
     /// Returns whether all files and names of a log are durable, just before it is opened. The first call syncs the
     /// file system, unless the last stop was `clean`.
-    pub fn covers(&self, id: TopicPartition, clean: bool) -> io::Result<bool> {
+    ///
+    /// That sync may fail with an error of an earlier run. Each log then syncs for itself, and learns whether the error
+    /// is its own.
+    pub fn covers(&self, id: TopicPartition, clean: bool) -> bool {
         let is_untouched = self.untouched.lock().remove(&id);
-        if is_untouched && !clean {
-            let first = self.first.get_or_init(|| self.sync().map_err(|error| error.to_string()));
-            first.clone().map_err(io::Error::other)?;
-        }
-        Ok(is_untouched)
+        let sync = || {
+            let warn = |error: &io::Error| tracing::warn!(%error, "cannot sync the file system; each log is synced");
+            self.sync().inspect_err(warn).is_ok()
+        };
+        is_untouched && (clean || *self.first.get_or_init(sync))
     }
 
     pub fn sync(&self) -> io::Result<()> {

@@ -9,7 +9,8 @@ use crate::log::compaction::swap::Swap;
 use crate::log::damage::Damage;
 use crate::log::epochs::Epochs;
 use crate::log::folder::high_watermarks;
-use crate::log::journal::{self, entry::Entry as JournalEntry};
+use crate::log::journal::entry::Entry as JournalEntry;
+use crate::log::journal::lap::{Frame, Lap};
 use crate::log::producer_snapshot;
 use crate::log::producers::{Producer, SentBatch};
 use crate::log::segment::offset_index::OffsetIndexRow;
@@ -152,7 +153,9 @@ fn journal_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
         vec![text("action", action.to_string()), topic, number("partition", log.partition.into())]
     };
     let mut entries = Vec::new();
-    for mut rest in journal::file::parse(bytes)?.frames {
+    for frame in Some(Lap::parse(bytes, &[])).filter(|lap| !lap.is_damaged)?.frames {
+        let Frame::Intact(frame) = frame else { return None };
+        let mut rest = &frame[..];
         while !rest.is_empty() {
             entries.push(match JournalEntry::decode(&mut rest)? {
                 JournalEntry::Release(log) => of("release", log),

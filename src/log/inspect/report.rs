@@ -57,5 +57,5 @@ pub(super) const REMOVE_INDEXES: &str =
     "stop the node, remove the segment's .index and .timeindex, and start the node: it makes them again";
 pub(super) const NOTHING: &str = "nothing: the node does without this file, and writes it again";
 pub(super) const CHECK_DISK: &str = "check the path, its owner and the disk";
-pub(super) const LOST_WRITES: &str = "test this disk; a start reports that the newest records of this folder may be \
-     lost, and copies them from other replicas";
+pub(super) const LOST_WRITES: &str = "test this disk; a start replays the intact entries, and replicas that may have \
+     lost records catch up from others";

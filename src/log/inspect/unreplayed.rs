@@ -1,12 +1,10 @@
 //! Finds the segments whose newest records are only in the journal. A power cut leaves them so until the next start.
 
 use crate::log::folder::{PARTITIONS, parse_name};
-use crate::log::journal::entry::SegmentName;
 use crate::log::journal::file::FILE_NAMES;
-use crate::log::journal::replay::Replay;
-use crate::log::segment::file_name;
+use crate::log::journal::replay::{LogDirectories, Replay};
 use crate::platform::disk;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -25,13 +23,15 @@ fn folder_with_journal(path: &Path) -> Option<PathBuf> {
 }
 
 fn incomplete_in(folder: &Path, paths: &BTreeSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
-    let logs = disk::list(folder)?.into_iter().filter_map(|entry| Some((parse_name(&entry.name)?, entry.name)));
-    let logs: BTreeMap<_, _> = logs.collect();
-    let locate = |SegmentName { log, base }| {
-        let segment = folder.join(logs.get(&log)?).join(file_name(base, "log"));
-        segment.ancestors().any(|path| paths.contains(path)).then_some(segment)
+    let logs =
+        disk::list(folder)?.into_iter().filter_map(|entry| Some((parse_name(&entry.name)?, folder.join(entry.name))));
+    let is_asked_for = |path: &Path| path.ancestors().any(|above| paths.contains(above));
+    let logs: LogDirectories =
+        logs.filter(|(_, log)| is_asked_for(log) || paths.iter().any(|path| path.starts_with(log))).collect();
+    let search = || -> io::Result<Vec<PathBuf>> {
+        let incomplete = Replay::read(folder)?.incomplete_segments(&logs)?;
+        Ok(incomplete.into_iter().filter(|segment| is_asked_for(segment)).collect())
     };
-    let search = || Replay::read(folder)?.incomplete_segments(locate);
     // A running node may cut a log between the reads of the journal and of the segment. So search twice.
     let first = search()?;
     if first.is_empty() { Ok(first) } else { search() }

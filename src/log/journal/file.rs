@@ -4,13 +4,14 @@
 //! ```text
 //! header, at 0      "HWJRNL01", lap (8), salt (8), CRC (4)
 //! frames, from 4096 salt (8), length (4), CRC of the entries (4), entries
+//! last block        the header again; release 0.2.0 neither writes nor reads it
 //! ```
 //!
 //! Each lap has a random salt. So neither a frame of an earlier lap nor a client's record in it passes for a frame of
 //! this lap.
 
 use crate::platform::disk::File;
-use crate::platform::disk::direct::BlockWriter;
+use crate::platform::disk::direct::{BLOCK_BYTES, BlockWriter};
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::random;
 use bytes::{Buf, BufMut};
@@ -22,11 +23,13 @@ pub const FILE_BYTES_MIN: u64 = 1 << 20;
 pub const FILE_BYTES_MAX: u64 = 32 << 20;
 
 pub const FILE_NAMES: [&str; 2] = [".journal-0", ".journal-1"];
+/// Ends the name of a file that a start has kept, because it was damaged or stale.
+pub const KEPT_SUFFIX: &str = ".kept";
 
 const MAGIC: &[u8; 8] = b"HWJRNL01";
-const HEADER_BYTES: usize = 28;
-const FRAMES_AT: usize = 4096;
-const FRAME_HEADER_BYTES: usize = 16;
+pub const HEADER_BYTES: usize = 28;
+pub const FRAMES_AT: usize = 4096;
+pub const FRAME_HEADER_BYTES: usize = 16;
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
 /// Returns the file of a lap. Laps use the two files in turn.
@@ -37,7 +40,8 @@ pub fn path_of(folder: &Path, lap: u64) -> PathBuf {
 pub struct JournalFile {
     writer: BlockWriter,
     salt: u64,
-    length: u64,
+    /// The position of the second header.
+    frames_end: u64,
 }
 
 impl JournalFile {
@@ -55,18 +59,19 @@ impl JournalFile {
             }
         }
         let salt = random::between(1..u64::MAX);
-        file.write_at(&header(lap, salt), 0)?;
+        let frames_end = length - BLOCK_BYTES as u64;
+        [0, frames_end].into_iter().try_for_each(|position| file.write_at(&header(lap, salt), position))?;
         file.sync_data()?;
-        Ok(JournalFile { writer: BlockWriter::new(file, FRAMES_AT as u64), salt, length })
+        Ok(JournalFile { writer: BlockWriter::new(file, FRAMES_AT as u64), salt, frames_end })
     }
 
     /// Bytes of entries that the next frame can have.
     pub fn free_bytes(&self) -> u64 {
-        self.length.saturating_sub(self.writer.position() + FRAME_HEADER_BYTES as u64)
+        self.frames_end.saturating_sub(self.writer.position() + FRAME_HEADER_BYTES as u64)
     }
 
     pub fn is_nearly_full(&self) -> bool {
-        self.free_bytes() < self.length / 4
+        self.free_bytes() < self.frames_end / 4
     }
 
     /// Writes one frame and syncs it. After `StorageFull` the file is still good; any other error is final.
@@ -90,39 +95,10 @@ fn header(lap: u64, salt: u64) -> Vec<u8> {
     bytes
 }
 
-/// The content of a file that an earlier run left.
-#[derive(Default)]
-pub struct Lap<'a> {
-    pub number: u64,
-    /// The entries of each frame.
-    pub frames: Vec<&'a [u8]>,
-}
-
-/// Reads a file's frames. Returns `None` if bytes have changed that were synced.
-pub fn parse(bytes: &[u8]) -> Option<Lap<'_>> {
-    let Some(head) = bytes.get(..HEADER_BYTES).filter(|head| head.iter().any(|byte| *byte != 0)) else {
-        // A crash came while the file was made.
-        return Some(Lap::default());
-    };
-    let mut fields = &head[MAGIC.len()..];
-    let (number, salt) = (fields.get_u64(), fields.get_u64());
-    if head != header(number, salt) {
-        return None;
-    }
-    let (mut rest, mut frames) = (bytes.get(FRAMES_AT..).unwrap_or_default(), Vec::new());
-    while let Some(entries) = frame(rest, salt) {
-        frames.push(entries);
-        rest = &rest[FRAME_HEADER_BYTES + entries.len()..];
-    }
-    // A frame is written only after the one before it was synced. So a crash can tear only the last one.
-    let first = salt.to_be_bytes()[0];
-    let good_frame_follows = (1..rest.len()).any(|at| rest[at] == first && frame(&rest[at..], salt).is_some());
-    (!good_frame_follows).then_some(Lap { number, frames })
-}
-
-/// Returns the entries of the frame at the start of `bytes`, if it is whole.
-fn frame(mut bytes: &[u8], salt: u64) -> Option<&[u8]> {
-    bytes.try_get_u64().ok().filter(|found| *found == salt)?;
-    let (length, crc) = (bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
-    bytes.get(..length as usize).filter(|entries| !entries.is_empty() && crc32fast::hash(entries) == crc)
+/// Returns the lap and the salt, if `bytes` begin with a good header.
+pub fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
+    let found = bytes.get(..HEADER_BYTES)?;
+    let mut fields = &found[MAGIC.len()..];
+    let (lap, salt) = (fields.get_u64(), fields.get_u64());
+    (found == header(lap, salt)).then_some((lap, salt))
 }

@@ -15,13 +15,17 @@
 //! | `writer` | `Journal`: stage, commit, release, checkpoint |
 //! | `checkpointer` | the thread that makes checkpoints |
 //! | `segments` | the segments whose newest bytes only the journal has on the disk |
-//! | `replay` | the journal of an earlier run |
+//! | `replay` | the journal of an earlier run: replayed, or set aside |
+//! | `lap`, `plan`, `restore` | the steps of a replay: frames of a file, bytes for each log, writes into a segment |
 //! | `file`, `entry` | the formats |
 
+mod plan;
+mod restore;
 mod segments;
 
 pub mod checkpointer;
 pub mod entry;
 pub mod file;
+pub mod lap;
 pub mod replay;
 pub mod writer;

@@ -6,8 +6,9 @@
 
 use super::entry::{Entry, SegmentName};
 use super::file::{FILE_BYTES_MAX, FILE_BYTES_MIN, JournalFile, path_of};
-use super::segments::{self, JournaledSegments};
+use super::segments::JournaledSegments;
 use crate::ids::TopicPartition;
+use crate::log::parallel;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::disk::{self, File};
 use crate::platform::random;
@@ -82,12 +83,13 @@ impl StagedEntry {
 }
 
 impl Journal {
-    /// Returns a journal without files for the folder `path`. The first checkpoint makes them.
-    pub fn new(path: &Path, free_space: Arc<FreeSpace>) -> io::Result<Arc<Journal>> {
+    /// Returns a journal without files for the folder `path`. The first checkpoint makes them. The journal keeps up
+    /// to `segments_max` segments open, and takes no entries of further ones.
+    pub fn new(path: &Path, segments_max: usize, free_space: Arc<FreeSpace>) -> io::Result<Arc<Journal>> {
         Ok(Arc::new(Journal {
             spare: Mutex::default(),
             active: Mutex::default(),
-            staging: Mutex::default(),
+            staging: Mutex::new(Staging { segments: JournaledSegments::new(segments_max), ..Staging::default() }),
             checkpoint_wanted: Condvar::new(),
             path: path.to_path_buf(),
             folder: File::open_to_read(path)?,
@@ -167,7 +169,7 @@ impl Journal {
         if names.is_empty() {
             return Ok(());
         }
-        self.unless_failed(|| segments::sync_all(&segments, &self.folder))?;
+        self.unless_failed(|| sync_all(&segments))?;
         let newest = names.iter().map(|name| self.staging.lock().push(Entry::Release(name.log))).max();
         self.commit(newest.unwrap_or_default())?;
         let mut staging = self.staging.lock();
@@ -192,10 +194,14 @@ impl Journal {
             staging.wants_checkpoint = false;
             active.lap = lap;
             let was_full = active.file.replace(next).is_some_and(|file| file.is_nearly_full());
-            (was_full, active.committed, staging.segments.all())
+            (was_full, active.committed, staging.segments.files())
         };
-        let pause = || self.pause_checkpoint(spread.div_f64(segments.len() as f64));
-        self.unless_failed(|| segments::sync_in_turn(&segments, &self.folder, pause))?;
+        let syncs_per_thread = segments.len().div_ceil(parallel::threads_for(segments.len()));
+        let sync = |file: &Arc<File>| {
+            self.pause_checkpoint(spread.div_f64(syncs_per_thread as f64));
+            file.sync_data()
+        };
+        self.unless_failed(|| parallel::sync_each(segments.iter(), sync))?;
         let bytes = if was_full { segments.len() as u64 * BYTES_PER_SEGMENT } else { 0 };
         *spare = self.unless_failed(|| self.prepare(lap + 1, bytes.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX)))?;
         self.staging.lock().segments.forget_through(committed);
@@ -224,19 +230,19 @@ impl Journal {
     /// committed afterwards.
     pub fn remove_files(&self) -> io::Result<()> {
         self.staging.lock().waiting_removals += 1;
-        self.checkpoint_wanted.notify_one();
+        self.checkpoint_wanted.notify_all();
         let (mut spare, mut active) = (self.spare.lock(), self.active.lock());
         let (newest, segments) = {
             let mut staging = self.staging.lock();
             staging.waiting_removals -= 1;
             staging.fit_into(0);
             staging.entries.clear();
-            (staging.newest, staging.segments.all())
+            (staging.newest, staging.segments.files())
         };
         *spare = None;
         let had_files = active.file.take().is_some();
         self.unless_failed(|| {
-            segments::sync_all(&segments, &self.folder)?;
+            sync_all(&segments)?;
             if had_files {
                 // The order does not matter, because the spare file has no entries.
                 (0..2).try_for_each(|lap| disk::remove_file(&path_of(&self.path, lap)))?;
@@ -264,7 +270,7 @@ impl Journal {
 
     fn want_checkpoint(&self, staging: &mut Staging) {
         staging.wants_checkpoint = true;
-        self.checkpoint_wanted.notify_one();
+        self.checkpoint_wanted.notify_all();
     }
 
     /// Waits for `pause`, and then until the journal is nearly full or has entries after `interval`. Returns false
@@ -282,8 +288,12 @@ impl Journal {
 
     pub(super) fn stop_checkpoints(&self) {
         self.staging.lock().is_stopped = true;
-        self.checkpoint_wanted.notify_one();
+        self.checkpoint_wanted.notify_all();
     }
+}
+
+fn sync_all(segments: &[Arc<File>]) -> io::Result<()> {
+    parallel::sync_each(segments.iter(), |file| file.sync_data())
 }
 
 impl Staging {

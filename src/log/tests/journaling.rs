@@ -5,6 +5,7 @@ use crate::ids::*;
 use crate::log::config::LogConfig;
 use crate::log::folder::LogFolder;
 use crate::log::inspect::unreplayed::incomplete_segments;
+use crate::log::journal::lap::{Frame, Lap};
 use crate::log::partition_log::PartitionLog;
 use crate::log::testing::{compact, config, flush, keyed, open, records_of};
 use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
@@ -64,6 +65,14 @@ impl Stage {
         File::open(&self.journal_file()).unwrap().write_at(b"?", at as u64).unwrap();
     }
 
+    /// Zeroes the header of the frame with this number, so that nothing of the frame is known.
+    fn lose_frame(&self, number: usize) {
+        let bytes = disk::read_file(&self.journal_file()).unwrap().unwrap();
+        let salt = &bytes[4096..][..8];
+        let at = (4096..).filter(|at| bytes[*at..].starts_with(salt)).nth(number).unwrap();
+        File::open(&self.journal_file()).unwrap().write_at(&[0; 16], at as u64).unwrap();
+    }
+
     fn cut_power(self) -> TempDir {
         self.log.active().log.get().unwrap().set_len(self.synced_bytes).unwrap();
         self.kill()
@@ -74,10 +83,20 @@ impl Stage {
     }
 }
 
-fn values(data: &TempDir) -> Vec<String> {
+/// Returns the values after a start, and whether the log is reported as damaged.
+fn recovered(data: &TempDir) -> (String, bool) {
     let folder = LogFolder::open(data.path(), false).unwrap();
     assert!(!folder.may_have_lost_writes());
-    records_of(&open(&folder, config())).into_iter().filter_map(|(_, _, value)| value).collect()
+    let log = open(&folder, config());
+    let values: Vec<String> = records_of(&log).into_iter().filter_map(|(_, _, value)| value).collect();
+    (values.join(" "), log.damage().is_some())
+}
+
+fn values(data: &TempDir) -> Vec<String> {
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    let log = open(&folder, config());
+    assert!(!folder.may_have_lost_writes() && log.damage().is_none());
+    records_of(&log).into_iter().filter_map(|(_, _, value)| value).collect()
 }
 
 #[test]
@@ -204,9 +223,103 @@ fn a_torn_last_frame_is_left_out_and_damage_before_it_is_reported() {
         stage.cut_power()
     };
     assert_eq!(values(&damaged("third")), ["first", "second"]);
-    for value in ["second", "JRNL"] {
-        assert!(LogFolder::open(damaged(value).path(), true).unwrap().may_have_lost_writes(), "{value}");
+    assert_eq!(recovered(&damaged("second")), ("first".into(), true));
+    assert_eq!(values(&damaged("JRNL")), ["first", "second", "third"], "the header has a copy");
+}
+
+#[test]
+fn any_flipped_bit_of_a_frame_is_corrected() {
+    let mut stage = Stage::new();
+    ["second", "third"].into_iter().for_each(|value| stage.journal(value).unwrap());
+    let mut bytes = disk::read_file(&stage.journal_file()).unwrap().unwrap();
+    bytes.truncate(8192);
+    let intact = |bytes: &[u8]| -> Vec<Vec<u8>> {
+        let entries = |frame| if let Frame::Intact(entries) = frame { Some(entries.to_vec()) } else { None };
+        Lap::parse(bytes, &[]).frames.into_iter().filter_map(entries).collect()
+    };
+    let frames = intact(&bytes);
+    assert_eq!(frames.len(), 2);
+    for bit in 0..8 * (2 * 16 + frames.concat().len()) {
+        bytes[4096 + bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(intact(&bytes), frames, "bit {bit}");
+        bytes[4096 + bit / 8] ^= 1 << (bit % 8);
     }
+}
+
+#[test]
+fn a_lost_frame_is_reported_and_the_entries_before_it_are_replayed() {
+    let mut stage = Stage::new();
+    ["second", "third", "fourth"].into_iter().for_each(|value| stage.journal(value).unwrap());
+    stage.lose_frame(1);
+    assert_eq!(recovered(&stage.cut_power()), ("first second".into(), true));
+}
+
+#[test]
+fn a_lost_frame_of_another_log_harms_no_log_that_goes_on_behind_it() {
+    let mut stage = Stage::new();
+    let mut other = stage.folder.log(TopicPartition { partition: 9, ..stage.log.id }, "t", config()).unwrap();
+    let batch = keyed(BatchBuilder::new(), &[("key", Some("other"))]);
+    other.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
+    flush(&mut other);
+    stage.journal("second").unwrap();
+    other.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
+    other.begin_journaled_flush().unwrap().sync().unwrap();
+    stage.journal("third").unwrap();
+    stage.lose_frame(1);
+    let note = other.folder().join("damage");
+    drop(other);
+    let data = stage.cut_power();
+    assert_eq!(values(&data), ["first", "second", "third"]);
+    assert!(disk::exists(&note), "the other log may have been in the lost frame");
+}
+
+#[test]
+fn entries_before_a_lost_release_do_not_overwrite_newer_records() {
+    let mut stage = Stage::new();
+    ["diverged", "diverged too"].into_iter().for_each(|value| stage.journal(value).unwrap());
+    stage.log.truncate_to(Offset(1)).unwrap();
+    stage.append("synced").unwrap();
+    flush(&mut stage.log);
+    stage.synced_bytes = stage.log.size_bytes();
+    stage.journal("newest").unwrap();
+    stage.lose_frame(2);
+    assert_eq!(recovered(&stage.cut_power()), ("first synced newest".into(), true));
+}
+
+#[test]
+fn a_stale_journal_is_not_replayed_even_after_a_crash_at_any_step() {
+    for (rolls, changes) in [false, true].into_iter().flat_map(|rolls| (0..20).map(move |changes| (rolls, changes))) {
+        let mut stage = Stage::new();
+        stage.journal("lost").unwrap();
+        let (path, stale) = (stage.journal_file(), disk::read_file(&stage.journal_file()).unwrap().unwrap());
+        stage.log.truncate_to(Offset(1)).unwrap();
+        if rolls {
+            stage.log.roll().unwrap();
+        }
+        stage.append("newer").unwrap();
+        flush(&mut stage.log);
+        let data = stage.kill();
+        File::open(&path).unwrap().write_at(&stale, 0).unwrap();
+        let crash = end_after(data.path(), changes);
+        drop((LogFolder::open(data.path(), false), crash));
+        assert_eq!(recovered(&data), ("first newer".into(), true), "rolls: {rolls}, after {changes} changes");
+    }
+}
+
+#[test]
+fn the_journal_keeps_a_third_of_the_open_files_at_most() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open_with(data.path(), false, 6, disk::free_space::FreeSpace::of(data.path())).unwrap();
+    assert!(folder.context().journal.checkpoint(Duration::ZERO).unwrap());
+    let batch = keyed(BatchBuilder::new(), &[("key", Some("value"))]);
+    let is_journaled = [0, 1, 2].map(|partition| {
+        let mut log = folder.log(TopicPartition::new(TopicId::default(), partition), "t", config()).unwrap();
+        log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
+        flush(&mut log);
+        log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
+        log.begin_journaled_flush().is_some()
+    });
+    assert_eq!(is_journaled, [true, true, false]);
 }
 
 #[test]

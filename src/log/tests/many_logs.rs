@@ -53,11 +53,11 @@ fn write_and_crash(root: &Path) {
 }
 
 #[test]
-fn a_start_after_a_crash_needs_one_sync_and_no_write() {
+fn a_start_after_a_crash_writes_nothing() {
     let root = root();
     write_and_crash(root.path());
     let folder = LogFolder::open(root.path(), false).unwrap();
-    let _one_change = end_after(root.path(), 1);
+    let _only_syncs = end_after(root.path(), 1 + SHARING_LOGS_MIN as u64);
     assert_turns(&open_all(&folder), 1);
 }
 

@@ -256,6 +256,16 @@ impl File {
         self.inner.sync_data()
     }
 
+    /// Syncs a file that an earlier process wrote. The kernel keeps the error of a failed write-back until a sync has
+    /// reported it, so a first failure may be old. This then drops the cached pages, which the disk may lack, and
+    /// returns that error. Only a second failure is final.
+    pub fn sync_inherited(&self) -> io::Result<Option<io::Error>> {
+        let Err(old_error) = self.sync_data() else { return Ok(None) };
+        self.drop_cached_pages()?;
+        self.sync_data().map_err(io::Error::other)?;
+        Ok(Some(old_error))
+    }
+
     /// Makes the bytes and all metadata durable (fsync).
     pub fn sync_all(&self) -> io::Result<()> {
         #[cfg(test)]
@@ -338,19 +348,11 @@ impl File {
 /// writes of other programs there. `file` may be a folder from [`File::open_to_read`].
 ///
 /// Open `file` before the writes that matter. The call fails once for write-backs that failed on the file system since
-/// `file` was opened. Linux before 5.8 reports no such failure.
+/// `file` was opened. Ask [`honours_syncfs`](super::file_system::honours_syncfs) first.
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     #[cfg(test)]
     faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
     Ok(rustix::fs::syncfs(&file.inner)?)
-}
-
-/// Whether this kernel's [`sync_file_system`] reports failed write-backs.
-pub fn file_system_sync_reports_errors() -> bool {
-    let system = rustix::system::uname();
-    let release = system.release().to_string_lossy();
-    let mut numbers = release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-    numbers.next().zip(numbers.next()) >= Some((5, 8))
 }
 
 #[cfg(test)]

@@ -1,0 +1,42 @@
+//! Runs one step for many files or logs on several threads, so that a disk can merge their syncs.
+
+use parking_lot::Mutex;
+use std::io;
+use std::sync::OnceLock;
+
+pub const THREADS_MAX: usize = 8;
+/// Fewer syncs do not pay for a thread.
+const SYNCS_PER_THREAD_MIN: usize = 32;
+
+/// Returns how many threads share this many syncs.
+pub fn threads_for(syncs: usize) -> usize {
+    (syncs / SYNCS_PER_THREAD_MIN).clamp(1, THREADS_MAX)
+}
+
+/// Runs `step` for every item. The caller's thread is one of the `threads`.
+pub fn for_each<T>(items: impl Iterator<Item = T> + Send, threads: usize, step: impl Fn(T) + Sync) {
+    let waiting = Mutex::new(items);
+    let next = || waiting.lock().next();
+    let work = || std::iter::from_fn(&next).for_each(&step);
+    std::thread::scope(|scope| {
+        for _ in 1..threads {
+            // If a thread cannot be started, the others do its share.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, work);
+        }
+        work();
+    });
+}
+
+/// Runs a step that syncs one file for every item. No step begins after the first error.
+pub fn sync_each<T>(
+    items: impl ExactSizeIterator<Item = T> + Send,
+    step: impl Fn(T) -> io::Result<()> + Sync,
+) -> io::Result<()> {
+    let (threads, first_error) = (threads_for(items.len()), OnceLock::new());
+    for_each(items.take_while(|_| first_error.get().is_none()), threads, |item| {
+        if let Err(error) = step(item) {
+            first_error.get_or_init(|| error);
+        }
+    });
+    first_error.into_inner().map_or(Ok(()), Err)
+}

@@ -1,0 +1,233 @@
+//! The journal of one node, when a second fault comes beside a crash.
+
+use super::{DEADLINE, comes_up};
+use crate::support::load::{Load, ReadRecord, assert_exactly_once, read_all};
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::wait_for;
+use powercut::{Fault, Policy};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+const FEW: i32 = 4;
+/// Fewer than the number of logs that share their syncs at a start.
+const MANY: i32 = 200;
+const FIRST_FRAME: usize = 4096;
+const FIRST_ENTRY: usize = FIRST_FRAME + 16;
+/// The first record of the first entry: behind the entry's header and that of its batch.
+const FIRST_RECORD: usize = FIRST_ENTRY + 41 + 61;
+
+fn started(name: &str, partitions: i32) -> PowerCutCluster {
+    let mut powered = PowerCutCluster::new(name, 1);
+    powered.start(1, Under::Shim);
+    powered.create_topic("t", partitions);
+    powered
+}
+
+/// Writes several small batches to each partition. All but the first go through the journal.
+fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
+    let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", partitions, Duration::from_millis(10));
+    load.wait_acked_in(partitions, DEADLINE);
+    (0..5).for_each(|_| load.wait_acked(200, DEADLINE));
+    load.finish();
+    load
+}
+
+/// Returns a dead node whose newest records are only in its journal.
+fn after_power_cut(name: &str) -> (PowerCutCluster, Load) {
+    let mut powered = started(name, FEW);
+    let load = write(&powered, FEW);
+    powered.kill(1);
+    powered.cut(1, Policy::DropAll);
+    powered.forget(1);
+    (powered, load)
+}
+
+fn records(powered: &PowerCutCluster, partitions: i32) -> Vec<ReadRecord> {
+    let mut records = read_all(&powered.cluster.bootstrap(), "t", partitions);
+    records.sort();
+    records
+}
+
+fn start_and_read(powered: &mut PowerCutCluster, partitions: i32) -> Vec<ReadRecord> {
+    assert!(comes_up(powered, Under::Shim));
+    records(powered, partitions)
+}
+
+fn journal_files(powered: &PowerCutCluster) -> [PathBuf; 2] {
+    [".journal-0", ".journal-1"].map(|name| powered.data(1).join("partitions").join(name))
+}
+
+/// Changes the file of the journal that has frames, and returns its path.
+fn edit_journal(powered: &PowerCutCluster, edit: impl FnOnce(&mut [u8])) -> PathBuf {
+    let mut files = journal_files(powered).into_iter().map(|path| (fs::read(&path).expect("a journal"), path));
+    let (mut bytes, path) = files.find(|(bytes, _)| bytes[FIRST_FRAME..FIRST_ENTRY] != [0; 16]).expect("frames");
+    edit(&mut bytes);
+    fs::write(&path, bytes).expect("written");
+    path
+}
+
+fn assert_reported_and_kept(powered: &PowerCutCluster, file: &Path, report: &str) {
+    assert!(powered.log(1).contains(report), "the log says: {report}");
+    assert!(file.with_extension("kept").exists(), "{} is kept", file.display());
+}
+
+fn segments(powered: &PowerCutCluster) -> Vec<PathBuf> {
+    let logs = fs::read_dir(powered.data(1).join("partitions")).expect("partitions").flatten();
+    logs.map(|log| log.path().join("00000000000000000000.log")).filter(|segment| segment.exists()).collect()
+}
+
+#[test]
+fn a_checkpoint_does_not_rely_on_syncfs() {
+    let mut powered = started("ignored-syncfs", MANY);
+    powered.set_faults(1, &[Fault::IgnoredSyncfs { below: powered.data(1) }]);
+    let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", MANY, Duration::from_millis(2));
+    let lap_of = |path: PathBuf| Some(u64::from_be_bytes(*fs::read(path).ok()?.get(8..)?.first_chunk()?));
+    wait_for("a checkpoint has emptied the first file", DEADLINE, || {
+        journal_files(&powered).into_iter().filter_map(lap_of).find(|lap| *lap >= 3)
+    });
+    load.finish();
+    powered.kill(1);
+    powered.cut(1, Policy::DropAll);
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, MANY));
+}
+
+#[test]
+fn a_roll_does_not_wait_for_the_writes_of_other_programs() {
+    let powered = started("stalled-syncfs", MANY);
+    powered.cluster.create_topic("rolling", 1, 1, &["segment.bytes=4096"]);
+    write(&powered, MANY);
+    powered.set_faults(1, &[Fault::StalledSyncfs { below: powered.data(1) }]);
+    let mut load = Load::start_slow(&powered.cluster.bootstrap(), "rolling", 1, Duration::from_millis(20));
+    (0..10).for_each(|_| load.wait_acked(100, DEADLINE));
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "rolling", 1));
+}
+
+/// After a failed write-back the page cache shows bytes that the disk lacks, until they are written again.
+#[test]
+fn a_replay_writes_bytes_that_only_the_page_cache_has() {
+    let mut powered = started("cached", FEW);
+    let load = write(&powered, FEW);
+    powered.kill(1);
+    let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).expect("a segment"));
+    let cached: Vec<_> = paths.iter().map(read).collect();
+    powered.cut(1, Policy::DropAll);
+    powered.forget(1);
+    let on_disk: Vec<_> = paths.iter().map(read).collect();
+    assert!(cached != on_disk);
+    for (path, bytes) in paths.iter().zip(&cached) {
+        // Leave out preallocated space, so that the recovery has nothing to cut.
+        let end = highwater::records::batch::batches(bytes).flatten().map(|batch| batch.size).sum();
+        fs::write(path, &bytes[..end]).expect("written");
+        File::open(path).and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH)).expect("a time");
+    }
+    assert!(comes_up(&mut powered, Under::Nothing));
+    powered.kill(1);
+    for (path, bytes) in paths.iter().zip(on_disk) {
+        if fs::metadata(path).and_then(|file| file.modified()).expect("a time") == SystemTime::UNIX_EPOCH {
+            fs::write(path, bytes).expect("written");
+        }
+    }
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+}
+
+#[test]
+fn a_flipped_bit_in_the_journal_loses_nothing() {
+    let (mut powered, load) = after_power_cut("journal-bit");
+    let file = edit_journal(&powered, |bytes| bytes[FIRST_RECORD] ^= 4);
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    assert_reported_and_kept(&powered, &file, "the journal is damaged");
+}
+
+#[test]
+fn a_zeroed_first_sector_of_the_journal_loses_nothing() {
+    let (mut powered, load) = after_power_cut("journal-header");
+    let file = edit_journal(&powered, |bytes| bytes[..FIRST_FRAME].fill(0));
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    assert_reported_and_kept(&powered, &file, "the journal is damaged");
+}
+
+#[test]
+fn a_destroyed_record_in_the_journal_harms_only_its_partition() {
+    let (mut powered, load) = after_power_cut("journal-record");
+    let mut harmed = 0;
+    let file = edit_journal(&powered, |bytes| {
+        harmed = i32::from(bytes[FIRST_ENTRY + 20]);
+        bytes[FIRST_RECORD..][..6].fill(0xff);
+    });
+    let found = start_and_read(&mut powered, FEW);
+    load.acks.acked.lock().unwrap().retain(|_, (partition, _)| *partition != harmed);
+    assert_exactly_once(&load.acks, &found);
+    assert_reported_and_kept(&powered, &file, "the journal is damaged");
+    assert_eq!(powered.log(1).matches("were damaged or lost").count(), 1, "one replica is reported");
+}
+
+#[test]
+fn an_unreadable_block_behind_the_last_frame_loses_nothing() {
+    let (mut powered, load) = after_power_cut("journal-block");
+    let file = edit_journal(&powered, |_| ());
+    powered.set_faults(1, &[Fault::BadPage { file: file.clone(), page: 250 }]);
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    assert_reported_and_kept(&powered, &file, "cannot read a part of the journal");
+    assert!(!powered.log(1).contains("were damaged or lost"));
+}
+
+#[test]
+fn old_errors_in_all_segments_do_not_stop_a_start() {
+    let mut powered = started("old-errors", FEW);
+    powered.cluster.create_topic("unsynced", 1, 1, &["highwater.durability=page-cache"]);
+    let load = write(&powered, FEW);
+    let mut unsynced = Load::start(&powered.cluster.bootstrap(), "unsynced", 1);
+    unsynced.wait_acked(1, DEADLINE);
+    unsynced.finish();
+    powered.kill(1);
+    powered.set_faults(1, &Vec::from_iter(segments(&powered).into_iter().map(|file| Fault::OldError { file })));
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    let reports = powered.log(1).lines().filter(|line| line.contains("the disk failed to write them")).count();
+    assert_eq!(reports, segments(&powered).len(), "each replica is reported, with or without entries in the journal");
+
+    // The same errors, after a run that has noticed one of them.
+    powered.kill(1);
+    powered.forget(1);
+    fs::write(powered.data(1).join("partitions/.lossy"), "").expect("written");
+    powered.set_faults(1, &Vec::from_iter(segments(&powered).into_iter().map(|file| Fault::OldError { file })));
+    assert!(comes_up(&mut powered, Under::Shim));
+}
+
+/// Release 0.1.0 ignores a journal. A run without the journal's files stands for it.
+#[test]
+fn a_journal_that_is_older_than_the_last_run_is_not_replayed() {
+    let (mut powered, _) = after_power_cut("stale");
+    let journal = journal_files(&powered).map(|path| (fs::read(&path).expect("a journal"), path));
+    journal.iter().for_each(|(_, path)| fs::remove_file(path).expect("removed"));
+    assert!(comes_up(&mut powered, Under::Shim));
+    write(&powered, FEW);
+    let newer = BTreeSet::from_iter(records(&powered, FEW));
+    for (round, end) in (1..).zip([PowerCutCluster::kill, PowerCutCluster::stop]) {
+        end(&mut powered, 1);
+        powered.forget(1);
+        journal.iter().for_each(|(bytes, path)| fs::write(path, bytes).expect("written"));
+        let found = BTreeSet::from_iter(start_and_read(&mut powered, FEW));
+        assert_eq!(newer.symmetric_difference(&found).count(), 0, "records that differ, of {}", newer.len());
+        assert_eq!(powered.log(1).matches("the journal is older than the last run").count(), round);
+    }
+}
+
+#[test]
+fn older_releases_refuse_the_data_until_a_clean_stop() {
+    // Releases up to 0.2.0 read the format as a number, need it to be 1, and print the error of this reading.
+    let format_for_older_releases = |powered: &PowerCutCluster| {
+        let identity = fs::read(powered.data(1).join("meta.json")).expect("an identity");
+        let identity: serde_json::Value = serde_json::from_slice(&identity).expect("JSON");
+        serde_json::from_value::<u32>(identity["version"].clone()).map_err(|error| error.to_string())
+    };
+    let (mut powered, _) = after_power_cut("format");
+    let refusal = format_for_older_releases(&powered).expect_err("the journal needs a replay");
+    assert!(refusal.contains("stop it with SIGTERM"), "{refusal}");
+    assert!(comes_up(&mut powered, Under::Shim));
+    powered.stop(1);
+    powered.cut(1, Policy::DropAll);
+    assert_eq!(format_for_older_releases(&powered), Ok(1));
+}
