@@ -78,6 +78,7 @@ impl Metrics {
         write_groups(&page, &self.groups.get().map(Coordinator::gauges).unwrap_or_default());
         write_transactions(&page, self.transactions.get());
         crate::quota::counts::write(&page);
+        image.access.note_usage();
         crate::telemetry::limits::write(&page);
         write_quorum(&page, &self.quorum.status(), self.quorum.stale_ms());
         match process::usage() {

@@ -264,6 +264,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         86_400_000,
         "How often a leader looks for hanging transactions: open ones that no coordinator will end.",
     ),
+    int("highwater.configured.groups.max", "10000", 1, I32, "The most groups that have configs of their own."),
     int(
         "highwater.partition.producers.max",
         "100000",

@@ -9,9 +9,7 @@ use crate::metadata::image::Image;
 use crate::metadata::intent::IntentError;
 use crate::security::sasl::logins::{self, MECHANISMS};
 use crate::security::tls::algorithms;
-
-/// Groups that may have configs of their own. Such a group need not exist.
-const GROUPS_MAX: usize = 10_000;
+use crate::telemetry::limits;
 
 /// Returns the cluster-wide configs of this node's file for which the cluster has no value yet.
 pub fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
@@ -72,11 +70,16 @@ fn check(image: &Image, given: &BrokerConfigs, change: ConfigChange) -> Result<C
         ConfigResource::Group(_) => {
             let is_group = |resource: &&ConfigResource| matches!(resource, ConfigResource::Group(_));
             let overrides = &image.configs.overrides;
-            if !overrides.contains_key(&change.resource) && overrides.keys().filter(is_group).count() >= GROUPS_MAX {
-                let message = format!(
-                    "{GROUPS_MAX} groups have configs of their own already; delete those of another group first"
-                );
-                return Err(IntentError::InvalidRequest(message));
+            if !overrides.contains_key(&change.resource) {
+                let count = overrides.keys().filter(is_group).count();
+                let max = usize::try_from(given.int("highwater.configured.groups.max")).unwrap_or(usize::MAX);
+                limits::CONFIGURED_GROUPS.note_usage(count, max);
+                if count >= max {
+                    let message =
+                        format!("{max} groups have configs of their own already; delete those of another group first");
+                    limits::CONFIGURED_GROUPS.note_refusal(&message);
+                    return Err(IntentError::InvalidRequest(message));
+                }
             }
             let change =
                 normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;

@@ -14,6 +14,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 /// The least time between two log lines of one limit.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
+pub static CONFIGURED_GROUPS: Limit = Limit::new("highwater.configured.groups.max");
 pub static TRANSACTIONAL_IDS: Limit = Limit::new("highwater.transaction.state.max.bytes");
 pub static TRANSACTION_PARTITIONS: Limit = Limit::new("highwater.transaction.partitions.max.bytes");
 pub static PARTITION_PRODUCERS: Limit = Limit::new("highwater.partition.producers.max");
@@ -31,6 +32,7 @@ pub static GROUP_PATTERNS: Limit = Limit::new("highwater.group.patterns.max");
 pub static GROUPS: Limit = Limit::new("highwater.groups.per.partition.max");
 
 static ALL: &[&Limit] = &[
+    &CONFIGURED_GROUPS,
     &TRANSACTIONAL_IDS,
     &TRANSACTION_PARTITIONS,
     &PARTITION_PRODUCERS,
@@ -49,8 +51,9 @@ static ALL: &[&Limit] = &[
 ];
 
 pub struct Limit {
-    /// The config that sets the limit. It is also the value of the label `limit`.
+    /// The value of the label `limit`. Unless the limit is fixed, it is the name of its config.
     config: &'static str,
+    is_fixed: bool,
     state: Mutex<State>,
 }
 
@@ -65,7 +68,11 @@ struct State {
 impl Limit {
     const fn new(config: &'static str) -> Limit {
         let state = State { period_began: None, peaks: [0.0; 2], refusals: 0, logged_at: None };
-        Limit { config, state: Mutex::new(state) }
+        Limit { config, is_fixed: false, state: Mutex::new(state) }
+    }
+
+    const fn fixed(name: &'static str) -> Limit {
+        Limit { is_fixed: true, ..Limit::new(name) }
     }
 
     /// Notes the fill level of one of the things that the limit bounds. A level that lasts must be noted again at least
@@ -83,7 +90,10 @@ impl Limit {
             state.logged_at = Some(now);
             let refusals = state.refusals;
             drop(state);
-            tracing::warn!(refusals, "{refused}; raise {} if this is regular use", self.config);
+            match self.is_fixed {
+                true => tracing::warn!(refusals, "{refused}; remove some that are not needed"),
+                false => tracing::warn!(refusals, "{refused}; raise {} if this is regular use", self.config),
+            }
         }
     }
 }
@@ -102,7 +112,7 @@ impl State {
 }
 
 pub fn write(page: &Page) {
-    for limit in ALL {
+    for limit in ALL.iter().chain(FIXED) {
         let mut state = limit.state.lock();
         page.set_ratio(&LIMIT_USAGE, [limit.config], state.note(0.0, clock::now()));
         page.set_with_labels(&LIMIT_REFUSALS, [limit.config], state.refusals);

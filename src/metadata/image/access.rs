@@ -3,9 +3,14 @@
 use crate::metadata::access::acl::{AclEntry, ResourcePattern};
 use crate::metadata::access::credential::{DelegationToken, ScramCredential, ScramMechanism};
 use crate::metadata::access::quota::QuotaEntity;
+use crate::telemetry::limits;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+pub(super) const ACLS_MAX: usize = 200_000;
+/// The most users, the most tokens, and the most entities with quotas.
+pub(super) const ENTRIES_MAX: usize = 50_000;
 
 /// Invariant: no map holds an empty value, and `acl_count` is the number of entries in `acls`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,5 +34,13 @@ impl Access {
     /// Whether nothing was ever stored. The image then has the encoding and the hash that release 0.1 gives it.
     pub fn is_unused(&self) -> bool {
         self.revision == 0
+    }
+
+    /// Reports how near the cluster is to its limits.
+    pub fn note_usage(&self) {
+        limits::ACLS.note_usage(self.acl_count, ACLS_MAX);
+        limits::USERS.note_usage(self.users.len(), ENTRIES_MAX);
+        limits::TOKENS.note_usage(self.tokens.len(), ENTRIES_MAX);
+        limits::QUOTA_ENTITIES.note_usage(self.quotas.len(), ENTRIES_MAX);
     }
 }

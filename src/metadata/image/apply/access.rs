@@ -7,13 +7,11 @@ use crate::metadata::access::acl::Acl;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::access::credential::DelegationToken;
 use crate::metadata::command::{Answer, MetadataError};
-use crate::metadata::image::access::Access;
+use crate::metadata::image::access::{ACLS_MAX, Access, ENTRIES_MAX};
+use crate::telemetry::limits::{self, Limit};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
-const ACLS_MAX: usize = 200_000;
-/// The most users, the most tokens, and the most entities with quotas.
-const ENTRIES_MAX: usize = 50_000;
 /// Every user may create tokens, so a single user must not be able to use up all of them.
 const TOKENS_PER_OWNER_MAX: usize = 1_000;
 
@@ -27,7 +25,9 @@ fn apply(access: &mut Access, change: &AccessChange) -> Result<(), MetadataError
     match change {
         AccessChange::AddAcl(acl) => add_acl(access, acl)?,
         AccessChange::RemoveAcl(acl) => remove_acl(access, acl),
-        AccessChange::SetCredentials { user, credentials } => set(&mut access.users, user, credentials, "users")?,
+        AccessChange::SetCredentials { user, credentials } => {
+            set(&mut access.users, user, credentials, &limits::USERS, "users")?
+        }
         AccessChange::SeedUsers(_) if access.has_seeded_users => {}
         AccessChange::SeedUsers(users) => {
             access.has_seeded_users = true;
@@ -47,7 +47,9 @@ fn apply(access: &mut Access, change: &AccessChange) -> Result<(), MetadataError
                 access.tokens.remove(&token.id);
             }
         }
-        AccessChange::SetQuotas { entity, values } => set(&mut access.quotas, entity, values, "entities with quotas")?,
+        AccessChange::SetQuotas { entity, values } => {
+            set(&mut access.quotas, entity, values, &limits::QUOTA_ENTITIES, "entities with quotas")?
+        }
     }
     access.revision += 1;
     Ok(())
@@ -57,7 +59,7 @@ fn add_acl(access: &mut Access, acl: &Acl) -> Result<(), MetadataError> {
     if access.acls.get(&acl.pattern).is_some_and(|entries| entries.contains(&acl.entry)) {
         return Ok(());
     }
-    check_limit(access.acl_count, ACLS_MAX, "ACLs")?;
+    check_limit(access.acl_count, ACLS_MAX, &limits::ACLS, "ACLs")?;
     access.acls.entry(acl.pattern.clone()).or_default().insert(acl.entry.clone());
     access.acl_count += 1;
     Ok(())
@@ -75,9 +77,9 @@ fn add_token(access: &mut Access, token: &DelegationToken) -> Result<(), Metadat
     if access.tokens.contains_key(&token.id) {
         return Ok(());
     }
-    check_limit(access.tokens.len(), ENTRIES_MAX, "delegation tokens")?;
+    check_limit(access.tokens.len(), ENTRIES_MAX, &limits::TOKENS, "delegation tokens")?;
     let owned = access.tokens.values().filter(|other| other.owner == token.owner).count();
-    check_limit(owned, TOKENS_PER_OWNER_MAX, "delegation tokens of this owner")?;
+    check_limit(owned, TOKENS_PER_OWNER_MAX, &limits::TOKENS_OF_OWNER, "delegation tokens of this owner")?;
     access.tokens.insert(token.id.clone(), token.clone());
     Ok(())
 }
@@ -87,6 +89,7 @@ fn set<K: Ord + Clone, N: Ord + Clone, V: Clone>(
     map: &mut OrdMap<K, BTreeMap<N, V>>,
     key: &K,
     changes: &[(N, Option<V>)],
+    metric: &Limit,
     noun: &str,
 ) -> Result<(), MetadataError> {
     let mut values = map.get(key).cloned().unwrap_or_default();
@@ -101,13 +104,17 @@ fn set<K: Ord + Clone, N: Ord + Clone, V: Clone>(
         return Ok(());
     }
     if !map.contains_key(key) {
-        check_limit(map.len(), ENTRIES_MAX, noun)?;
+        check_limit(map.len(), ENTRIES_MAX, metric, noun)?;
     }
     map.insert(key.clone(), values);
     Ok(())
 }
 
-fn check_limit(count: usize, limit: usize, noun: &str) -> Result<(), MetadataError> {
+fn check_limit(count: usize, limit: usize, metric: &Limit, noun: &str) -> Result<(), MetadataError> {
+    match count < limit {
+        true => metric.note_usage(count + 1, limit),
+        false => metric.note_refusal(format_args!("a change was refused, because there are {limit} {noun} already")),
+    }
     if count < limit {
         return Ok(());
     }
