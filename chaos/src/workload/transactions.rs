@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! workers: poll a partition of `txn`, send to `txn` and `txn-table`, send the offset ─→ commit, abort, or be fenced
-//! epoch worker: sends to `txn` in the protocol of KIP-890 ─→ commit or abort
+//! epoch workers: send to `txn` in the protocol of KIP-890 ─→ commit or abort
 //! quitter: sends, and leaves its transaction to the coordinator's timeout
 //! readers of `txn`: one with read_committed, one with read_uncommitted
 //! ```
@@ -46,9 +46,11 @@ impl Running {
             let (worker, input) = (Worker::new(number, setup, &transactions)?, input::Input::new(place, setup)?);
             threads.push(thread(number).spawn(move || worker.work(input))?);
         }
-        let number = FIRST_WORKER + u16::try_from(threads.len() - 1)?;
-        let worker = EpochWorker::new(number, setup, &transactions);
-        threads.push(thread(number).spawn(move || worker.work())?);
+        let first = FIRST_WORKER + u16::try_from(threads.len() - 1)?;
+        for (number, place) in (first..).zip(setup.places.of_topic(TXN.name)) {
+            let worker = EpochWorker::new(number, place, setup, &transactions);
+            threads.push(thread(number).spawn(move || worker.work())?);
+        }
         let read = |isolation: Isolation| {
             reader::start(isolation.name(), isolation, &setup.places.topic_at_beginning(TXN.name), None, setup)
         };

@@ -17,10 +17,13 @@ use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEnc
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-const PAUSE: Duration = Duration::from_millis(40);
+/// The worker rests this long after each request. A fault that begins then meets a producer that does not notice it.
+const PAUSE: Duration = Duration::from_millis(100);
 
 pub struct EpochWorker {
     number: u16,
+    /// Most transactions write only here, so that they pass by the other nodes.
+    place: Place,
     setup: Setup,
     transactions: Recorded<Vec<Transaction>>,
     chance: Random,
@@ -38,9 +41,9 @@ struct Producer {
 }
 
 impl EpochWorker {
-    pub fn new(number: u16, setup: &Setup, transactions: &Recorded<Vec<Transaction>>) -> EpochWorker {
+    pub fn new(number: u16, place: Place, setup: &Setup, transactions: &Recorded<Vec<Transaction>>) -> EpochWorker {
         let chance = Random::new(!u64::from(number));
-        EpochWorker { number, setup: setup.clone(), transactions: transactions.clone(), chance, sent: 0 }
+        EpochWorker { number, place, setup: setup.clone(), transactions: transactions.clone(), chance, sent: 0 }
     }
 
     /// Runs transactions until the run ends. Each producer has an id of its own, so no other can fence it.
@@ -59,16 +62,17 @@ impl EpochWorker {
                     self.transactions.lock()[index].note_refusal(error.to_string(), self.setup.clock.ms());
                     break;
                 }
+                std::thread::sleep(PAUSE);
             }
         }
     }
 
     fn transact(&mut self, producer: &mut Producer, index: usize) -> Result<(), ResponseError> {
         let clock = self.setup.clock;
-        for _ in 0..self.chance.between(1, 3) {
+        let other = self.chance.one_in(4).then(|| *self.chance.choose(&self.setup.places.of_topic(TXN.name)));
+        for place in std::iter::once(self.place).chain(other) {
             self.sent += 1;
             let value = Value::new(self.number, self.sent);
-            let place = *self.chance.choose(&self.setup.places.of_topic(TXN.name));
             let send = Send { value, place, sent_ms: clock.ms(), done_ms: 0, outcome: Outcome::Unknown };
             self.transactions.lock()[index].sends.push(send);
             let outcome = Outcome::Acked(producer.send(&self.setup, place, value)?);
