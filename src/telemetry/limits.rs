@@ -50,6 +50,15 @@ static ALL: &[&Limit] = &[
     &GROUPS,
 ];
 
+pub static ACLS: Limit = Limit::fixed("acls");
+pub static USERS: Limit = Limit::fixed("users");
+pub static QUOTA_ENTITIES: Limit = Limit::fixed("quota.entities");
+pub static TOKENS: Limit = Limit::fixed("delegation.tokens");
+pub static TOKENS_OF_OWNER: Limit = Limit::fixed("delegation.tokens.per.owner");
+
+/// Limits without a config, because every node must apply them alike.
+static FIXED: &[&Limit] = &[&ACLS, &USERS, &QUOTA_ENTITIES, &TOKENS, &TOKENS_OF_OWNER];
+
 pub struct Limit {
     /// The value of the label `limit`. Unless the limit is fixed, it is the name of its config.
     config: &'static str,
