@@ -1,7 +1,7 @@
 //! The operators' port: gRPC with reflection and health, and three plain HTTP pages for probes and Prometheus.
 //!
 //! ```text
-//! admin port ─→ server ─→ gate ─→ audit
+//! admin port ─→ server ─→ gate ─→ security/audit
 //!                          └────→ router ───┬→ cluster, topics, brokers, quorum, reassignments, access
 //!                                           │    reads ───→ the image, and the states of replicas
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
@@ -16,7 +16,6 @@
 //! Each gRPC service has a file of its name. `parts` lists the parts of the node that the services use.
 
 pub mod access;
-mod audit;
 mod brokers;
 mod cluster;
 mod counts;

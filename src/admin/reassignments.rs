@@ -1,6 +1,6 @@
 //! The `Reassignments` service: begins, cancels and lists moves of partitions, with their progress.
 
-use super::audit::entry::RefusedItems;
+use super::gate::refused_items::RefusedItems;
 use super::proto::reassignments_server::Reassignments;
 use super::proto::{
     self, AlterReassignmentsRequest, AlterReassignmentsResponse, ListReassignmentsRequest, ListReassignmentsResponse,

@@ -1,6 +1,6 @@
 //! The `Topics` service.
 
-use super::audit::entry::RefusedItems;
+use super::gate::refused_items::RefusedItems;
 use super::proto::topics_client::TopicsClient;
 use super::proto::topics_server::Topics;
 use super::proto::{

@@ -17,6 +17,7 @@ use crate::controller::controller::Controller;
 use crate::controller::liveness::Timing;
 use crate::group::coordinator::{Coordinator, CoordinatorParts};
 use crate::ids::*;
+use crate::kafka::audit::channel::AuditedChannel;
 use crate::kafka::context::Services;
 use crate::kafka::listener as kafka;
 use crate::kafka::state::KafkaState;
@@ -55,6 +56,7 @@ impl StartedParts {
 
         self.health.starting("opening the metadata log");
         let protection = Protection::load(&self.config, self.tls.clone())?;
+        let audit = protection.audit_log();
         let admin_port = self.open_admin_port(protection).await?;
         let (node, controller, replica_client) = self.start_quorum().await?;
         let log_ends = replica_client.clone();
@@ -131,7 +133,8 @@ impl StartedParts {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
-            controller: channel,
+            controller: AuditedChannel::new(channel.clone()),
+            audit,
             groups,
             transactions,
             hanging,
@@ -156,7 +159,7 @@ impl StartedParts {
         self.health.starting("waiting for the controller to unfence this broker");
         self.wait_until_unfenced(&node.quorum).await;
         let stop = self.ports_stop.subscribe();
-        sasl::upkeep::start(&services.logins, node.quorum.clone(), services.controller.clone(), stop).await;
+        sasl::upkeep::start(&services.logins, node.quorum.clone(), channel, stop).await;
         for listener in self.config.kafka_listeners.clone() {
             self.serve_kafka(&services, &listener, false).await?;
         }

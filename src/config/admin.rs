@@ -36,8 +36,8 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         AUDIT_FILE,
         "",
         Kind::Text,
-        "File for the audit log of the admin port. If empty, a protected port uses audit.log in the data folder, \
-         and an open port writes none.",
+        "File for the audit log of the admin port and the Kafka listeners. If empty, a node that checks \
+         credentials or ACLs on any port uses audit.log in the data folder, and other nodes write none.",
     ),
     define(
         AUDIT_FILE_BYTES,

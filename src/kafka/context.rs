@@ -1,12 +1,13 @@
 //! The services that a handler may call, and the facts that it has about the request.
 
+use super::audit::channel::AuditedChannel;
 use super::state::KafkaState;
 use super::throttle_state::ThrottleState;
 use crate::config::node::NodeConfig;
-use crate::metadata::intent::ControllerChannel;
 use crate::metadata::leadership_proof::LeadershipProof;
 use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
+use crate::security::audit::log::AuditLog;
 use crate::security::identity::Identity;
 use crate::security::sasl::logins::Logins;
 use crate::transaction::hanging::Hanging;
@@ -19,7 +20,9 @@ pub struct Services {
     pub config: Arc<NodeConfig>,
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
-    pub controller: Arc<dyn ControllerChannel>,
+    pub controller: AuditedChannel,
+    /// `None` if this node writes no audit log.
+    pub audit: Option<AuditLog>,
     pub groups: crate::group::coordinator::Coordinator,
     pub transactions: crate::transaction::coordinator::Coordinator,
     pub hanging: Hanging,
@@ -44,6 +47,7 @@ pub struct RequestContext {
     /// A connection that was accepted later has a higher number, on any listener.
     pub connection: u64,
     pub client_id: String,
+    pub api_key: i16,
     pub version: i16,
     /// Shared by all requests of the connection. True once a request has come that only producers send.
     pub is_producers: Arc<AtomicBool>,

@@ -1,5 +1,6 @@
 //! Calls the handler that a request's header asks for, and encodes its answer as a frame.
 
+use super::audit::pending::audited;
 use super::authorize::produce::AuthorizedProduce;
 use super::authorize::verdict;
 use super::context::RequestContext;
@@ -22,14 +23,12 @@ pub fn start(
     progress: &mut produce::progress::Progress,
 ) -> Result<Started, CloseReason> {
     let (key, version) = (header.api_key, header.version);
-    // Markers are not offered to clients. One that sends them all the same gets Kafka's refusal from the handler.
-    let api = versions::find(key, context.is_replica_listener || key == WRITE_TXN_MARKERS)
-        .ok_or(CloseReason::UnknownApi(key))?;
+    let api = versions::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
     if !api.serves(version) {
         return unserved_version(context.is_replica_listener, header, &body);
     }
     let mut context = context.clone();
-    context.version = version;
+    (context.api_key, context.version) = (key, version);
     context.client_id = header.client_id.as_ref().map(ToString::to_string).unwrap_or_default();
     let header = Header { client_id: None, ..*header };
     if matches!(key, PRODUCE | INIT_PRODUCER_ID) {
@@ -42,10 +41,26 @@ pub fn start(
         };
     }
     macro_rules! later_decoded {
-        ($request:expr, $handler:path) => {{
+        ($request:expr, $handler:path) => {
+            respond!($request, |request| $handler(&context, request))
+        };
+    }
+    // For changes that do not go through the controller, whose channel audits all others.
+    macro_rules! audited {
+        ($request:ty, $handler:path) => {
+            audited_decoded!(decode::<$request>(key, version, body)?, $handler)
+        };
+    }
+    macro_rules! audited_decoded {
+        ($request:expr, $handler:path) => {
+            respond!($request, |request| audited(&context, request, |request| $handler(&context, request)))
+        };
+    }
+    macro_rules! respond {
+        ($request:expr, $handler:expr) => {{
             let request = $request;
             Started::Later(Box::pin(async move {
-                let response = verdict::answer(&context, request, |request| $handler(&context, request)).await;
+                let response = verdict::answer(&context, request, $handler).await;
                 Outcome::reply(&header, &response)
             }))
         }};
@@ -69,9 +84,9 @@ pub fn start(
         LIST_OFFSETS => later!(ListOffsetsRequest, fetch::list_offsets::handle),
         METADATA => later!(MetadataRequest, topics::metadata::handle),
         OFFSET_COMMIT if version == groups::offset_requests::BY_ID => {
-            later_decoded!(groups::offset_requests::decode_commit_v10(&body)?, groups::offsets::commit)
+            audited_decoded!(groups::offset_requests::decode_commit_v10(&body)?, groups::offsets::commit)
         }
-        OFFSET_COMMIT => later!(OffsetCommitRequest, groups::offsets::commit),
+        OFFSET_COMMIT => audited!(OffsetCommitRequest, groups::offsets::commit),
         OFFSET_FETCH if version == groups::offset_requests::BY_ID => {
             later_decoded!(groups::offset_requests::decode_fetch_v10(&body)?, groups::offsets::fetch)
         }
@@ -86,7 +101,7 @@ pub fn start(
         API_VERSIONS => later!(ApiVersionsRequest, cluster::api_versions::handle),
         CREATE_TOPICS => later!(CreateTopicsRequest, topics::create_delete::create),
         DELETE_TOPICS => later!(DeleteTopicsRequest, topics::create_delete::delete),
-        DELETE_RECORDS => later!(DeleteRecordsRequest, topics::delete_records::delete),
+        DELETE_RECORDS => audited!(DeleteRecordsRequest, topics::delete_records::delete),
         INIT_PRODUCER_ID => later!(InitProducerIdRequest, produce::init_producer_id::handle),
         ADD_PARTITIONS_TO_TXN => later!(AddPartitionsToTxnRequest, transactions::add::partitions),
         ADD_OFFSETS_TO_TXN => later!(AddOffsetsToTxnRequest, transactions::add::offsets),
@@ -104,7 +119,7 @@ pub fn start(
         DELETE_ACLS => later!(DeleteAclsRequest, acls::requests::delete),
         DESCRIBE_CONFIGS => later!(DescribeConfigsRequest, configs::describe::handle),
         ALTER_CONFIGS => later!(AlterConfigsRequest, configs::replace::handle),
-        ALTER_REPLICA_LOG_DIRS => later!(AlterReplicaLogDirsRequest, cluster::alter_log_dirs::handle),
+        ALTER_REPLICA_LOG_DIRS => audited!(AlterReplicaLogDirsRequest, cluster::alter_log_dirs::handle),
         DESCRIBE_LOG_DIRS if version == cluster::log_dirs::WITH_CORDONED => {
             let request = decode::<DescribeLogDirsRequest>(key, version - 1, body)?;
             Started::Later(Box::pin(async move {
@@ -118,13 +133,13 @@ pub fn start(
         }
         DESCRIBE_LOG_DIRS => later!(DescribeLogDirsRequest, cluster::log_dirs::describe),
         CREATE_PARTITIONS => later!(CreatePartitionsRequest, topics::create_delete::create_partitions),
-        DELETE_GROUPS => later!(DeleteGroupsRequest, groups::classic::delete),
+        DELETE_GROUPS => audited!(DeleteGroupsRequest, groups::classic::delete),
         ELECT_LEADERS => later!(ElectLeadersRequest, topics::elections::elect),
         ALTER_PARTITION_REASSIGNMENTS => later!(AlterPartitionReassignmentsRequest, topics::reassignments::alter),
         LIST_PARTITION_REASSIGNMENTS => later!(ListPartitionReassignmentsRequest, topics::reassignments::list),
-        INCREMENTAL_ALTER_CONFIGS => later!(IncrementalAlterConfigsRequest, configs::alter::handle),
+        INCREMENTAL_ALTER_CONFIGS => audited!(IncrementalAlterConfigsRequest, configs::alter::handle),
         TXN_OFFSET_COMMIT => later!(TxnOffsetCommitRequest, groups::txn_offset_commit::handle),
-        OFFSET_DELETE => later!(OffsetDeleteRequest, groups::offset_delete::delete),
+        OFFSET_DELETE => audited!(OffsetDeleteRequest, groups::offset_delete::delete),
         DESCRIBE_CLIENT_QUOTAS => later!(DescribeClientQuotasRequest, quotas::describe),
         ALTER_CLIENT_QUOTAS => later!(AlterClientQuotasRequest, quotas::alter),
         SASL_HANDSHAKE => later!(SaslHandshakeRequest, without_sasl::handshake),
@@ -138,7 +153,7 @@ pub fn start(
         DESCRIBE_QUORUM => later!(DescribeQuorumRequest, cluster::quorum::describe),
         UPDATE_FEATURES => later!(UpdateFeaturesRequest, cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
-        WRITE_TXN_MARKERS => later!(WriteTxnMarkersRequest, transactions::markers::write),
+        WRITE_TXN_MARKERS => audited!(WriteTxnMarkersRequest, transactions::markers::write),
         DESCRIBE_PRODUCERS => later!(DescribeProducersRequest, transactions::producers::describe),
         UNREGISTER_BROKER => later!(UnregisterBrokerRequest, cluster::brokers::unregister),
         DESCRIBE_TRANSACTIONS => later!(DescribeTransactionsRequest, transactions::describe::describe),

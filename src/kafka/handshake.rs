@@ -1,11 +1,13 @@
 //! The first step of a connection: TLS, and the principal of the client's certificate.
 
+use super::audit::logins;
 use super::context::{RequestContext, Services};
 use crate::config::node::ListenerConfig;
 use crate::config::tls::SecurityProtocol;
 use crate::platform::network::TcpStream;
 use crate::platform::stop::stopped;
 use crate::platform::tls::acceptor::Acceptor;
+use crate::platform::tls::error::HandshakeError;
 use crate::platform::tls::pending::HANDSHAKES_MAX;
 use crate::platform::tls::stream::Stream;
 use crate::platform::tls::thread::HandshakeThread;
@@ -60,9 +62,14 @@ impl Handshake {
             stream = thread.accept(self.acceptor.clone(), socket, context.peer) => stream?,
             () = stopped(&mut stop) => return None,
         };
+        if let Err(reason @ (HandshakeError::Failed(_) | HandshakeError::Refused(_))) = &stream {
+            logins::failed_handshake(context, reason);
+        }
+        let stream = stream.ok()?;
         // With SASL_SSL the login gives the principal, even if the client has shown a certificate.
         if self.protocol == SecurityProtocol::Ssl {
             let identity = self.tls.identity(&stream.peer()).inspect_err(|reason| {
+                logins::failed_handshake(context, reason);
                 if let Some(left_out) = context.services.state.log_limit.admit() {
                     tracing::warn!(peer = %context.peer, %reason, left_out, "refused a client's certificate");
                 }

@@ -135,6 +135,7 @@ impl Acceptor {
             identity: Arc::new(Identity::anonymous()),
             connection: self.services.transactions.number_connection(),
             client_id: String::new(),
+            api_key: 0,
             version: 0,
             is_producers: Arc::default(),
             throttle: Arc::default(),

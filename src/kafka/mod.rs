@@ -8,12 +8,14 @@
 //! - `login` lets a client of a SASL listener prove its user before any other request.
 //! - `dispatch` decodes a request and calls its handler. `versions` lists the APIs and versions that are served.
 //! - `authorize` checks a request against the ACLs before its handler runs. Its types are the proof of that.
+//! - `audit` puts changes, denials and failed logins into the audit log.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
 //! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
 //! - `throttle` charges requests to their client's quotas.
 //! - `catch_up` slows consumers of old records while they make producers wait.
 //! - `errors` translates the errors of all rooms into Kafka's codes.
 
+pub mod audit;
 mod authorize;
 mod body_reader;
 mod budget;

@@ -1,5 +1,6 @@
 //! The state that this room keeps between requests. Clients can make it grow, so it has limits.
 
+use super::audit::commit_streaks::CommitStreaks;
 use super::budget::Budget;
 use super::catch_up::CatchUpPace;
 use super::disk_reads::DiskReads;
@@ -48,6 +49,7 @@ pub struct KafkaState {
     pub authorizer: Option<Authorizer>,
     /// Denials have a limit of their own, so that they cannot push other warnings out of the log.
     pub denial_log_limit: LogLimit,
+    pub commit_streaks: CommitStreaks,
     pub producer_owners: ProducerOwners,
     /// One permit for each thread that may decompress producers' batches at a time.
     pub record_threads: Arc<Semaphore>,
@@ -71,6 +73,7 @@ impl KafkaState {
             topic_rules: TopicRules::default(),
             authorizer: AclSettings::of(config).map(Authorizer::new),
             denial_log_limit: LogLimit::default(),
+            commit_streaks: CommitStreaks::default(),
             producer_owners: ProducerOwners::default(),
             record_threads: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, usize::from))),
             log_limit: LogLimit::default(),

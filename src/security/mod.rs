@@ -6,8 +6,10 @@
 //! ```
 //!
 //! Users, tokens and ACLs come from the image. `kafka/handshake`, `kafka/login` and `kafka/authorize` call this room.
+//! `audit` keeps the trail of changes and refusals.
 
 pub mod acl;
+pub mod audit;
 pub mod identity;
 pub mod sasl;
 pub mod tls;

@@ -6,6 +6,7 @@
 /// The modules of earlier releases whose log lines come from another module now. A module whose lines come from several
 /// modules has several entries. The modules below a moved one move with it.
 pub const MOVED: &[(&str, &str)] = &[
+    ("admin::audit::log", "security::audit::log"),
     ("broker::node", "broker::starting"),
     ("broker::node", "broker::stopping"),
     ("cluster::formation", "cluster::wait_logger"),

@@ -1,5 +1,6 @@
 //! ACLs on real nodes. `rows` lists the rights of each API, and `table` walks that list.
 
+mod audit;
 mod groups;
 mod managing;
 mod records;

@@ -12,6 +12,7 @@ mod callers;
 pub(super) mod connections;
 mod methods;
 pub mod protection;
+pub mod refused_items;
 pub mod role;
 pub(super) mod service;
 pub mod tokens;

@@ -2,11 +2,11 @@
 
 use super::callers::Callers;
 use super::role::Role;
-use crate::admin::audit::log::AuditLog;
 use crate::config::admin::{ANONYMOUS_ROLE, TOKENS_FILE};
 use crate::config::node::NodeConfig;
 use crate::config::tls::{BetweenNodes, ClientAuth};
 use crate::security::acl::settings::AclSettings;
+use crate::security::audit::log::AuditLog;
 use crate::security::tls::node::NodeTls;
 use std::sync::Arc;
 
@@ -32,8 +32,14 @@ impl Protection {
                  the cluster; set admin_listener.protocol = SSL and {TOKENS_FILE}, and leave out {ANONYMOUS_ROLE}"
             );
         }
-        let audit = AuditLog::start(config, callers.is_protected()).map_err(ProtectionError)?;
+        let audit =
+            AuditLog::start(config, callers.is_protected() || guards_other_ports(config)).map_err(ProtectionError)?;
         Ok(Protection { callers: Arc::new(callers), audit })
+    }
+
+    /// Returns the node's audit log, which the Kafka listeners share with this port.
+    pub fn audit_log(&self) -> Option<AuditLog> {
+        self.audit.clone()
     }
 
     pub fn is_on(&self) -> bool {

@@ -5,9 +5,10 @@ use super::callers::{Caller, Credential};
 use super::connections::ConnectionInfo;
 use super::methods::{self, Effect, Method};
 use super::protection::Protection;
+use super::refused_items::RefusedItems;
 use super::role::Role;
-use crate::admin::audit::entry::{Class, Entry, RefusedItems};
 use crate::admin::router::{self, AdminRouter};
+use crate::security::audit::entry::{Class, Entry};
 use serde_json::json;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -51,7 +52,7 @@ impl Gate {
             entry.credential = json!(caller.credential);
             entry.role = caller.role.map(|role| role.name());
             if let Err(status) = &verdict {
-                entry.set_result(status);
+                set_result(&mut entry, status);
             }
             audit.begin(entry)
         });
@@ -74,11 +75,15 @@ impl Gate {
             Err(status) => (router::refusal(&request, status.clone()), status),
         };
         if let Some(call) = &mut call {
-            call.entry.set_result(&status);
+            set_result(&mut call.entry, &status);
             call.entry.refused_items = response.extensions().get::<RefusedItems>().map(|refused| refused.0);
         }
         Ok(response)
     }
+}
+
+fn set_result(entry: &mut Entry, status: &Status) {
+    entry.set_result(&format!("{:?}", status.code()), status.message());
 }
 
 /// Returns the class of a call's audit line; `None` if it gets none.

@@ -3,6 +3,7 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
+use crate::kafka::audit::lines;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::operations::NOT_ASKED;
 use crate::metadata::access::acl::Operation::{Delete, Describe, Read};
@@ -11,12 +12,20 @@ use crate::security::acl::resource::Resource;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::*;
+use serde_json::json;
 use std::sync::Arc;
 
 impl Authorize for JoinGroupRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<JoinGroupResponse> {
-        Verdict::whole(rights.require(Read, Resource::Group(&self.group_id)), |code| {
-            JoinGroupResponse::default().with_error_code(code)
+        if let Err(code) = rights.require(Read, Resource::Group(&self.group_id)) {
+            return Verdict::Refused(JoinGroupResponse::default().with_error_code(code.code()));
+        }
+        // A group of the consumer protocol checks the subscription of a classic member itself.
+        let (group, code) = (self.group_id.clone(), Code::TopicAuthorizationFailed);
+        Verdict::amend(move |response: &mut JoinGroupResponse, rights| {
+            if response.error_code == code.code() {
+                lines::denial(rights.context, code, &group, || json!({ "group": group.as_str() }));
+            }
         })
     }
 }

@@ -1,12 +1,14 @@
 //! Tells whether the client of a request may perform an operation, and reports denials.
 
 use super::proof::Scope;
+use crate::kafka::audit::lines;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::metadata::access::acl::Operation;
 use crate::security::acl::denials;
 use crate::security::acl::permissions::Permissions;
 use crate::security::acl::resource::{Resource, operations_of};
+use serde_json::json;
 use std::sync::Arc;
 
 /// A log line shows this many characters of a name that the client chose.
@@ -40,7 +42,7 @@ impl Rights<'_> {
         self.permissions.is_none()
     }
 
-    /// Whether the client may perform an operation that it asked for. A denial is logged and counted.
+    /// Whether the client may perform an operation that it asked for. A denial is logged, audited and counted.
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let is_allowed = self.may_quietly(operation, resource);
         if !is_allowed {
@@ -56,14 +58,7 @@ impl Rights<'_> {
 
     /// As [`Rights::may`], but a denial is Kafka's code for the type of the resource.
     pub fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Code> {
-        match resource {
-            _ if self.may(operation, resource) => Ok(()),
-            Resource::Cluster => Err(Code::ClusterAuthorizationFailed),
-            Resource::Topic(_) => Err(Code::TopicAuthorizationFailed),
-            Resource::Group(_) => Err(Code::GroupAuthorizationFailed),
-            Resource::TransactionalId(_) => Err(Code::TransactionalIdAuthorizationFailed),
-            Resource::DelegationToken(_) | Resource::User(_) => Err(Code::DelegationTokenAuthorizationFailed),
-        }
+        if self.may(operation, resource) { Ok(()) } else { Err(denial_code(resource)) }
     }
 
     /// Whether an answer may name a topic that the client did not ask for.
@@ -83,9 +78,12 @@ impl Rights<'_> {
 
     pub fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
         denials::count_one();
+        let code = denial_code(resource);
+        let (resource, name) = resource.type_and_name();
+        let object = || json!({ "operation": operation, "resource_type": resource, "name": name });
+        lines::denial(self.context, code, (operation, resource, name), object);
         let Some(left_out) = self.context.services.state.denial_log_limit.admit() else { return };
         let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
-        let (resource, name) = resource.type_and_name();
         tracing::info!(
             principal = shortened(&self.context.identity.principal.to_string()),
             ?operation,
@@ -96,5 +94,15 @@ impl Rights<'_> {
             left_out,
             "the ACLs denied an operation; `highwater acl list` shows them"
         );
+    }
+}
+
+fn denial_code(resource: Resource<'_>) -> Code {
+    match resource {
+        Resource::Cluster => Code::ClusterAuthorizationFailed,
+        Resource::Topic(_) => Code::TopicAuthorizationFailed,
+        Resource::Group(_) => Code::GroupAuthorizationFailed,
+        Resource::TransactionalId(_) => Code::TransactionalIdAuthorizationFailed,
+        Resource::DelegationToken(_) | Resource::User(_) => Code::DelegationTokenAuthorizationFailed,
     }
 }

@@ -3,6 +3,7 @@
 use super::proof::{Permitted, Scope};
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict};
+use crate::kafka::audit::lines;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::credentials::tokens::{owner_of, rules};
@@ -12,6 +13,7 @@ use crate::metadata::image::access::Access;
 use crate::security::acl::resource::Resource;
 use crate::security::sasl::tokens::is_managed_by;
 use kafka_protocol::messages::*;
+use serde_json::json;
 
 impl Authorize for CreateDelegationTokenRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<CreateDelegationTokenResponse> {
@@ -66,7 +68,9 @@ impl Permitted<DelegationToken> {
     /// Checks that the client may renew or expire a token. Super users have no such permission of their own.
     pub fn managed(context: &RequestContext, token: DelegationToken) -> Result<Self, Code> {
         if !is_managed_by(&token, &context.identity.principal) {
-            return Err(Code::DelegationTokenOwnerMismatch);
+            let code = Code::DelegationTokenOwnerMismatch;
+            lines::denial(context, code, &token.id, || json!({ "token": token.id }));
+            return Err(code);
         }
         Ok(Permitted(token))
     }

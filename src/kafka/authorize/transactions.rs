@@ -4,6 +4,7 @@ use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
 use crate::group::topic::is_internal;
+use crate::kafka::audit::lines;
 use crate::kafka::errors::Code;
 use crate::kafka::handlers::transactions::add::FOR_BROKERS;
 use crate::metadata::access::acl::Operation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
@@ -16,6 +17,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use kafka_protocol::messages::*;
+use serde_json::json;
 
 impl Authorize for InitProducerIdRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<InitProducerIdResponse> {
@@ -33,6 +35,7 @@ impl Authorize for AddPartitionsToTxnRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<AddPartitionsToTxnResponse> {
         let response = AddPartitionsToTxnResponse::default();
         if rights.context.version >= FOR_BROKERS {
+            lines::wrong_listener(rights.context);
             return Verdict::Refused(response.with_error_code(Code::ClusterAuthorizationFailed.code()));
         }
         let whole = rights.require(Write, Resource::TransactionalId(&self.v3_and_below_transactional_id));
@@ -40,6 +43,7 @@ impl Authorize for AddPartitionsToTxnRequest {
             whole?;
             // Otherwise a producer could add an offsets partition without the right to read a group.
             if is_internal(name) {
+                lines::denial(rights.context, Code::TopicAuthorizationFailed, name, || json!({ "topic": name }));
                 Err(Code::TopicAuthorizationFailed)
             } else {
                 rights.require(Write, Resource::Topic(name))

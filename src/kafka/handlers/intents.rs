@@ -63,7 +63,7 @@ pub async fn submit_valid<T>(
 /// was just created through another broker.
 pub async fn catch_up(context: &RequestContext) -> Result<(), ErrorReply> {
     let services = &context.services;
-    let answer = services.controller.submit(Intent::DescribeQuorum, CATCH_UP_TIMEOUT).await;
+    let answer = context.controller().submit(Intent::DescribeQuorum, CATCH_UP_TIMEOUT).await;
     if let IntentAnswer::Quorum(report) = answer.map_err(|error| ErrorReply::from(&error))?
         && services.quorum.await_applied(report.committed, CATCH_UP_TIMEOUT).await
     {

@@ -75,7 +75,7 @@ pub async fn alter(
         if request.validate_only {
             return Ok(IntentAnswer::Done);
         }
-        context.services.controller.submit(Intent::ChangeAccess(changes), TIMEOUT).await
+        context.controller().submit(Intent::ChangeAccess(changes), TIMEOUT).await
     })
     .await;
     let rows = request.entries.into_iter().zip(results).map(|(entry, result)| {

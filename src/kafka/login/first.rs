@@ -5,6 +5,7 @@
 use super::conversation::Conversation;
 use super::error::LoginFailure;
 use super::session::Session;
+use crate::kafka::audit::logins;
 use crate::kafka::authorize::verdict;
 use crate::kafka::context::RequestContext;
 use crate::kafka::handlers::cluster::api_versions;
@@ -63,6 +64,7 @@ async fn log_in(
             Ok(answered) => answered.unwrap_or_else(Outcome::Close),
             Err(_) => Outcome::Close(LoginFailure::Timeout(allowed).into()),
         };
+        logins::note_outcome(context, &outcome);
         conversation.delay_failure(&outcome).await;
         match outcome {
             Outcome::Reply(reply) => write(writer, reply).await.map_err(CloseReason::Write)?,
@@ -82,7 +84,9 @@ async fn log_in(
         }
     }
     counts::LOGIN_FAILURES.increment();
-    Err(LoginFailure::OutOfOrder("the client sent too many requests before its login").into())
+    let reason = LoginFailure::OutOfOrder("the client sent too many requests before its login").into();
+    logins::failed_login(context, &reason);
+    Err(reason)
 }
 
 async fn answer_next(

@@ -2,6 +2,7 @@
 
 use super::conversation::Conversation;
 use super::error::LoginFailure;
+use crate::kafka::audit::logins;
 use crate::kafka::context::RequestContext;
 use crate::kafka::outcome::{CloseReason, Outcome, Started};
 use crate::kafka::versions::{
@@ -71,7 +72,9 @@ impl Session {
             CREATE_DELEGATION_TOKEN..=DESCRIBE_DELEGATION_TOKEN | ALTER_USER_SCRAM_CREDENTIALS
                 if state.lock().conversation.as_ref().is_none_or(Conversation::is_password_withdrawn) =>
             {
-                Err(LoginFailure::PasswordWithdrawn(context.identity.principal.to_string()).into())
+                let reason = LoginFailure::PasswordWithdrawn(context.identity.principal.to_string()).into();
+                logins::failed_login(context, &reason);
+                Err(reason)
             }
             _ => Ok(None),
         }
@@ -93,6 +96,7 @@ async fn answer(state: Arc<Mutex<State>>, context: RequestContext, header: Heade
             let (peer, principal) = (context.peer, &context.identity.principal);
             tracing::warn!(%peer, %principal, %reason, left_out, "a client failed to log in again");
         }
+        logins::note_outcome(&context, &outcome);
         conversation.delay_failure(&outcome).await;
     } else {
         *state.lock() = State::of(conversation);

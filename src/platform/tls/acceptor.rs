@@ -63,14 +63,19 @@ impl Acceptor {
 
     /// Performs the handshake, or logs and counts its failure. This waits for the peer, so it needs a task of its own.
     pub async fn accept(&self, socket: TcpStream, peer: SocketAddr) -> Option<Stream> {
-        let Some(port) = &self.port else { return Some(Stream::plain(socket, peer)) };
+        self.try_accept(socket, peer).await.ok()
+    }
+
+    /// As [`Acceptor::accept`], and also returns the reason of a failure.
+    pub async fn try_accept(&self, socket: TcpStream, peer: SocketAddr) -> Result<Stream, HandshakeError> {
+        let Some(port) = &self.port else { return Ok(Stream::plain(socket, peer)) };
         let mut permit = port.pending.admit(peer.ip());
         let result = tokio::select! {
             // Boxed, so that the connection's task does not keep the memory of its handshake.
             result = Box::pin(port.handshake(socket, peer)) => result,
             _ = &mut permit.revoked => Err(HandshakeError::Crowded),
         };
-        result.inspect_err(|error| port.report(peer, error)).ok()
+        result.inspect_err(|error| port.report(peer, error))
     }
 }
 

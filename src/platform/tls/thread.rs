@@ -1,6 +1,7 @@
 //! Keeps the handshakes of a port off the serving threads, so that a flood of them delays neither records nor Raft.
 
 use super::acceptor::Acceptor;
+use super::error::HandshakeError;
 use super::stream::Stream;
 use crate::platform::network::TcpStream;
 use std::io;
@@ -23,8 +24,13 @@ impl HandshakeThread {
         Ok(thread)
     }
 
-    /// Runs [`Acceptor::accept`] on this thread.
-    pub async fn accept(&self, acceptor: Acceptor, socket: TcpStream, peer: SocketAddr) -> Option<Stream> {
-        self.runtime.spawn(async move { acceptor.accept(socket, peer).await }).await.ok()?
+    /// Runs [`Acceptor::try_accept`] on this thread. Returns `None` if the thread has ended.
+    pub async fn accept(
+        &self,
+        acceptor: Acceptor,
+        socket: TcpStream,
+        peer: SocketAddr,
+    ) -> Option<Result<Stream, HandshakeError>> {
+        self.runtime.spawn(async move { acceptor.try_accept(socket, peer).await }).await.ok()
     }
 }

@@ -111,3 +111,9 @@ pub fn describe_acls() -> DescribeAclsRequest {
         permission_type: ANY
     })
 }
+
+pub fn abort_marker() -> WriteTxnMarkersRequest {
+    use write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+    let topic = message!(WritableTxnMarkerTopic { name: text(NAME), partition_indexes: vec![0] });
+    message!(WriteTxnMarkersRequest { markers: vec![message!(WritableTxnMarker { topics: vec![topic] })] })
+}

@@ -59,8 +59,8 @@ fn a_topic_id_needs_the_rights_of_its_name_and_does_not_reveal_it() {
 fn needs_no_row(key: i16, version: i16) -> bool {
     // These are refused for every client, or cannot name another owner.
     matches!((key, version), (PRODUCE, 0..=2) | (CREATE_DELEGATION_TOKEN, 1..=2))
-// `groups` sends the first two, and the next test the others.
-|| matches!((key, version), (OFFSET_COMMIT | OFFSET_FETCH, 10))
+// `groups` sends those about offsets, and the next test the others.
+|| matches!((key, version), (OFFSET_COMMIT | OFFSET_FETCH, 10) | (WRITE_TXN_MARKERS, _))
 || matches!((key, version), (DESCRIBE_LOG_DIRS, 1 | 2 | 5) | (ADD_RAFT_VOTER, 1) | (ADD_PARTITIONS_TO_TXN, 4 | 5))
 }
 
@@ -80,6 +80,12 @@ fn versions_outside_the_table_are_denied_too() {
     assert_eq!(errors(&alice.receive::<DescribeLogDirsRequest>(4)), [CLUSTER_DENIED]);
     alice.send_frame(&[&header(80, 1)[..], &[0; 25], &[1, 1, 0]].concat());
     assert_eq!(errors(&alice.receive::<AddRaftVoterRequest>(0)), [CLUSTER_DENIED]);
+
+    // A row cannot say that either of two rights is enough. The topic does not exist.
+    for (operation, code) in [(AlterConfigs, CLUSTER_DENIED), (Alter, 3), (ClusterAction, 3)] {
+        stage.grant_only(&[(operation, ResourceType::Cluster, CLUSTER), (All, ResourceType::Topic, NAME)]);
+        assert_eq!(errors(&stage.alice.call(1, &abort_marker())), [code], "{operation:?}");
+    }
 }
 
 /// All denials come first, so that no work of an allowed request changes the node meanwhile.

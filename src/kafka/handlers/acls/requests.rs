@@ -134,7 +134,7 @@ async fn submit(
     context: &RequestContext,
     changes: Vec<Result<AccessChange, ErrorReply>>,
 ) -> Vec<(i16, Option<StrBytes>)> {
-    let controller = &context.services.controller;
+    let controller = context.controller();
     let results =
         submit_valid(changes, async |changes| controller.submit(Intent::ChangeAccess(changes), TIMEOUT).await);
     results.await.iter().map(error_fields).collect()

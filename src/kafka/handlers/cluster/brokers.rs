@@ -36,7 +36,7 @@ pub async fn unregister(
     Authorized { request, .. }: Authorized<UnregisterBrokerRequest>,
 ) -> UnregisterBrokerResponse {
     let intent = Intent::UnregisterBroker { broker: BrokerId(request.broker_id.0), force: true };
-    let answer = context.services.controller.submit(intent, TIMEOUT).await;
+    let answer = context.controller().submit(intent, TIMEOUT).await;
     let response = UnregisterBrokerResponse::default().with_error_message(None);
     match outcomes(answer, 1).pop() {
         Some(Err(ErrorReply { code, message })) => {

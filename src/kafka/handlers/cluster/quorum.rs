@@ -41,7 +41,7 @@ pub async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeQuorumRequest>,
 ) -> DescribeQuorumResponse {
-    match context.services.controller.submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await {
+    match context.controller().submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await {
         Ok(IntentAnswer::Quorum(report)) => described(context.version, &request, &report),
         Ok(other) => {
             tracing::error!(answer = ?other, "the controller gave a wrong kind of answer to DescribeQuorum");
@@ -195,7 +195,7 @@ fn check_cluster(context: &RequestContext, given: Option<&str>) -> Option<CodeAn
 }
 
 async fn change_voters(context: &RequestContext, change: VoterChange, timeout: Duration) -> CodeAndMessage {
-    match voters::change(&*context.services.controller, change, timeout).await {
+    match voters::change(&context.controller(), change, timeout).await {
         Ok(Ok(outcome)) => {
             if let Some(warning) = outcome.warning {
                 tracing::warn!("{warning}");

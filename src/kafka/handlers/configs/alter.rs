@@ -68,7 +68,7 @@ pub(super) async fn results(
         0 => Vec::new(),
         _ => {
             let intent = Intent::SetConfigs { changes: stored, validate_only };
-            outcomes(services.controller.submit(intent, TIMEOUT).await, count)
+            outcomes(context.controller().submit(intent, TIMEOUT).await, count)
         }
     };
     let mut answered = answered.into_iter();

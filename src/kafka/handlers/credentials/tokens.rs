@@ -1,5 +1,6 @@
 //! Creates, renews, expires and describes delegation tokens (KIP-48, KIP-373).
 
+use crate::kafka::audit::lines;
 use crate::kafka::authorize::proof::{Authorized, Permitted};
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
@@ -97,7 +98,10 @@ pub async fn describe(
 /// Returns the rules, if this client may ask about tokens. The holder of a token may not, or it could stay for ever.
 pub fn rules(context: &RequestContext) -> Result<&TokenRules, Code> {
     match context.identity.proof {
-        Proof::None | Proof::DelegationToken => Err(Code::DelegationTokenRequestNotAllowed),
+        Proof::None | Proof::DelegationToken => {
+            lines::denial(context, Code::DelegationTokenRequestNotAllowed, (), || serde_json::Value::Null);
+            Err(Code::DelegationTokenRequestNotAllowed)
+        }
         Proof::Certificate | Proof::Sasl => {
             context.services.logins.tokens.as_ref().ok_or(Code::DelegationTokenAuthDisabled)
         }
@@ -170,7 +174,7 @@ fn code_and_expiry(result: Result<i64, Code>) -> (i16, i64) {
 
 /// Logs the reason of a failure, because the answers about tokens have no field for a message.
 async fn submit(context: &RequestContext, change: AccessChange) -> Result<(), Code> {
-    let answer = context.services.controller.submit(Intent::ChangeAccess(vec![change]), SUBMIT_TIMEOUT).await;
+    let answer = context.controller().submit(Intent::ChangeAccess(vec![change]), SUBMIT_TIMEOUT).await;
     let Some(error) = outcomes(answer, 1).into_iter().find_map(Result::err) else { return Ok(()) };
     if let Some(left_out) = context.services.state.log_limit.admit() {
         tracing::warn!(by = %context.identity.principal, reason = error.message, left_out, "cannot store a delegation token");

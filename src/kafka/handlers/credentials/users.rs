@@ -138,7 +138,7 @@ async fn submit(
     context: &RequestContext,
     changes: Vec<Result<AccessChange, ErrorReply>>,
 ) -> Vec<Result<(), ErrorReply>> {
-    let controller = &context.services.controller;
+    let controller = context.controller();
     let outcomes =
         submit_valid(changes, async |valid| controller.submit(Intent::ChangeAccess(valid), SUBMIT_TIMEOUT).await);
     outcomes.await.into_iter().map(|outcome| outcome.map(drop)).collect()

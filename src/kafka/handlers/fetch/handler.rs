@@ -10,6 +10,7 @@ use super::session::{FetchPosition, Session, TopicKey};
 use super::session_cache::{BorrowedSession, EPOCH_FIRST, EPOCH_NONE, SessionCache};
 use crate::config::general::RACK_AWARE_SELECTOR;
 use crate::ids::*;
+use crate::kafka::audit::lines;
 use crate::kafka::authorize::fetch::FetchGate;
 use crate::kafka::budget::Lease;
 use crate::kafka::context::RequestContext;
@@ -83,6 +84,7 @@ pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> (Fet
     // Followers and consumers use different listeners: a client must not forge a follower's ack, nor read records that
     // only followers may read.
     if matches!(fetcher, Fetcher::Follower { .. }) != context.is_replica_listener {
+        lines::wrong_listener(context);
         return (unauthorized(context.version, request), nothing());
     }
     let cache = if let Fetcher::Follower { broker, .. } = fetcher {

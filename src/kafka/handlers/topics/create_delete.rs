@@ -51,7 +51,7 @@ pub async fn create(
     let (items, charges) = mutation_quota::admit(context, request.validate_only, items.collect());
     let results = submit_valid(items, async |topics| {
         let intent = Intent::CreateTopics { topics, validate_only: request.validate_only };
-        services.controller.submit(intent, timeout(request.timeout_ms)).await
+        context.controller().submit(intent, timeout(request.timeout_ms)).await
     })
     .await;
     charges.finish(context, &results);
@@ -165,7 +165,7 @@ pub async fn delete(
     let (items, charges) = mutation_quota::admit(context, false, items);
     let results = submit_valid(items, async |topics| {
         let intent = Intent::DeleteTopics { topics };
-        services.controller.submit(intent, timeout(request.timeout_ms)).await
+        context.controller().submit(intent, timeout(request.timeout_ms)).await
     })
     .await;
     charges.finish(context, &results);
@@ -231,7 +231,6 @@ pub async fn create_partitions(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<CreatePartitionsRequest>,
 ) -> CreatePartitionsResponse {
-    let services = &context.services;
     let counts = count_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let items = request
         .topics
@@ -240,7 +239,7 @@ pub async fn create_partitions(
     let (items, charges) = mutation_quota::admit(context, request.validate_only, items.collect());
     let results = submit_valid(items, async |topics| {
         let intent = Intent::CreatePartitions { topics, validate_only: request.validate_only };
-        services.controller.submit(intent, timeout(request.timeout_ms)).await
+        context.controller().submit(intent, timeout(request.timeout_ms)).await
     })
     .await;
     charges.finish(context, &results);

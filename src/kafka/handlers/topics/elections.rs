@@ -41,7 +41,7 @@ pub async fn elect(
             true => Intent::ElectUnclean { partitions },
             false => Intent::ElectPreferred { partitions },
         };
-        services.controller.submit(intent, timeout(request.timeout_ms)).await
+        context.controller().submit(intent, timeout(request.timeout_ms)).await
     })
     .await;
     answer(request.topic_partitions.is_none(), &asked, results)

@@ -164,7 +164,7 @@ async fn create(context: &RequestContext, names: Permitted<Vec<String>>) -> Fail
         configs: BTreeMap::new(),
     });
     let intent = Intent::CreateTopics { topics: topics.collect(), validate_only: false };
-    let answer = context.services.controller.submit(intent, CREATE_TIMEOUT).await;
+    let answer = context.controller().submit(intent, CREATE_TIMEOUT).await;
     failures(names, answer).into_iter().chain(postponed).collect()
 }
 

@@ -29,7 +29,7 @@ pub async fn alter(
     let items = wishes(&services.quorum.image(), &request);
     let results = submit_valid(items, async |wishes| {
         let intent = Intent::AlterReassignments { wishes, keep_replication_factor };
-        services.controller.submit(intent, timeout(request.timeout_ms)).await
+        context.controller().submit(intent, timeout(request.timeout_ms)).await
     })
     .await;
     altered(context.version, &request, results)

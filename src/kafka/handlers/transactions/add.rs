@@ -1,6 +1,7 @@
 //! AddPartitionsToTxn and AddOffsetsToTxn.
 
 use super::codes;
+use crate::kafka::audit::lines;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::Code;
@@ -29,6 +30,7 @@ pub async fn partitions(
     let response = AddPartitionsToTxnResponse::default();
     if context.version >= FOR_BROKERS {
         if !context.is_replica_listener {
+            lines::wrong_listener(context);
             return response.with_error_code(Code::ClusterAuthorizationFailed.code());
         }
         let answers = request.transactions.into_iter().map(|transaction| answer_leader(context, transaction));

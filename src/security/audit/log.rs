@@ -1,22 +1,18 @@
 //! Queues audit lines for a thread that writes them. A call never waits for the disk, because operators need the admin
 //! port most when a disk fails.
 
-use super::entry::{Class, Entry, time_now};
+use super::entry::{Class, Entry};
 use super::files::AuditFiles;
+use super::queue::Queue;
 use crate::config::admin::{AUDIT_FILE, AUDIT_FILE_BYTES};
 use crate::config::node::NodeConfig;
 use crate::platform::{clock, disk};
 use parking_lot::Mutex;
-use serde_json::json;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-const QUEUED_BYTES_MAX: usize = 4 << 20;
 const BUDGET_PERIOD: Duration = Duration::from_secs(10);
-/// The lines that a caller gets in one period, in each class but `Change`.
-const BUDGET_LINES: u32 = 100;
 
 /// Cheap to clone. The thread ends with the last clone.
 #[derive(Clone)]
@@ -26,7 +22,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Starts the log if the port is protected or a file is configured. Fails if the file cannot be written.
+    /// Starts the log if any port is protected or a file is configured. Fails if the file cannot be written.
     pub fn start(config: &NodeConfig, is_protected: bool) -> Result<Option<AuditLog>, String> {
         let path = match config.kafka.text(AUDIT_FILE) {
             "" if is_protected => config.data_dir.join("audit.log"),
@@ -51,6 +47,21 @@ impl AuditLog {
     pub fn begin(self, entry: Entry) -> AuditedCall {
         AuditedCall { entry, log: self }
     }
+
+    /// Queues a line. `entry` gets the caller, and runs only if the line is not omitted, so a flood costs little.
+    /// Lines with the same fingerprint repeat each other, and only the first one of a period is written.
+    pub fn record(&self, class: Class, caller: &str, fingerprint: Option<u64>, entry: impl FnOnce(&str) -> Entry) {
+        let is_admitted = self.queue.lock().admit(class, caller, fingerprint);
+        if is_admitted {
+            self.push(&entry(caller));
+        }
+    }
+
+    fn push(&self, entry: &Entry) {
+        let line = entry.line();
+        self.queue.lock().push(&line);
+        let _ = self.wake.try_send(());
+    }
 }
 
 /// A call under way. Its line is queued when it is dropped, so a caller cannot avoid the log by hanging up.
@@ -61,38 +72,9 @@ pub struct AuditedCall {
 
 impl Drop for AuditedCall {
     fn drop(&mut self) {
-        let line = serde_json::to_string(&self.entry).expect("an entry has only texts and numbers");
-        self.log.queue.lock().push(self.entry.class, &self.entry.caller, &line);
-        let _ = self.log.wake.try_send(());
-    }
-}
-
-#[derive(Default)]
-struct Queue {
-    lines: String,
-    /// The lines of this period, by class and caller. Callers without a role share one budget.
-    accepted: BTreeMap<(Class, String), u32>,
-    omitted: BTreeMap<Class, u64>,
-}
-
-impl Queue {
-    fn push(&mut self, class: Class, caller: &str, line: &str) {
-        let caller = if class == Class::Unauthenticated { "" } else { caller };
-        let accepted = self.accepted.entry((class, caller.to_string())).or_default();
-        if self.lines.len() >= QUEUED_BYTES_MAX || (class != Class::Change && *accepted >= BUDGET_LINES) {
-            *self.omitted.entry(class).or_default() += 1;
-            return;
-        }
-        *accepted += 1;
-        self.lines.extend([line, "\n"]);
-    }
-
-    /// Renews the budgets, and queues a line that counts the omitted ones.
-    fn end_period(&mut self) {
-        self.accepted.clear();
-        let omitted = std::mem::take(&mut self.omitted);
-        if !omitted.is_empty() {
-            self.lines += &format!("{{\"time\":\"{}\",\"omitted\":{}}}\n", time_now(), json!(omitted));
+        let is_admitted = self.log.queue.lock().admit(self.entry.class, &self.entry.caller, None);
+        if is_admitted {
+            self.log.push(&self.entry);
         }
     }
 }
@@ -121,34 +103,7 @@ fn write(files: &AuditFiles, queue: &Mutex<Queue>, woken: &Receiver<()>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_flood_of_refusals_is_counted_and_leaves_room_for_changes() {
-        let mut queue = Queue::default();
-        for _ in 0..150 {
-            queue.push(Class::Unauthenticated, "a", "refused");
-            queue.push(Class::Change, "a", "changed");
-        }
-        queue.end_period();
-        assert!(queue.lines.ends_with("\"omitted\":{\"unauthenticated\":50}}\n"));
-        queue.push(Class::Unauthenticated, "a", "refused");
-        assert_eq!((queue.lines.matches("refused").count(), queue.lines.matches("changed").count()), (101, 150));
-    }
-
-    #[test]
-    fn one_caller_cannot_use_up_the_budget_of_another() {
-        let mut queue = Queue::default();
-        (0..150).for_each(|_| queue.push(Class::Denied, "a", "first"));
-        queue.push(Class::Denied, "b", "second");
-        assert!(queue.lines.ends_with("second\n"));
-    }
-
-    #[test]
-    fn the_queue_is_bounded_while_the_disk_hangs() {
-        let mut queue = Queue::default();
-        (0..10).for_each(|_| queue.push(Class::Change, "a", &"x".repeat(1 << 20)));
-        assert_eq!(queue.omitted[&Class::Change], 6);
-    }
+    use serde_json::json;
 
     #[test]
     fn an_abandoned_call_leaves_one_short_line() {

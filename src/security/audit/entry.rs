@@ -5,7 +5,6 @@ use serde::Serialize;
 use serde_json::Value;
 use std::net::SocketAddr;
 use time::OffsetDateTime;
-use tonic::{Response, Status};
 
 const TEXT_BYTES_MAX: usize = 512;
 
@@ -14,6 +13,8 @@ const TEXT_BYTES_MAX: usize = 512;
 #[serde(rename_all = "snake_case")]
 pub enum Class {
     Change,
+    /// A change of a Kafka client that was allowed, but has certainly not been made.
+    Refused,
     Read,
     Denied,
     Unauthenticated,
@@ -28,6 +29,8 @@ pub struct Entry {
     pub credential: Value,
     pub role: Option<&'static str>,
     from: SocketAddr,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    client_id: String,
     method: String,
     object: Option<Value>,
     result: String,
@@ -47,6 +50,7 @@ impl Entry {
             credential: Value::Null,
             role: None,
             from,
+            client_id: String::new(),
             method: shortened(method),
             object: None,
             result: "Cancelled".into(),
@@ -60,21 +64,28 @@ impl Entry {
         self.object.iter_mut().for_each(shorten_texts);
     }
 
-    pub fn set_result(&mut self, status: &Status) {
-        self.result = format!("{:?}", status.code());
-        self.reason = shortened(status.message());
+    pub fn set_client_id(&mut self, client_id: &str) {
+        self.client_id = shortened(client_id);
     }
-}
 
-/// The number of items that a successful call refused, as an extension of its response.
-#[derive(Clone, Copy)]
-pub struct RefusedItems(pub usize);
+    pub fn set_result(&mut self, result: &str, reason: &str) {
+        self.result = result.to_string();
+        self.reason = shortened(reason);
+    }
 
-impl RefusedItems {
-    pub fn with<T>(self, message: T) -> Response<T> {
-        let mut response = Response::new(message);
-        response.extensions_mut().insert(self);
-        response
+    /// Returns the entry as JSON. JSON allows some raw characters that terminals obey, so these are escaped too.
+    pub(super) fn line(&self) -> String {
+        let json = serde_json::to_string(self).expect("an entry has only texts and numbers");
+        let mut line = String::with_capacity(json.len());
+        for letter in json.chars() {
+            match letter {
+                '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    line += &format!("\\u{:04x}", u32::from(letter));
+                }
+                _ => line.push(letter),
+            }
+        }
+        line
     }
 }
 

@@ -1,0 +1,28 @@
+//! Sends the intents of a client to the controller, and audits them.
+
+use super::pending::Pending;
+use crate::kafka::context::RequestContext;
+use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
+use std::time::Duration;
+
+/// The channel to the controller, in the name of one request's client.
+pub struct ClientChannel(RequestContext);
+
+impl RequestContext {
+    pub fn controller(&self) -> ClientChannel {
+        ClientChannel(self.clone())
+    }
+}
+
+impl ClientChannel {
+    pub async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+        let pending = Pending::begin(&self.0, &intent);
+        pending.finish(self.0.services.controller.0.submit(intent, timeout).await)
+    }
+}
+
+impl ControllerChannel for ClientChannel {
+    fn submit(&self, intent: Intent, timeout: Duration) -> SubmitFuture<'_> {
+        Box::pin(ClientChannel::submit(self, intent, timeout))
+    }
+}

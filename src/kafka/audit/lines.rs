@@ -1,0 +1,67 @@
+//! Makes the audit lines of a request. A line is built only if the log takes it.
+
+use crate::kafka::context::RequestContext;
+use crate::kafka::errors::{Code, ErrorReply};
+use crate::security::audit::entry::{Class, Entry};
+use crate::security::identity::Proof;
+use kafka_protocol::messages::ApiKey;
+use serde_json::Value;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// The result of one item of a change; `None` if the client has left before the response.
+pub(super) type ItemResult = Option<Result<(), ErrorReply>>;
+
+/// Writes the line of one item. Refused items have a budget, because they cost their client nothing.
+pub(super) fn change(context: &RequestContext, result: ItemResult, object: &dyn Fn() -> Value) {
+    let Some(log) = &context.services.audit else { return };
+    let is_refused = matches!(&result, Some(Err(error)) if !is_outcome_unknown(error.code));
+    let class = if is_refused { Class::Refused } else { Class::Change };
+    log.record(class, &context.identity.principal.to_string(), None, |caller| {
+        let mut entry = entry(context, class, caller, &method(context), object());
+        match result {
+            Some(Ok(())) => entry.set_result("Ok", ""),
+            Some(Err(error)) => entry.set_result(&format!("{:?}", error.code), &error.message),
+            None => {}
+        }
+        entry
+    });
+}
+
+fn is_outcome_unknown(code: Code) -> bool {
+    matches!(code, Code::RequestTimedOut | Code::NotEnoughReplicasAfterAppend | Code::UnknownServerError)
+}
+
+/// Writes the line of a denial. Clients retry denied requests, so an equal denial is only counted for a while.
+pub fn denial(context: &RequestContext, code: Code, subject: impl Hash, object: impl FnOnce() -> Value) {
+    let Some(log) = &context.services.audit else { return };
+    let mut hasher = DefaultHasher::new();
+    (context.api_key, context.peer.ip(), subject).hash(&mut hasher);
+    log.record(Class::Denied, &context.identity.principal.to_string(), Some(hasher.finish()), |caller| {
+        let mut entry = entry(context, Class::Denied, caller, &method(context), object());
+        entry.set_result(&format!("{code:?}"), "");
+        entry
+    });
+}
+
+/// Writes the line of a request that only brokers may send, and only to the replica listener.
+pub fn wrong_listener(context: &RequestContext) {
+    let listener = &*context.listener;
+    denial(context, Code::ClusterAuthorizationFailed, listener, || serde_json::json!({ "listener": listener }));
+}
+
+fn method(context: &RequestContext) -> String {
+    ApiKey::try_from(context.api_key).map_or_else(|_| context.api_key.to_string(), |api| format!("{api:?}"))
+}
+
+pub(super) fn entry(context: &RequestContext, class: Class, caller: &str, method: &str, object: Value) -> Entry {
+    let mut entry = Entry::new(class, caller, context.peer, &format!("Kafka/{method}"));
+    entry.credential = Value::from(match context.identity.proof {
+        Proof::None => "none",
+        Proof::Certificate => "certificate",
+        Proof::Sasl => "sasl",
+        Proof::DelegationToken => "delegation_token",
+    });
+    entry.set_client_id(&context.client_id);
+    entry.set_object(Some(object));
+    entry
+}

@@ -1,0 +1,43 @@
+//! The audit lines of failed logins and of refused certificates.
+
+use super::lines::entry;
+use crate::kafka::context::RequestContext;
+use crate::kafka::login::error::LoginFailure;
+use crate::kafka::outcome::{CloseReason, Outcome};
+use crate::security::audit::entry::Class;
+use crate::security::sasl::error::Refusal;
+use serde_json::{Value, json};
+use std::fmt::Display;
+
+/// Writes a line if this outcome ends a login in failure. A client that merely went away has not failed.
+pub fn note_outcome(context: &RequestContext, outcome: &Outcome) {
+    if let Outcome::LastReply(_, reason) | Outcome::Close(reason) = outcome
+        && !reason.is_ordinary()
+    {
+        failed_login(context, reason);
+    }
+}
+
+pub fn failed_login(context: &RequestContext, reason: &CloseReason) {
+    let mut object = json!({ "listener": &*context.listener });
+    if let CloseReason::Login(LoginFailure::Refused { mechanism, refusal }) = reason {
+        object["mechanism"] = json!(mechanism);
+        if let Refusal::UnknownUser(user) | Refusal::WrongPassword(user) = refusal {
+            object["user"] = json!(user);
+        }
+    }
+    write(context, "Login", object, reason);
+}
+
+pub fn failed_handshake(context: &RequestContext, reason: &dyn Display) {
+    write(context, "TlsHandshake", json!({ "listener": &*context.listener }), reason);
+}
+
+fn write(context: &RequestContext, method: &str, object: Value, reason: &dyn Display) {
+    let Some(log) = &context.services.audit else { return };
+    log.record(Class::Unauthenticated, &context.identity.principal.to_string(), None, |caller| {
+        let mut entry = entry(context, Class::Unauthenticated, caller, method, object);
+        entry.set_result("Unauthenticated", &reason.to_string());
+        entry
+    });
+}

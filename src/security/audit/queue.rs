@@ -1,0 +1,101 @@
+//! Holds the lines that wait for the disk, and decides which lines are omitted.
+
+use super::entry::{Class, time_now};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Lines other than changes are omitted once this many bytes wait.
+const QUEUED_BYTES_MAX: usize = 4 << 20;
+/// Changes have more room, because one request may change 10,000 ACLs.
+const QUEUED_CHANGES_BYTES_MAX: usize = 32 << 20;
+/// The lines that a caller gets in one period, in each class but `Change`.
+const BUDGET_LINES: usize = 100;
+
+#[derive(Default)]
+pub struct Queue {
+    pub lines: String,
+    /// The fingerprints of this period's lines, by class and caller. Unauthenticated callers share one budget.
+    accepted: BTreeMap<(Class, String), Vec<Option<u64>>>,
+    omitted: BTreeMap<Class, u64>,
+}
+
+impl Queue {
+    /// Charges a line to its budget, or counts it as omitted. A period has one line for each fingerprint.
+    pub fn admit(&mut self, class: Class, caller: &str, fingerprint: Option<u64>) -> bool {
+        let is_admitted = match class {
+            Class::Change => self.lines.len() < QUEUED_CHANGES_BYTES_MAX,
+            _ => self.lines.len() < QUEUED_BYTES_MAX && self.charge(class, caller, fingerprint),
+        };
+        if !is_admitted {
+            *self.omitted.entry(class).or_default() += 1;
+        }
+        is_admitted
+    }
+
+    fn charge(&mut self, class: Class, caller: &str, fingerprint: Option<u64>) -> bool {
+        let caller = if class == Class::Unauthenticated { "" } else { caller };
+        let accepted = self.accepted.entry((class, caller.to_string())).or_default();
+        if accepted.len() >= BUDGET_LINES || (fingerprint.is_some() && accepted.contains(&fingerprint)) {
+            return false;
+        }
+        accepted.push(fingerprint);
+        true
+    }
+
+    pub fn push(&mut self, line: &str) {
+        self.lines.extend([line, "\n"]);
+    }
+
+    /// Renews the budgets, and queues a line that counts the omitted ones.
+    pub fn end_period(&mut self) {
+        self.accepted.clear();
+        let omitted = std::mem::take(&mut self.omitted);
+        if !omitted.is_empty() {
+            self.push(&format!("{{\"time\":\"{}\",\"omitted\":{}}}", time_now(), json!(omitted)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn admitted(queue: &mut Queue, class: Class, caller: &str, tries: usize) -> usize {
+        (0..tries).filter(|_| queue.admit(class, caller, None)).count()
+    }
+
+    #[test]
+    fn a_flood_of_refusals_is_counted_and_leaves_room_for_changes() {
+        let mut queue = Queue::default();
+        assert_eq!(admitted(&mut queue, Class::Unauthenticated, "a", 149), 100);
+        assert_eq!(admitted(&mut queue, Class::Unauthenticated, "b", 1), 0);
+        assert_eq!(admitted(&mut queue, Class::Change, "a", 150), 150);
+        queue.end_period();
+        assert!(queue.lines.ends_with("\"omitted\":{\"unauthenticated\":50}}\n"));
+        assert_eq!(admitted(&mut queue, Class::Unauthenticated, "a", 1), 1);
+    }
+
+    #[test]
+    fn one_caller_cannot_use_up_the_budget_of_another() {
+        let mut queue = Queue::default();
+        assert_eq!(["a", "b"].map(|caller| admitted(&mut queue, Class::Denied, caller, 150)), [100, 100]);
+    }
+
+    #[test]
+    fn a_repeated_denial_takes_one_line_of_the_budget() {
+        let mut queue = Queue::default();
+        assert_eq!((0..150).filter(|_| queue.admit(Class::Denied, "a", Some(1))).count(), 1);
+        assert!(queue.admit(Class::Denied, "a", Some(2)));
+        queue.end_period();
+        assert!(queue.admit(Class::Denied, "a", Some(1)));
+    }
+
+    #[test]
+    fn the_queue_is_bounded_while_the_disk_hangs() {
+        let mut queue = Queue::default();
+        queue.push(&"x".repeat(QUEUED_BYTES_MAX));
+        assert_eq!([Class::Denied, Class::Change].map(|class| queue.admit(class, "a", None)), [false, true]);
+        queue.push(&"x".repeat(QUEUED_CHANGES_BYTES_MAX - QUEUED_BYTES_MAX));
+        assert!(!queue.admit(Class::Change, "a", None));
+    }
+}
