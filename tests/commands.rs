@@ -41,7 +41,7 @@ fn records_keep_their_bytes_and_headers_and_lines_lose_their_ends() {
     let produce = |input: &str, flags: &str| {
         shell("printf \"$1\" | $2 produce t --bootstrap $3 $4", &[input, HIGHWATER, &cluster.bootstrap(), flags])
     };
-    produce(r"\357\273\277a:1\r\n\r\nb:\377\033\r\n\n", "-k :").assert_ok("a file from Windows");
+    produce(r"\357\273\277a:1\r\n\r\nb:\377\033\r\n  \n\n", "-k :").assert_ok("a file from Windows");
     produce(r"c:3\r\n", "-k : --raw").assert_ok("raw");
     assert_refused(&produce(r"\377\376a\000\r\000\n\000", ""), "UTF-16");
     let producer: BaseProducer = ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
@@ -52,7 +52,8 @@ fn records_keep_their_bytes_and_headers_and_lines_lose_their_ends() {
 
     let read = cluster.cli(1, &["consume", "t", "-b", "-e", "-k", "="]);
     assert_eq!(read.assert_ok("consume").output.stdout, b"a=1\nb=\xff\x1b\nc=3\r\nd=4\n");
-    let last = cluster.cli(1, &["consume", "t", "-p", "0", "--offset", "3", "-e", "-o", "json"]).stdout();
+    assert!(produce(r"a\rb\r", "").assert_ok("CR alone").stderr().contains("contains a CR"));
+    let last = cluster.cli(1, &["consume", "t", "-p", "0", "--offset", "3", "-n", "1", "-o", "json"]).stdout();
     assert_eq!(
         serde_json::from_str::<Value>(&last).expect("JSON")["headers"],
         json!([{"key": "h", "value": "x"}, {"key": "h", "value_hex": "ff"}, {"key": "none", "value": null}])

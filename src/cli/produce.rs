@@ -31,7 +31,7 @@ Examples:
   seq 1 100000 | highwater produce numbers --acks 1")]
 pub struct Produce {
     topic: String,
-    /// Split each line at this text into key and value; empty lines are skipped
+    /// Split each line at this text into key and value; blank lines are skipped
     #[arg(long, short = 'k', value_name = "TEXT")]
     key_separator: Option<String>,
     /// Keep every byte except the LF that ends a line, also a CR before it and a byte order mark
@@ -117,18 +117,21 @@ fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
         }
     }
     line.pop_if(|last| *last == b'\r');
+    if is_first && line.contains(&b'\r') {
+        output::note(r"warning: line 1 contains a CR, which ends no line here; to split at it, use `tr '\r' '\n'`");
+    }
     Ok(line)
 }
 
-/// Returns the record of a line; `None` for an empty line that would need a key.
+/// Returns the record of a line; `None` for a blank line that would need a key.
 fn record(line: Vec<u8>, separator: Option<&str>) -> anyhow::Result<Option<RecordToSend>> {
     let Some(separator) = separator.filter(|separator| !separator.is_empty()) else {
         return Ok(Some(RecordToSend { key: None, value: Bytes::from(line) }));
     };
-    if line.is_empty() {
+    let at = line.windows(separator.len()).position(|window| window == separator.as_bytes());
+    if at.is_none() && line.trim_ascii().is_empty() {
         return Ok(None);
     }
-    let at = line.windows(separator.len()).position(|window| window == separator.as_bytes());
     let at = at.ok_or_else(|| anyhow::anyhow!("does not contain the key separator '{separator}'"))?;
     let line = Bytes::from(line);
     Ok(Some(RecordToSend { key: Some(line.slice(..at)), value: line.slice(at + separator.len()..) }))
