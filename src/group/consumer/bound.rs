@@ -107,6 +107,11 @@ impl Group {
         };
         let oversized: Vec<String> = self.draft.changed().filter(is_oversized).cloned().collect();
         for id in &oversized {
+            tracing::warn!(
+                group = self.name,
+                member = id,
+                "the member is too large to store and was removed from the group; let it subscribe to fewer topics"
+            );
             self.remove_member(id, &GroupError::MemberTooLarge);
             self.add_rebalance_cause(RebalanceReason::MemberTooLarge(id.clone()));
         }

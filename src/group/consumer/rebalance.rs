@@ -70,6 +70,9 @@ impl Group {
             let Some(member) = self.members.get_mut(&id) else { continue };
             let (target, left_out) =
                 bound::cut_to_fit(&id, &member.stored, target, &self.draft, self.rules.limits.member_bytes);
+            if left_out > 0 {
+                tracing::debug!(group = self.name, member = id, left_out, "the member's target was cut to its limit");
+            }
             cut = (cut.0 + usize::from(left_out > 0), cut.1 + left_out);
             if member.stored.target != target {
                 member.stored.target = target;
