@@ -357,6 +357,10 @@ impl Recovery<'_> {
 
     /// Syncs a segment before it is read, so that the page cache shows only bytes that the disk has.
     fn agree_with_disk(&self, file: &File) -> io::Result<()> {
+        if self.context.offline.load(Ordering::Relaxed) {
+            // Nothing is synced again (rule 19), and an error would not be an old one.
+            return Err(io::Error::other("the log folder is offline after a disk error"));
+        }
         let old_error = self.offline_if_failed(file.sync_inherited())?;
         match old_error {
             // The loss of the whole folder is reported, and the earlier run may have taken the file's error.
