@@ -42,8 +42,9 @@ impl Revocations {
             let (_, one) =
                 x509_parser::parse_x509_certificate(certificate).map_err(|_| "a certificate is malformed")?;
             if self.0.get(&one.issuer().to_string()).is_some_and(|serials| serials.contains(&one.serial)) {
-                let (subject, serial) = (one.subject().to_string(), &one.serial);
-                return Err(format!("the certificate of {subject:?} with the serial number {serial:X} is revoked"));
+                let subject = one.subject().to_string();
+                let serial: String = one.serial.to_bytes_be().iter().map(|byte| format!("{byte:02X}")).collect();
+                return Err(format!("the certificate of {subject:?} with the serial number {serial} is revoked"));
             }
         }
         Ok(())

@@ -70,6 +70,9 @@ fn try_each_mechanism(library: Library) {
     let Some(mut client) = Client::start(library) else { return };
     client.try_passwords();
     client.try_bearer_tokens();
+    if matches!(library, Library::Java) {
+        client.try_token_whose_key_arrives_late();
+    }
     client.try_certificates();
     // The other two libraries cannot send the SCRAM extension `tokenauth`.
     if matches!(library, Library::FranzGo | Library::Java) {
@@ -117,6 +120,19 @@ impl Client {
     fn try_bearer_tokens(&mut self) {
         self.assert_served("sasl_ssl", Login::Bearer(&self.nodes.issuer.token("alice")));
         self.assert_refused("sasl_ssl", Login::Bearer(&Issuer::new("key-1").token("alice")), FAILED_LOGIN);
+    }
+
+    /// Java's client never tries again after a refusal.
+    fn try_token_whose_key_arrives_late(&mut self) {
+        let (successor, log) = (Issuer::new("key-2"), self.nodes.dir.join("node-1.log"));
+        let (keys, path) = (successor.jwks(), self.nodes.write("jwks.json", "down"));
+        let issuer = std::thread::spawn(move || {
+            let has_failed = || std::fs::read_to_string(&log).ok()?.find("the token's key is unknown");
+            wait_for("a login fails for lack of keys", DEADLINE, has_failed);
+            std::fs::write(path, keys).expect("written");
+        });
+        self.assert_served("sasl_ssl", Login::Bearer(&successor.token("alice")));
+        issuer.join().expect("the keys have arrived");
     }
 
     fn try_certificates(&mut self) {

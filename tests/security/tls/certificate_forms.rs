@@ -31,12 +31,18 @@ fn open(nodes: &Nodes, certificate: &str, key: &str) -> Connection {
 
 #[test]
 fn certificates_that_java_accepts_pass_and_each_refusal_has_its_true_reason() {
-    let Some(nodes) = start("tls-forms", |_| {}) else { return };
+    for version in ["TLSv1.2", "TLSv1.3"] {
+        let Some(nodes) = start("tls-forms", |nodes| _ = nodes.set("ssl.enabled.protocols", version)) else { return };
+        try_each_form(&nodes);
+    }
+}
+
+fn try_each_form(nodes: &Nodes) {
     let good = ["version-1", "policies", "below-issuer", "any-usage", "listed", "listed-leaf"];
-    let refused: Vec<_> = good.into_iter().filter(|name| !is_served(&mut open(&nodes, name, name))).collect();
+    let refused: Vec<_> = good.into_iter().filter(|name| !is_served(&mut open(nodes, name, name))).collect();
     assert!(refused.is_empty(), "{refused:?} were refused");
     for name in ["version-1", "policies", "listed"] {
-        assert!(!is_served(&mut open(&nodes, name, "any-usage")), "{name} passed without its key");
+        assert!(!is_served(&mut open(nodes, name, "any-usage")), "{name} passed without its key");
     }
     for (name, reason) in [
         ("other-version-1", "no trusted CA"),
@@ -48,8 +54,8 @@ fn certificates_that_java_accepts_pass_and_each_refusal_has_its_true_reason() {
         ("constrained", "2.5.29.36"),
         ("sha-1", "such as SHA-1"),
     ] {
-        assert!(!is_served(&mut open(&nodes, name, name)), "{name} passed");
-        wait_logged(&nodes, 1, reason);
+        assert!(!is_served(&mut open(nodes, name, name)), "{name} passed");
+        wait_logged(nodes, 1, reason);
     }
 }
 

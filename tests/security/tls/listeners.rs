@@ -4,8 +4,10 @@ use super::helpers::*;
 use crate::security::fixture::*;
 use crate::support::{have, shell, wait_for};
 use highwater::metadata::access::acl::{Operation, ResourceType};
+use highwater::platform::tls::connector::Connector;
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;
 use kafka_protocol::messages::FetchRequest;
+use rcgen::ExtendedKeyUsagePurpose::ClientAuth;
 
 #[test]
 fn a_certificate_gives_the_principal_and_bad_ones_are_refused() {
@@ -52,6 +54,32 @@ fn an_admin_port_with_its_own_ca_admits_only_nodes_from_the_shared_one() {
     }
     for pem in &shown[2..] {
         assert!(!may_list_topics(&nodes, pem), "{pem:?} is admitted");
+    }
+}
+
+#[test]
+fn a_dialled_server_needs_the_right_ca_host_name_and_usage() {
+    let mut nodes = Nodes::new("tls-servers", 1);
+    let address = vec![rcgen::SanType::IpAddress([127, 0, 0, 1].into())];
+    let client = nodes.ca.issue("client", |params| {
+        (params.subject_alt_names, params.extended_key_usages) = (address, vec![ClientAuth]);
+    });
+    let cases = [
+        ("good", nodes.ca.node("good"), None),
+        ("foreign", Authority::new(&nodes.dir, "other").node("foreign"), Some("no trusted CA")),
+        ("nameless", nodes.ca.issue("nameless", |_| {}), Some("not valid for name")),
+        ("client", client, Some("lacks serverAuth")),
+    ];
+    for (name, Pem { certificate, key }, _) in &cases {
+        nodes.listener(name, "SSL").set(&format!("listeners.{name}.certificate"), certificate);
+        nodes.set(&format!("listeners.{name}.key"), key);
+    }
+    nodes.start();
+    let connector = Connector::from_files(Some(nodes.ca.path.as_ref()), None).unwrap();
+    for (name, _, reason) in cases {
+        let error = block_on(connector.dial(&nodes.address(1, name), DEADLINE)).err().map(|error| error.to_string());
+        assert_eq!(error.is_some(), reason.is_some(), "{name}: {error:?}");
+        assert!(error.iter().zip(reason).all(|(error, reason)| error.contains(reason)), "{name}: {error:?}");
     }
 }
 
