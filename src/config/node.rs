@@ -404,6 +404,7 @@ mod tests {
         assert_eq!(config.log_dirs, [Path::new("/home/u/a"), Path::new("/b/~")]);
         assert_eq!(config.kafka.text("highwater.admin.audit.file"), "/home/u/audit");
         assert!(load(FILE, &[], &flags).unwrap_err().0.contains("HOME is not set"));
+        assert!(load(FILE, &[], &[("tls.crl", "~/crl.pem")]).unwrap_err().0.contains("HOME is not set"));
         for path in ["~other/hw", "$HOME/hw"] {
             assert!(load(FILE, &[("HOME", "/home/u")], &[("data_dir", path)]).unwrap_err().0.contains("full path"));
         }
