@@ -86,6 +86,12 @@ fn members_of_megabytes_join_and_outlive_their_coordinator() {
 
     let too_large = send(&cluster, 3, &join("other", &["a", "b", "c", "d"], &metadata));
     assert_eq!(too_large.error_code, ErrorCode::MessageTooLarge.code());
+
+    // With a proof of leadership for each refusal, this request would take longer than the deadline.
+    let missing = (0..5_000).map(|number| text(&format!("missing-{number}"))).collect();
+    let deleted = send(&cluster, 2, &DeleteGroupsRequest::default().with_groups_names(missing));
+    let not_found = deleted.results.iter().filter(|result| result.error_code == ErrorCode::GroupIdNotFound.code());
+    assert_eq!(not_found.count(), 5_000);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The classic group protocol on the wire: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, DescribeGroups, ListGroups,
 //! DeleteGroups. `group::classic` makes the decisions; this file knows only the shapes of the versions.
 
-use super::deposed::unless_deposed;
+use super::deposed::{leadership_of, unless_deposed, withdraw_if_deposed};
 use crate::group::classic::Description;
 use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
 use crate::group::error::GroupError;
@@ -250,12 +250,15 @@ pub async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteGroupsRequest>,
 ) -> DeleteGroupsResponse {
-    let mut results = Vec::with_capacity(request.groups_names.len());
-    for group in request.groups_names {
-        let outcome = unless_deposed(context, &group, context.services.groups.delete(&group)).await;
-        results.push(DeletableGroupResult::default().with_group_id(group).with_error_code(code(&outcome)));
+    let mut outcomes = Vec::with_capacity(request.groups_names.len());
+    for group in &request.groups_names {
+        outcomes.push((leadership_of(context, group), context.services.groups.delete(group).await));
     }
-    DeleteGroupsResponse::default().with_results(results)
+    withdraw_if_deposed(context, &mut outcomes).await;
+    let results = request.groups_names.into_iter().zip(outcomes).map(|(group, (_, outcome))| {
+        DeletableGroupResult::default().with_group_id(group).with_error_code(code(&outcome))
+    });
+    DeleteGroupsResponse::default().with_results(results.collect())
 }
 
 #[cfg(test)]
