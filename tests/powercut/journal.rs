@@ -29,6 +29,11 @@ fn started(name: &str, partitions: i32) -> PowerCutCluster {
 fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
     let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", partitions, Duration::from_millis(10));
     load.wait_acked_in(partitions, DEADLINE);
+    // The first small flush only asks for a journal. A busy disk may take long to make its files.
+    wait_for("both files of the journal have a header", DEADLINE, || {
+        let has_header = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"));
+        journal_files(powered).iter().all(has_header).then_some(())
+    });
     (0..5).for_each(|_| load.wait_acked(200, DEADLINE));
     load.finish();
     load
@@ -172,6 +177,19 @@ fn an_unreadable_block_behind_the_last_frame_loses_nothing() {
     assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
     assert_reported_and_kept(&powered, &file, "cannot read a part of the journal");
     assert!(!powered.log(1).contains("were damaged or lost"));
+}
+
+#[test]
+fn a_replay_writes_over_an_unreadable_block_of_a_segment() {
+    let mut powered = started("segment-block", 1);
+    let load = write(&powered, 1);
+    powered.kill(1);
+    let file = segments(&powered).pop().expect("a segment");
+    let bytes = fs::read(&file).expect("a segment");
+    let end: usize = highwater::records::batch::batches(&bytes).flatten().map(|batch| batch.size).sum();
+    powered.set_faults(1, &[Fault::BadPage { file, page: end as u64 / 4096 - 1 }]);
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, 1));
+    assert!(powered.log(1).contains("the journal's copy is written over it"));
 }
 
 #[test]

@@ -26,6 +26,8 @@ struct Difference {
     bytes: usize,
     /// The positions of the first two bytes that are neither the journal's nor zero. A power cut leaves only zeros.
     conflicts: Vec<u64>,
+    /// The disk cannot read the place of some run. All bytes of such a run count as different.
+    is_unreadable: bool,
 }
 
 impl<'a> Restoration<'a> {
@@ -68,6 +70,12 @@ impl<'a> Restoration<'a> {
         if self.wanted.is_in_doubt && self.was_released(&difference)? {
             return Ok(0);
         }
+        if difference.is_unreadable {
+            tracing::warn!(
+                folder = %self.directory.display(), segment = %self.wanted.base,
+                "the disk cannot read a part of the segment, so the journal's copy is written over it; test the disk"
+            );
+        }
         self.write_runs()?;
         if let Some(error) = self.file.sync_inherited()? {
             self.write_runs()?;
@@ -77,12 +85,12 @@ impl<'a> Restoration<'a> {
         Ok(difference.bytes)
     }
 
-    /// Whether the log has changed in a way that needs a release: it was cut and written again, or the segment is
+    /// Whether the log may have changed in a way that needs a release: it was cut and written again, or the segment is
     /// finished and may be compacted. A release syncs the segment, so the runs are not needed then.
     fn was_released(&self, difference: &Difference) -> io::Result<bool> {
         let (next_base, checkpoint) = (self.next_base()?, Checkpoint::load(self.directory)?);
         let is_finished = next_base.zip(checkpoint).is_some_and(|(next, known)| next <= known.recovery_point);
-        Ok(!difference.conflicts.is_empty() || is_finished || self.overlaps(next_base)?)
+        Ok(!difference.conflicts.is_empty() || difference.is_unreadable || is_finished || self.overlaps(next_base)?)
     }
 
     fn write_runs(&self) -> io::Result<()> {
@@ -92,7 +100,13 @@ impl<'a> Restoration<'a> {
     fn difference(&self) -> io::Result<Difference> {
         let mut difference = Difference::default();
         for Run { position, bytes } in self.wanted.runs {
-            let found = self.file.read_vec_at(bytes.len(), *position)?;
+            let found = match self.file.read_vec_at(bytes.len(), *position) {
+                Err(error) if disk::is_unreadable(&error) => {
+                    difference.is_unreadable = true;
+                    Vec::new()
+                }
+                read => read?,
+            };
             if found == *bytes {
                 continue;
             }
