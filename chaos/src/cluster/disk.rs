@@ -28,6 +28,8 @@ const TAIL_BYTES: u64 = 4 * 1024;
 const DAMAGED_PARTITIONS: usize = 4;
 /// The broker's own journal, which is not that of the power-cut layer.
 const WRITE_AHEAD_FILES: [&str; 2] = [".journal-0", ".journal-1"];
+/// The last block of such a file repeats its header. Unused space lies before it, in which damage does no harm.
+const WRITE_AHEAD_TRAILER_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
@@ -130,7 +132,8 @@ pub fn damage(layout: &Layout, node: NodeId, how: Damage, chance: &mut Random) -
     for name in WRITE_AHEAD_FILES.iter().filter(|_| !spares_write_ahead) {
         let path = layout.data(node).join("partitions").join(name);
         let bytes = std::fs::read(&path).unwrap_or_default();
-        let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { continue };
+        let frames_end = bytes.len().saturating_sub(WRITE_AHEAD_TRAILER_BYTES);
+        let Some(last) = bytes[..frames_end].iter().rposition(|byte| *byte != 0) else { continue };
         let at = chance.between(0, last as u64 + 1);
         damage_file(&path, &bytes, at, how, chance)?;
         done.push(format!("{name} at byte {at} of {}", last + 1));
