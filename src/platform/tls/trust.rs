@@ -25,11 +25,26 @@ pub struct Trust {
 }
 
 /// The certificates of a CA file that may sign others.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Signers {
+#[derive(Clone, Copy)]
+pub enum Signers<'a> {
     All,
-    /// Only CAs, as in Java. Otherwise a client whose own certificate is listed could sign one with any user's name.
-    MarkedAsCa,
+    /// Those that are marked as a CA, or have signed a certificate of the port's own chain. Otherwise a client whose
+    /// certificate is listed could sign one with the name of any user or node.
+    Authorities {
+        own_chain: &'a [CertificateDer<'static>],
+    },
+}
+
+impl Signers<'_> {
+    fn includes(self, certificate: &[u8]) -> bool {
+        let Signers::Authorities { own_chain } = self else { return true };
+        let Some(signer) = parse(certificate) else { return false };
+        is_ca(&signer)
+            || own_chain.iter().filter_map(|own| parse(own)).any(|own| {
+                own.issuer().as_raw() == signer.subject().as_raw()
+                    && own.verify_signature(Some(signer.public_key())).is_ok()
+            })
+    }
 }
 
 /// The side of the connection on which a certificate is shown.
@@ -40,14 +55,14 @@ pub enum Usage {
 }
 
 impl Trust {
-    pub fn of(files: &[PemFile], signers: Signers, revocations: Arc<Revocations>) -> Result<Trust, TlsError> {
+    pub fn of(files: &[PemFile], signers: Signers<'_>, revocations: Arc<Revocations>) -> Result<Trust, TlsError> {
         let mut trust = Trust { issuers: RootCertStore::empty(), listed: vec![], subjects: vec![], revocations };
         for file in files {
             let roots = crypto::roots(file)?;
             trust.subjects.extend(roots.subjects());
             for (root, certificate) in roots.roots.into_iter().zip(file.certificates()?) {
                 let is_revoked = trust.revocations.check(std::slice::from_ref(&certificate)).is_err();
-                if !is_revoked && (signers == Signers::All || parse(&certificate).is_some_and(|one| is_ca(&one))) {
+                if !is_revoked && signers.includes(&certificate) {
                     trust.issuers.roots.push(root);
                 }
                 trust.listed.push(certificate);

@@ -1,6 +1,7 @@
 //! One line of the audit log. Every text that a caller chooses is cut to a bound.
 
 use crate::platform::clock;
+use crate::telemetry::escape::needs_escape;
 use serde::Serialize;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -78,11 +79,10 @@ impl Entry {
         let json = serde_json::to_string(self).expect("an entry has only texts and numbers");
         let mut line = String::with_capacity(json.len());
         for letter in json.chars() {
-            match letter {
-                '\u{7f}'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-                    line += &format!("\\u{:04x}", u32::from(letter));
-                }
-                _ => line.push(letter),
+            if needs_escape(letter) {
+                line += &format!("\\u{:04x}", u32::from(letter));
+            } else {
+                line.push(letter);
             }
         }
         line

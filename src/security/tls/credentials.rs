@@ -88,7 +88,7 @@ impl PortSettings {
         let expiry_seconds = check_dates(&known).map_err(unusable)?;
         let revocations = Arc::new(contents.crl.as_ref().map(Revocations::of).transpose()?.unwrap_or_default());
         let trust_in = |cas, signers| Trust::of(cas, signers, revocations.clone()).map(Arc::new);
-        let signers = if matches!(self.purpose, Purpose::Nodes { .. }) { Signers::All } else { Signers::MarkedAsCa };
+        let signers = Signers::Authorities { own_chain: &chain };
         let trust = trust_in(contents.cas.get(..1).unwrap_or_default(), signers)?;
         let algorithms = self.algorithms.clone();
         let (server, client) = if let Purpose::Admin { .. } = self.purpose {

@@ -55,6 +55,25 @@ fn only_nodes_may_call_raft_or_fetch_as_followers() {
 }
 
 #[test]
+fn a_certificate_without_the_mark_of_a_ca_signs_only_if_it_has_signed_the_nodes_own() {
+    let mut nodes = Nodes::new("tls-unmarked", 1);
+    nodes.ca = Authority::with_mark(&nodes.dir, "unmarked", rcgen::IsCa::NoCa);
+    let client = Authority::with_mark(&nodes.dir, "listed-client", rcgen::IsCa::ExplicitNoCa);
+    let listed = [&nodes.ca.path, &client.path].map(|path| std::fs::read_to_string(path).unwrap()).concat();
+    let listed = nodes.write("listed.pem", &listed);
+    nodes.tls().set("tls.ca", &listed).set("tls.between_nodes", "require");
+    nodes.listener("ssl", "SSL").set("ssl.client.auth", "required").start();
+    for (signer, expected) in [(&nodes.ca, true), (&client, false)] {
+        let shown = signer.node("node-2");
+        let pair = (Path::new(&shown.certificate), Path::new(&shown.key));
+        let connector = Connector::from_files(Some(Path::new(&nodes.ca.path)), Some(pair)).unwrap();
+        assert_eq!(block_on(answers(&nodes, &connector)), [expected; 2], "{}", signer.path);
+        let settings = nodes.ca.client_config(Some(&signer.client("alice")));
+        assert_eq!(is_served(&mut Connection::open_tls(&nodes.address(1, "ssl"), settings)), expected);
+    }
+}
+
+#[test]
 fn a_node_does_not_take_another_server_of_its_ca_for_a_node() {
     let mut nodes = Nodes::new("tls-other-server", 2);
     nodes.tls().set("tls.between_nodes", "require").set_on(1, "tls.node_names", "node-1.highwater.internal");
