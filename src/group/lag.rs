@@ -14,8 +14,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Stands for the offset of a partition that a member owns, and for which the group has committed nothing. All records
-/// of the partition count as lag.
+/// Stands for the offset of a partition that a member owns, in a topic for which the group has committed nothing. All
+/// records of the partition count as lag.
 pub const NOT_COMMITTED: Offset = Offset(-1);
 
 /// A committed offset, with the id of its topic.

@@ -11,6 +11,7 @@ use crate::ids::*;
 use crate::metadata::image::Image;
 use crate::telemetry::limits;
 use arc_swap::ArcSwap;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -74,7 +75,7 @@ fn positions(runtime: &GroupRuntime, image: &Image) -> (Vec<CommittedPosition>, 
 }
 
 /// Returns at most `max` positions of one group, and the number of further ones. A group has a position for each
-/// committed offset, and for each partition that a member owns. Deleted topics are left out.
+/// committed offset, and for each owned partition of a topic without any. Deleted topics are left out.
 pub fn group_positions(
     group: &Arc<str>,
     handle: &GroupHandle,
@@ -92,10 +93,15 @@ pub fn group_positions(
     let mut found: Vec<_> =
         committed.filter_map(|(topic, partition, at)| position(topic, partition, Offset(at))).collect();
     let mut left_out = state.offsets.len().saturating_sub(max);
+    // librdkafka commits nothing for a partition until it has read a record there. If it started at the end of an idle
+    // partition, the old records are no lag.
+    let with_commits: BTreeSet<&str> = state.offsets.positions().map(|(topic, ..)| &**topic).collect();
     for (topic, partitions) in owned {
         let topic: Arc<str> = topic.into();
-        let uncommitted = partitions.into_iter().filter(|partition| state.offsets.get(&topic, *partition).is_none());
-        for one in uncommitted.filter_map(|partition| position(&topic, partition, NOT_COMMITTED)) {
+        if with_commits.contains(&*topic) {
+            continue;
+        }
+        for one in partitions.into_iter().filter_map(|partition| position(&topic, partition, NOT_COMMITTED)) {
             if found.len() < max {
                 found.push(one);
             } else {
