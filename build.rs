@@ -4,8 +4,16 @@
 
 use std::path::PathBuf;
 
-const FILES: [&str; 3] =
-    ["highwater/raft/v1/raft.proto", "highwater/cluster/v1/cluster.proto", "highwater/admin/v1/admin.proto"];
+const FILES: &[&str] = &[
+    "highwater/raft/v1/raft.proto",
+    "highwater/cluster/v1/cluster.proto",
+    "highwater/admin/v1/admin.proto",
+    "highwater/admin/v1/balance.proto",
+    "highwater/admin/v1/configs.proto",
+    "highwater/admin/v1/doctor.proto",
+    "highwater/admin/v1/records.proto",
+    "highwater/admin/v1/traffic.proto",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");

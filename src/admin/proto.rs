@@ -1,4 +1,4 @@
-//! Generated from `proto/highwater/admin/v1/admin.proto`.
+//! Generated from the files in `proto/highwater/admin/v1/`.
 #![allow(missing_docs, clippy::all, clippy::pedantic, reason = "generated code")]
 tonic::include_proto!("highwater.admin.v1");
 

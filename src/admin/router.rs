@@ -72,6 +72,11 @@ impl Routes {
         self
     }
 
+    /// Returns the names of the services so far.
+    pub fn names(&self) -> Vec<&'static str> {
+        self.0.iter().map(|(name, _)| *name).collect()
+    }
+
     pub fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
         AdminRouter {
             routes: self.0.into(),

@@ -41,7 +41,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::server::NamedService;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -152,7 +151,7 @@ async fn services(
         let metrics = metrics.clone();
         Box::pin(async move { Ok(metrics.page().await) })
     });
-    let router = Routes::new()
+    let routes = Routes::new()
         .with(ClusterServer::new(ClusterService {
             node,
             quorum: parts.quorum.clone(),
@@ -172,34 +171,27 @@ async fn services(
         .with(TransactionsServer::new(transactions))
         .with(EventsServer::new(EventsService::new(parts.quorum.clone(), stop.clone())))
         .with(UsersServer::new(access.clone()))
-        .with(AclsServer::new(access))
+        .with(AclsServer::new(access));
+    let names = routes.names();
+    let router = routes
         .with(health.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
-        .with(reflection().build_v1().map_err(broken)?)
-        .with(reflection().build_v1alpha().map_err(broken)?)
+        .with(reflection(&names).build_v1().map_err(broken)?)
+        .with(reflection(&names).build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
     // A new health service says SERVING, so correct that before the first call reaches it.
     reporter.set_service_status("", ServingStatus::NotServing).await;
-    tokio::spawn(follow_readiness(reporter, ready));
+    tokio::spawn(follow_readiness(reporter, names, ready));
     let quorum = parts.quorum;
     Ok(router.with_disk_troubles(move || log_folders::troubles(&folders)).with_stale_ms(move || quorum.stale_ms()))
 }
 
 /// Builds the reflection service, which lists and describes the services of this port.
-fn reflection() -> tonic_reflection::server::Builder<'static> {
-    tonic_reflection::server::Builder::configure()
+fn reflection(services: &[&'static str]) -> tonic_reflection::server::Builder<'static> {
+    let builder = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-        .with_service_name(<ClusterServer<ClusterService> as NamedService>::NAME)
-        .with_service_name(<QuorumServer<QuorumService> as NamedService>::NAME)
-        .with_service_name(<TopicsServer<TopicsService> as NamedService>::NAME)
-        .with_service_name(<BrokersServer<BrokersService> as NamedService>::NAME)
-        .with_service_name(<ReassignmentsServer<ReassignmentsService> as NamedService>::NAME)
-        .with_service_name(<GroupsServer<GroupsService> as NamedService>::NAME)
-        .with_service_name(<EventsServer<EventsService> as NamedService>::NAME)
-        .with_service_name(<TransactionsServer<TransactionsService> as NamedService>::NAME)
-        .with_service_name(<UsersServer<AccessService> as NamedService>::NAME)
-        .with_service_name(<AclsServer<AccessService> as NamedService>::NAME)
-        .with_service_name("grpc.health.v1.Health")
+        .with_service_name("grpc.health.v1.Health");
+    services.iter().fold(builder, |builder, name| builder.with_service_name(*name))
 }
 
 async fn stopped(mut stop: watch::Receiver<bool>) {
@@ -208,24 +200,11 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
 }
 
 /// Reports readiness to the health service. When the sender is gone, the last status stays.
-async fn follow_readiness(reporter: HealthReporter, mut ready: watch::Receiver<HealthState>) {
-    const SERVICES: [&str; 11] = [
-        "",
-        <ClusterServer<ClusterService> as NamedService>::NAME,
-        <QuorumServer<QuorumService> as NamedService>::NAME,
-        <TopicsServer<TopicsService> as NamedService>::NAME,
-        <GroupsServer<GroupsService> as NamedService>::NAME,
-        <TransactionsServer<TransactionsService> as NamedService>::NAME,
-        <BrokersServer<BrokersService> as NamedService>::NAME,
-        <ReassignmentsServer<ReassignmentsService> as NamedService>::NAME,
-        <EventsServer<EventsService> as NamedService>::NAME,
-        <UsersServer<AccessService> as NamedService>::NAME,
-        <AclsServer<AccessService> as NamedService>::NAME,
-    ];
+async fn follow_readiness(reporter: HealthReporter, services: Vec<&str>, mut ready: watch::Receiver<HealthState>) {
     loop {
         let status =
             if ready.borrow_and_update().is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing };
-        for service in SERVICES {
+        for service in [""].iter().chain(&services) {
             reporter.set_service_status(service, status).await;
         }
         if ready.changed().await.is_err() {
@@ -246,8 +225,9 @@ mod tests {
     #[tokio::test]
     async fn reflection_lists_the_operators_services_and_describes_them() {
         let (_ready, ready) = watch::channel(HealthState::Ready);
+        let ours = ["highwater.admin.v1.Cluster", "highwater.admin.v1.Events"];
         let nothing: Page = Arc::new(|| Box::pin(async { Ok(None) }));
-        let router = Routes::new().with(reflection().build_v1().unwrap()).into_router(ready, nothing);
+        let router = Routes::new().with(reflection(&ours).build_v1().unwrap()).into_router(ready, nothing);
         let socket = network::listen("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", socket.local_addr().unwrap());
         tokio::spawn(Server::builder().serve_with_incoming(router, TcpListenerStream::new(socket)));
@@ -266,9 +246,7 @@ mod tests {
         };
         let mut names: Vec<String> = list.service.into_iter().map(|service| service.name).collect();
         names.sort();
-        let ours = ["Brokers", "Cluster", "Events", "Groups", "Quorum", "Reassignments", "Topics", "Transactions"]
-            .map(|name| format!("highwater.admin.v1.{name}"));
-        assert!(ours.iter().all(|name| names.contains(name)), "{names:?}");
+        assert!(ours.iter().all(|name| names.contains(&name.to_string())), "{names:?}");
         assert!(names.contains(&"grpc.health.v1.Health".to_string()));
         assert!(!names.iter().any(|name| name.contains("raft")), "what this port does not serve is not listed");
         let described = answers.message().await.unwrap().unwrap().message_response;

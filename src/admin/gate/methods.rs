@@ -120,8 +120,8 @@ mod tests {
     fn every_grpc_method_is_listed_with_the_role_that_the_manual_gives_it() {
         let manual = include_str!("../../../docs/security/admin.md");
         let files = prost_types::FileDescriptorSet::decode(DESCRIPTORS).unwrap().file;
-        let file = files.iter().find(|file| file.package() == "highwater.admin.v1").unwrap();
-        for service in &file.service {
+        let files = files.iter().filter(|file| file.package() == "highwater.admin.v1");
+        for service in files.flat_map(|file| &file.service) {
             for method in &service.method {
                 let name = format!("{}/{}", service.name(), method.name());
                 let rule = listed(&format!("{PACKAGE}{name}")).unwrap_or_else(|| panic!("{name} has no role"));
