@@ -23,6 +23,7 @@ mod errors;
 mod events;
 pub mod gate;
 mod groups;
+mod in_sync;
 mod intents;
 mod log_folders;
 mod metrics;

@@ -21,11 +21,15 @@ type Route = Arc<dyn Fn(Request<Body>) -> BoxFuture<Response<Body>, Infallible> 
 /// Returns the present text of a page; `None` if the node is stopping.
 pub type Page = Arc<dyn Fn() -> BoxFuture<Option<String>, Infallible> + Send + Sync>;
 
+/// Tells whether a node of this health has caught up; the error is the reason why not.
+type InSyncCheck = Arc<dyn Fn(&HealthState) -> Result<(), String> + Send + Sync>;
+
 /// The router of the admin port. Cheap to clone; each connection has its own.
 #[derive(Clone)]
 pub struct AdminRouter {
     routes: Arc<[(&'static str, Route)]>,
     ready: watch::Receiver<HealthState>,
+    in_sync: InSyncCheck,
     metrics: Page,
     disk_troubles: Arc<dyn Fn() -> String + Send + Sync>,
     stale_ms: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
@@ -40,6 +44,14 @@ impl AdminRouter {
     /// Sets the source of the metadata's age while the node has no quorum. Responses of the admin API then carry it.
     pub fn with_stale_ms(self, age: impl Fn() -> Option<u64> + Send + Sync + 'static) -> AdminRouter {
         AdminRouter { stale_ms: Arc::new(age), ..self }
+    }
+
+    /// Sets the check behind `/readyz/in-sync`, which fails until then.
+    pub fn with_in_sync(
+        self,
+        check: impl Fn(&HealthState) -> Result<(), String> + Send + Sync + 'static,
+    ) -> AdminRouter {
+        AdminRouter { in_sync: Arc::new(check), ..self }
     }
 
     /// Sets the source of the lines about full and failed disks. Such disks fail only `/healthz/disks`, because a node
@@ -81,6 +93,7 @@ impl Routes {
         AdminRouter {
             routes: self.0.into(),
             ready,
+            in_sync: Arc::new(|health: &HealthState| Err(health.to_string())),
             metrics,
             disk_troubles: Arc::new(String::new),
             stale_ms: Arc::new(|| None),
@@ -125,6 +138,13 @@ impl Service<Request<Body>> for AdminRouter {
                         None => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, "stopping\n"),
                     })
                 });
+            }
+            "/readyz/in-sync" => {
+                let health = self.ready.borrow().clone();
+                match (self.in_sync)(&health) {
+                    Ok(()) => page(StatusCode::OK, PLAIN, "in sync\n"),
+                    Err(reason) => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{reason}\n")),
+                }
             }
             "/healthz/disks" => match (self.disk_troubles)() {
                 lines if lines.is_empty() => page(StatusCode::OK, PLAIN, "ok\n"),

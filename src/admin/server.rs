@@ -9,6 +9,7 @@ use super::gate::connections::Connections;
 use super::gate::protection::Protection;
 use super::gate::service::Gate;
 use super::groups::GroupsService;
+use super::in_sync::InSyncProbe;
 use super::log_folders;
 use super::metrics::Metrics;
 use super::parts::AdminParts;
@@ -178,6 +179,8 @@ async fn services(
         .with(reflection(&names).build_v1().map_err(broken)?)
         .with(reflection(&names).build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
+    let in_sync = InSyncProbe::new(parts.quorum.clone());
+    let router = router.with_in_sync(move |health| in_sync.check(health));
     // A new health service says SERVING, so correct that before the first call reaches it.
     reporter.set_service_status("", ServingStatus::NotServing).await;
     tokio::spawn(follow_readiness(reporter, names, ready));

@@ -8,8 +8,14 @@ use serde_json::{Value, json};
 
 const PACKAGE: &str = "/highwater.admin.v1.";
 /// Probes carry no credentials, so these paths need none.
-const OPEN_PATHS: [&str; 5] =
-    ["/healthz", "/healthz/disks", "/readyz", "/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch"];
+const OPEN_PATHS: [&str; 6] = [
+    "/healthz",
+    "/healthz/disks",
+    "/readyz",
+    "/readyz/in-sync",
+    "/grpc.health.v1.Health/Check",
+    "/grpc.health.v1.Health/Watch",
+];
 /// The most items of a list that an audit line shows.
 const ITEMS_MAX: usize = 100;
 
