@@ -2,6 +2,7 @@
 
 use super::addresses::Port;
 use super::cluster_access::ClusterAccess;
+use super::kubernetes;
 use super::options::GlobalOptions;
 use super::output;
 use super::{acl, broker, cluster, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user};
@@ -46,6 +47,9 @@ pub struct Cli {
 pub enum Command {
     /// Run one node until SIGTERM or SIGINT
     Serve(serve::Serve),
+    /// Print a pod's zone or outside address, for the Helm chart
+    #[command(hide = true)]
+    Kubernetes(kubernetes::Kubernetes),
     /// Run a whole cluster on this machine, for trying out and testing
     Dev(dev::Dev),
     /// Describe the cluster, and watch its events
@@ -80,6 +84,7 @@ pub fn main() -> ExitCode {
     let Cli { global, command } = parse();
     let command = match command {
         Command::Serve(serve) => return serve::run(serve),
+        Command::Kubernetes(command) => return exit_code(kubernetes::run(command)),
         Command::Log(log) => return exit_code(log::run(log, global.output)),
         Command::Security(security) => return exit_code(security::args::run(security, global.output)),
         command => command,
@@ -99,7 +104,7 @@ pub fn main() -> ExitCode {
         let port = if matches!(command, Command::Produce(_) | Command::Consume(_)) { Port::Kafka } else { Port::Admin };
         let access = ClusterAccess::of(&global, port)?;
         let done = match command {
-            Command::Serve(_) | Command::Log(_) | Command::Security(_) | Command::Dev(_) => {
+            Command::Serve(_) | Command::Log(_) | Command::Security(_) | Command::Dev(_) | Command::Kubernetes(_) => {
                 unreachable!("handled above")
             }
             Command::User(user) => user::run(user, &access, format).await,

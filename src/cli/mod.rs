@@ -26,6 +26,7 @@ mod dev;
 mod disks;
 pub mod events;
 mod group;
+mod kubernetes;
 mod log;
 pub mod logging;
 mod options;
