@@ -3,6 +3,7 @@
 
 #[cfg(feature = "chaos-bugs")]
 mod bugs;
+mod chart;
 mod clients;
 mod commands;
 mod compaction;

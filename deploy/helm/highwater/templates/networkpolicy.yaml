@@ -1,0 +1,21 @@
+{{- if .Values.networkPolicy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "highwater.name" . }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "highwater.nodeLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "highwater.releaseLabels" . | nindent 14 }}
+    - ports: [{port: 9092}, {port: 9096}]
+    - ports: [{port: 9094}]
+      {{- with .Values.networkPolicy.adminFrom }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}

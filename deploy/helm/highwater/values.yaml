@@ -1,0 +1,144 @@
+# docs/deploy/kubernetes.md explains these values. values.schema.json refuses unknown ones.
+
+# The number of nodes. Pod N is node N, and every node is a broker. Change it with `helm upgrade`, never with
+# `kubectl scale`: only the chart's hooks empty a broker before its pod ends.
+replicas: 3
+# The first pods also vote on the metadata: 3, 5 or 7. With fewer pods, the largest odd number of them votes.
+voters: 3
+
+image:
+  # There is no public image. Build one from deploy/Dockerfile, and push it to your registry.
+  repository: highwater
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Broker configs under Kafka's names, such as `num.partitions: 6`. See docs/configuration.md.
+config: {}
+# Variables of the node's container, such as HIGHWATER_LOG, or a config that comes from a Secret.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# One volume for each pod. Kubernetes allows no change of these after the installation.
+persistence:
+  size: 20Gi
+  # Default: the cluster's default class.
+  storageClass: ""
+
+# A CPU limit stalls a node for whole periods, and the page cache counts towards a memory limit. So there are none.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+
+# `required` puts each pod on a Kubernetes node of its own. `preferred` also starts on fewer nodes.
+antiAffinity: required
+nodeAffinity: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# Spreads the pods over zones, and makes each pod's zone its rack. Needs a ClusterRole that reads nodes.
+racks:
+  enabled: false
+  nodeLabel: topology.kubernetes.io/zone
+
+# Lets Kubernetes evict one pod at a time, and only while the others are in sync.
+disruptionBudget:
+  enabled: true
+# The pause of a rolling update after a pod is in sync. Its leaderships return meanwhile.
+minReadySeconds: 10
+terminationGracePeriodSeconds: 60
+
+# These meet the restricted level of the Pod Security Standards. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# Admits only the release's own pods to the ports between nodes.
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may reach the admin port. Default: everybody.
+  adminFrom: []
+
+# Access for clients outside Kubernetes: one Service for each pod, and one for bootstrapping.
+external:
+  # None, NodePort or LoadBalancer.
+  type: None
+  # The name that each broker advertises, such as kafka-{id}.example.com. Default: the address that Kubernetes assigns.
+  host: ""
+  # The NodePort of the bootstrap Service. Pod N gets this number + 1 + N. Default: Kubernetes chooses.
+  firstNodePort: 0
+  # For the pods' Services. {id} in a value becomes the pod's number.
+  annotations: {}
+  bootstrapAnnotations: {}
+  loadBalancerSourceRanges: []
+  # A Secret with tls.crt and tls.key for this listener alone, for example from a public CA.
+  tlsSecretName: ""
+  # Confirms that clients from outside need neither a login nor a certificate.
+  allowAnonymous: false
+
+tls:
+  # A Secret with the nodes' certificate, key and CA. It turns on TLS for clients and between nodes.
+  secretName: ""
+  # The keys in that Secret. The defaults are those of cert-manager.
+  keys:
+    certificate: tls.crt
+    key: tls.key
+    ca: ca.crt
+  # Whether Kafka clients show a certificate: none, requested or required.
+  clientAuth: none
+  # To secure a running cluster, upgrade with accept, then use, then require.
+  betweenNodes: require
+  # With an issuerRef, the chart asks cert-manager to write the Secret.
+  certManager:
+    issuerRef: {}
+    extraDnsNames: []
+
+admin:
+  # A Secret with tokens under the keys `admin` and, optionally, `operator` and `viewer`. It protects the admin port,
+  # and needs tls.secretName.
+  tokenSecretName: ""
+  # Further host names under which browsers open the console, for example that of an Ingress.
+  consoleHosts: []
+
+# Logins with SCRAM, and ACLs. Needs admin.tokenSecretName.
+auth:
+  enabled: false
+  # Each installation and upgrade sets these passwords.
+  #   - name: shop
+  #     secretName: shop-login
+  #     key: password
+  #     superUser: false
+  users: []
+  # Each installation and upgrade adds these ACLs, such as "shop may produce to topic orders".
+  acls: []
+
+# Both need the Prometheus Operator. `labels` must match the selectors of your Prometheus.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  rules:
+    enabled: false
+    labels: {}
+
+clusterDomain: cluster.local
+# The prefix of all objects' names. Default: the release's name, with -highwater unless it has that word.
+fullnameOverride: ""

@@ -1,0 +1,140 @@
+//! Renders the Helm chart, and checks the probe on which its rolling updates rely. The `variants` run `stories.py`.
+
+use crate::support::metrics::get;
+use crate::support::{Cluster, Finished, HIGHWATER, have, in_ci, run, shell, wait_for};
+use std::time::Duration;
+
+const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/highwater");
+/// `.ci/tools` installs Helm and Kubernetes' programs here.
+const TOOLS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/kubernetes/bin");
+const DEADLINE: Duration = Duration::from_secs(120);
+const ALL_OPTIONS: &str = "tls.secretName=tls,tls.certManager.issuerRef.name=ca,admin.tokenSecretName=tokens,\
+    auth.enabled=true,auth.users[0].name=shop,auth.users[0].secretName=shop,auth.users[0].superUser=true,\
+    racks.enabled=true,external.type=LoadBalancer,external.host=kafka-{id}.example.com,\
+    monitoring.serviceMonitor.enabled=true,monitoring.rules.enabled=true";
+
+fn have_helm() -> bool {
+    have(&format!("{TOOLS}/helm"), &["version"])
+}
+
+fn helm(arguments: &[&str], values: &str) -> Finished {
+    run(&format!("{TOOLS}/helm"), &[arguments, &[CHART, "--set", values]].concat())
+}
+
+#[test]
+fn the_chart_renders_with_its_defaults_and_with_all_options() {
+    if !have_helm() {
+        return;
+    }
+    for values in ["replicas=1", ALL_OPTIONS] {
+        helm(&["lint", "--strict"], values).assert_ok("helm lint");
+    }
+    // Helm reads the numbers of a file as floats, and would print 6.048e+08.
+    let number = r#"config={"log.retention.ms": 604800000}"#;
+    let rendered = helm(&["template", "--set-json", number], ALL_OPTIONS).assert_ok("helm template").stdout();
+    for expected in [
+        "kafka.\"log.retention.ms\" = 604800000\n",
+        "kafka.\"super.users\" = \"User:shop\"\n",
+        concat!("image: \"highwater:", env!("CARGO_PKG_VERSION"), "\""),
+        "- kafka-2.example.com\n",
+        "kind: ServiceMonitor\n",
+        "- alert: ",
+    ] {
+        assert!(rendered.contains(expected), "{expected} is missing in:\n{rendered}");
+    }
+    let pods = |replicas: u32| {
+        let values = format!("{ALL_OPTIONS},replicas={replicas}");
+        let rendered = helm(&["template", "--show-only", "templates/statefulset.yaml"], &values).stdout();
+        rendered.split_once("  template:\n").expect("a pod template").1.to_string()
+    };
+    assert_eq!(pods(3), pods(6), "more brokers restart no pod");
+}
+
+#[test]
+fn the_chart_refuses_wrong_and_unsafe_values() {
+    if !have_helm() {
+        return;
+    }
+    for (values, advice) in [
+        ("replica=4", "'replica' not allowed"),
+        ("replicas=0", "/replicas"),
+        ("voters=4", "/voters"),
+        ("persistence.size=20", "/persistence/size"),
+        ("external.type=nodeport", "/external/type"),
+        ("config.num.partitions=3", "/config/num"),
+        ("terminationGracePeriodSeconds=5", "/terminationGracePeriodSeconds"),
+        ("external.type=LoadBalancer", "external.allowAnonymous"),
+        ("external.type=LoadBalancer,external.allowAnonymous=true,external.host=a.example", "{id}"),
+        ("auth.enabled=true", "admin.tokenSecretName"),
+        ("auth.users[0].name=a,auth.users[0].secretName=a", "set auth.enabled"),
+        ("admin.tokenSecretName=tokens", "set tls.secretName"),
+        ("tls.clientAuth=required", "set tls.secretName"),
+    ] {
+        let refused = helm(&["template"], values);
+        assert!(!refused.ok() && refused.stderr().contains(advice), "{values}: {}", refused.stderr());
+    }
+}
+
+/// A chart can read only its own files.
+#[test]
+fn the_chart_has_the_current_alert_rules() {
+    let read = |path: &str| std::fs::read_to_string(format!("{CHART}/{path}")).expect("a file of rules");
+    let is_same = read("files/alerts.yml") == read("../../prometheus/alerts.yml");
+    assert!(is_same, "run: cp deploy/prometheus/alerts.yml deploy/helm/highwater/files/");
+}
+
+#[test]
+fn a_restarted_node_is_ready_before_it_is_in_sync() {
+    let cluster = Cluster::start("in-sync", 3, &["follower.replication.throttled.rate=1"]);
+    let probe = || get(&cluster, 3, "/readyz/in-sync").expect("a page");
+    cluster.create_topic("orders", 1, 3, &["follower.replication.throttled.replicas=*"]);
+    cluster.kill(3);
+    let fill = r#"seq -f %1000.0f 8000 | "$1" produce orders --bootstrap "$2""#;
+    shell(fill, &[HIGHWATER, &cluster.bootstrap()]).assert_ok("produce");
+    cluster.start_node(3);
+    wait_for("node 3 is ready", DEADLINE, || get(&cluster, 3, "/readyz").filter(|(_, body)| body == "ready\n"));
+    let (head, body) = probe();
+    assert!(head.starts_with("http/1.1 503") && body.contains("1 replicas on this node"), "{head}\n{body}");
+    cluster.cli(1, &["topic", "delete", "orders"]).assert_ok("topic delete");
+    wait_for("node 3 has nothing to catch up on", DEADLINE, || probe().0.starts_with("http/1.1 200").then_some(()));
+}
+
+mod variants {
+    use super::*;
+
+    /// Runs a story in namespaces of its own, so that its addresses, mounts and processes end with it.
+    fn play(story: &str) {
+        if run("id", &["-u"]).stdout().trim() != "0" {
+            assert!(!in_ci(), "the stories of the chart need root in CI");
+            eprintln!("\n*** SKIPPED: the stories of the chart make namespaces and need root ***\n");
+            return;
+        }
+        if !have_helm() || !have("python3", &["-c", "import confluent_kafka"]) || !have("kcat", &["-V"]) {
+            return;
+        }
+        let reserved = Cluster::reserve(&format!("chart-{story}"), 0);
+        std::fs::create_dir_all(&reserved.dir).expect("a directory");
+        let script = r#"unshare --net --mount --pid --fork --kill-child --mount-proc timeout 1200 python3 -B "$@""#;
+        let stories = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chart/stories.py");
+        let played = shell(script, &[stories, story, TOOLS, HIGHWATER, reserved.dir.to_str().expect("utf-8 path")]);
+        println!("{}", played.assert_ok(story).stdout());
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn a_release_is_updated_grown_and_shrunk_under_load() {
+        play("life");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn a_secure_release_has_racks_users_and_load_balancers() {
+        play("security");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn one_node_grows_to_three_and_back() {
+        play("one_node");
+    }
+}
