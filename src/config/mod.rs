@@ -15,6 +15,7 @@ pub mod dynamic;
 mod environment;
 pub mod general;
 pub mod group;
+pub mod jaas;
 mod limits;
 mod listener;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod manual;
 pub mod node;
 mod node_facts;
 pub mod paths;
+pub mod properties;
 mod refused;
 mod sasl;
 pub mod tls;

@@ -44,6 +44,17 @@ pub enum FileProblem {
          the new file"
     )]
     EncryptedKey,
+    #[error("cannot be opened: the store's password is missing or wrong, or the file is damaged")]
+    StorePassword,
+    #[error("holds a key that cannot be decrypted; check ssl.key.password")]
+    KeyPassword,
+    #[error("holds no private key; name the key store, and not the trust store")]
+    NoKeyInStore,
+    #[error(
+        "cannot be read as a key store: {0}; convert it with `keytool -importkeystore -srckeystore FILE \
+         -destkeystore store.p12 -deststoretype PKCS12`"
+    )]
+    Store(String),
     #[error("has a PEM section that is cut off or damaged; copy the file again")]
     Damaged,
     #[error("holds no certificate: it needs a section that begins with -----BEGIN CERTIFICATE-----")]

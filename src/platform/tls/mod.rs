@@ -11,6 +11,7 @@ pub mod crypto;
 pub mod error;
 mod forms;
 pub mod grpc;
+pub mod key_store;
 pub mod pem;
 pub mod pending;
 mod read_ahead;

@@ -24,18 +24,22 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PemFile::read(path)?.key()
 }
 
+#[allow(clippy::disallowed_methods, reason = "only this room may call it")]
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, TlsError> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| FileProblem::Unreadable(error).at(path))? as u64 > FILE_BYTES_MAX {
+        return Err(FileProblem::TooLarge.at(path));
+    }
+    Ok(bytes)
+}
+
 impl PemFile {
-    #[allow(clippy::disallowed_methods, reason = "only this room may call it")]
     pub fn read(path: &Path) -> Result<PemFile, TlsError> {
-        let mut bytes = Vec::new();
-        let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-        if read.map_err(|error| FileProblem::Unreadable(error).at(path))? as u64 > FILE_BYTES_MAX {
-            return Err(FileProblem::TooLarge.at(path));
-        }
-        PemFile::of(path, &bytes)
+        PemFile::of(path, &read_bytes(path)?)
     }
 
-    fn of(path: &Path, bytes: &[u8]) -> Result<PemFile, TlsError> {
+    pub(super) fn of(path: &Path, bytes: &[u8]) -> Result<PemFile, TlsError> {
         // Files that were joined may have a byte order mark in the middle, or no line break between them.
         let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace("-----BEGIN ", "\n-----BEGIN ");
         if let Some(problem) = binary_format(bytes).filter(|_| !text.contains("-----BEGIN ")) {
@@ -76,7 +80,7 @@ impl PemFile {
     }
 }
 
-fn binary_format(bytes: &[u8]) -> Option<FileProblem> {
+pub(super) fn binary_format(bytes: &[u8]) -> Option<FileProblem> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Some(FileProblem::JavaKeystore),
         // An ASN.1 sequence. That of PKCS#12 begins with the version 3.
