@@ -27,6 +27,12 @@ pub fn find(name: &str) -> Option<&'static Definition> {
     definition::find_known(&DEFINITIONS, name)
 }
 
+/// Tells whether the value of a config must stay out of logs. An unknown name may be that of a secret with the prefix of
+/// a listener.
+pub fn may_be_secret(name: &str) -> bool {
+    find(name).is_none_or(|definition| definition.kind == super::definition::Kind::Secret)
+}
+
 /// Returns the definition of a broker config that Highwater's own code names. An undefined name is a bug in the caller.
 pub fn defined(name: &str) -> &'static Definition {
     find(name).expect("callers ask only for defined broker configs")

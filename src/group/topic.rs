@@ -1,13 +1,10 @@
 //! The cluster's internal topics. Creates `__consumer_offsets` when it is first needed.
 
 use super::runtime::GroupRuntime;
-use crate::metadata::group_partition::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::group_partition::OFFSETS_TOPIC;
 use crate::metadata::internal_topic::InternalTopic;
 
-/// The cluster's own topics. Clients see them marked as internal, and no pattern matches them.
-pub fn is_internal(name: &str) -> bool {
-    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC)
-}
+pub use crate::metadata::group_partition::is_internal;
 
 impl GroupRuntime {
     pub async fn create_offsets_topic(&self) {

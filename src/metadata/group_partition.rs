@@ -7,6 +7,11 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The topic whose partitions' leaders coordinate transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The cluster's own topics. Clients see them marked as internal, and no pattern matches them.
+pub fn is_internal(name: &str) -> bool {
+    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC)
+}
+
 /// Whether the topic must keep its number of partitions. Groups or transactions are hashed to them, and with another
 /// number they would all move.
 pub fn has_fixed_partitions(topic: &str) -> bool {

@@ -10,10 +10,13 @@
 //! If the controller fails, `raft/failover` elects another one, and `quorum` tells this node who leads. If a broker
 //! fails, the controller proposes `FenceBrokers`, and `image/apply/transition` chooses the new leaders.
 //!
-//! `voters` has the rules for changing the voters of the Raft group.
+//! `voters` has the rules for changing the voters of the Raft group. `config_view` and `config_edit` describe and
+//! change configs, for the Kafka APIs and the admin API alike.
 
 pub mod access;
 pub mod command;
+pub mod config_edit;
+pub mod config_view;
 pub mod event;
 pub mod group_change;
 pub mod group_partition;

@@ -21,6 +21,7 @@
 //! | `local_partitions`, `registry` | all partitions of this node; `context` is the state that they share |
 //! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
 //! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
+//! | `deletion` | deletes records on request, and waits for the replicas |
 //! | `replay` | reads a whole internal partition for its coordinator |
 //! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
 //! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
@@ -29,6 +30,7 @@ mod compaction;
 pub mod config;
 mod contact;
 mod context;
+pub mod deletion;
 pub mod error;
 mod fetch;
 mod folder_moves;

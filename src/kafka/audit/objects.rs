@@ -1,7 +1,6 @@
 //! The objects of audit lines. None of them holds a key, a password or the HMAC of a token.
 
 use crate::config::broker;
-use crate::config::definition::Kind;
 use crate::ids::TopicId;
 use crate::metadata::access::acl::Acl;
 use crate::metadata::access::change::AccessChange;
@@ -27,8 +26,7 @@ pub fn config(resource: &ConfigResource, name: &str, value: Option<&str>) -> Val
         ConfigResource::Broker(id) => ("broker", json!(id.0)),
         ConfigResource::BrokerDefault => ("broker", json!("default")),
     };
-    // An unknown name may be that of a secret with the prefix of a listener.
-    let is_secret = kind == "broker" && broker::find(name).is_none_or(|definition| definition.kind == Kind::Secret);
+    let is_secret = kind == "broker" && broker::may_be_secret(name);
     json!({ kind: resource_name, "config": name, "value": value.map(|value| if is_secret { "…" } else { value }) })
 }
 

@@ -2,10 +2,7 @@
 
 use super::broker_loggers;
 use super::resource::{APPEND, BROKER, BROKER_LOGGER, DELETE, GROUP, SET, SUBTRACT, TOPIC};
-use crate::config::broker::{self, BrokerConfigs};
-use crate::config::definition::{self, Definition, Kind, items};
-use crate::config::dynamic::{self, is_dynamic};
-use crate::config::{group, topic};
+use crate::config::broker::BrokerConfigs;
 use crate::ids::*;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
@@ -13,14 +10,14 @@ use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::outcomes;
 use crate::kafka::names::text;
 use crate::metadata::command::{ConfigChange, ConfigResource};
+use crate::metadata::config_edit::{self, ConfigEdit, Operation};
 use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
 use crate::metadata::intent::Intent;
 use crate::telemetry::log_levels;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 /// The longest name of a group that has configs. Such a group need not exist yet, but the metadata keeps its name.
@@ -123,48 +120,19 @@ fn change(
     resource: &AlterConfigsResource,
 ) -> Result<ConfigChange, ErrorReply> {
     let target = target(image, resource)?;
-    let layers = ConfigLayers::new(&image.configs, fixed, me);
-    let own = image.configs.of(&target);
-    let mut set = BTreeMap::new();
-    for config in &resource.configs {
-        // Deleting an unknown config that is not set does nothing. Tools that copy topics delete every config that
-        // their source does not set, even those that this broker does not know.
-        if config.config_operation == DELETE {
-            if own.contains_key(&*config.name) || is_defined(&target, &config.name) {
-                insert_once(&mut set, &config.name, None)?;
-            }
-            continue;
-        }
-        let definition = definition(&target, &config.name)?;
-        // The resource's present value: its own, or else the one that it inherits.
-        let current = || match own.get(definition.name) {
-            Some(value) => value.clone(),
-            None => match (&target, definition.broker_synonym) {
-                (ConfigResource::Topic(_), None) => definition.default.to_string(),
-                (_, synonym) => layers.text(synonym.unwrap_or(definition.name)).into_owned(),
-            },
-        };
-        let value = altered(definition, config, current)?;
-        // A value below Kafka's bounds may be in force, because of a file or an earlier release. It may be sent back
-        // unchanged.
-        if current() != value {
-            definition::check_kafkas_bounds(definition.name, &value)
-                .map_err(|error| ErrorReply::new(Code::InvalidConfig, error.to_string()))?;
-        }
-        insert_once(&mut set, definition.name, Some(value))?;
-    }
-    Ok(ConfigChange { resource: target, set })
+    let edits = resource.configs.iter().map(edit).collect::<Result<Vec<_>, _>>()?;
+    config_edit::change(image, fixed, me, target, &edits).map_err(|error| ErrorReply::from(&error))
 }
 
-fn insert_once(
-    set: &mut BTreeMap<String, Option<String>>,
-    name: &str,
-    value: Option<String>,
-) -> Result<(), ErrorReply> {
-    match set.insert(name.to_string(), value) {
-        None => Ok(()),
-        Some(_) => Err(ErrorReply::new(Code::InvalidRequest, format!("the request changes {name} more than once"))),
-    }
+fn edit(config: &AlterableConfig) -> Result<ConfigEdit<'_>, ErrorReply> {
+    let operation = match config.config_operation {
+        SET => Operation::Set,
+        DELETE => Operation::Delete,
+        APPEND => Operation::Append,
+        SUBTRACT => Operation::Subtract,
+        other => return Err(ErrorReply::new(Code::InvalidRequest, format!("operation {other} is unknown"))),
+    };
+    Ok(ConfigEdit { name: config.name.as_str(), operation, value: config.value.as_deref() })
 }
 
 pub(super) fn target(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigResource, ErrorReply> {
@@ -191,71 +159,12 @@ pub(super) fn target(image: &Image, resource: &AlterConfigsResource) -> Result<C
     }
 }
 
-/// Lists the configs that a resource may have.
-pub(super) fn definitions(target: &ConfigResource) -> &'static [Definition] {
-    match target {
-        ConfigResource::Topic(_) => topic::definitions(),
-        ConfigResource::Group(_) => group::definitions(),
-        ConfigResource::Broker(_) | ConfigResource::BrokerDefault => broker::definitions(),
-    }
-}
-
-fn is_defined(target: &ConfigResource, name: &str) -> bool {
-    definition::find_known(definitions(target), name).is_some()
-}
-
-fn definition(target: &ConfigResource, name: &str) -> Result<&'static Definition, ErrorReply> {
-    if name.starts_with("listener.name.") {
-        let message = "configs of single listeners are keys under [listeners.NAME] in the node's configuration; \
-                       a node reloads changed certificate files by itself";
-        return Err(ErrorReply::new(Code::InvalidConfig, message));
-    }
-    let definition = definition::find(definitions(target), name)
-        .map_err(|error| ErrorReply::new(Code::InvalidConfig, error.to_string()))?;
-    let is_broker = matches!(target, ConfigResource::Broker(_) | ConfigResource::BrokerDefault);
-    if is_broker && !is_dynamic(name) {
-        return Err(ErrorReply::new(Code::InvalidRequest, dynamic::refusal(name)));
-    }
-    Ok(definition)
-}
-
-/// Returns the new value in its normal form.
-fn altered(
-    definition: &Definition,
-    config: &AlterableConfig,
-    current: impl FnOnce() -> String,
-) -> Result<String, ErrorReply> {
-    let invalid = |message: String| ErrorReply::new(Code::InvalidConfig, message);
-    let given = || {
-        config
-            .value
-            .as_ref()
-            .map(ToString::to_string)
-            .ok_or_else(|| invalid(format!("config {} has no value", definition.name)))
-    };
-    let value = match config.config_operation {
-        SET => given()?,
-        APPEND | SUBTRACT if !matches!(definition.kind, Kind::List | Kind::ListOf(_) | Kind::Replicas) => {
-            return Err(invalid(format!("{} is not a list, so it can only be set or deleted", definition.name)));
-        }
-        APPEND => {
-            let (current, given) = (current(), given()?);
-            items(&current).chain(items(&given)).collect::<Vec<_>>().join(",")
-        }
-        SUBTRACT => {
-            let (current, given) = (current(), given()?);
-            items(&current).filter(|item| !items(&given).any(|gone| gone == *item)).collect::<Vec<_>>().join(",")
-        }
-        other => return Err(ErrorReply::new(Code::InvalidRequest, format!("operation {other} is unknown"))),
-    };
-    definition.normalise(&value).map_err(|error| invalid(error.to_string()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kafka::handlers::testing;
     use crate::kafka::versions::INCREMENTAL_ALTER_CONFIGS;
+    use std::collections::BTreeMap;
 
     fn resource(kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {
         let configs = configs.iter().map(|(name, operation, value)| {

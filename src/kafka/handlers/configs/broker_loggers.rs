@@ -2,10 +2,10 @@
 //! are lost when the process ends.
 
 use super::resource::{DELETE, SET, check_is_me};
-use super::view::Source;
 use crate::ids::BrokerId;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::text;
+use crate::metadata::config_view::Source;
 use crate::telemetry::log_levels::{LevelError, LogLevels, ROOT};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;

@@ -2,7 +2,7 @@
 
 use super::broker_loggers;
 use super::resource::{BROKER, BROKER_LOGGER, GROUP, TOPIC, check_is_me};
-use super::view::{self, DescribedConfig};
+use super::row::config_row;
 use crate::config::node::NodeConfig;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
@@ -10,8 +10,8 @@ use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::{is_valid_topic, text};
 use crate::kafka::repeated::first_of_each;
 use crate::metadata::command::ConfigResource;
+use crate::metadata::config_view::{self, DescribedConfig};
 use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
 use crate::telemetry::log_levels::{self, LogLevels};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
@@ -33,7 +33,6 @@ fn answer(
     version: i16,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
     let resources =
         first_of_each(request.resources, |resource| (resource.resource_type, resource.resource_name.clone()));
     let results = resources.iter().map(|resource| {
@@ -41,10 +40,10 @@ fn answer(
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
             .with_error_message(None);
-        let of_shown = |one: DescribedConfig| one.row(version, request.include_synonyms, request.include_documentation);
+        let of_shown = |one| config_row(one, version, request.include_synonyms, request.include_documentation);
         let rows: Result<Vec<DescribeConfigsResourceResult>, ErrorReply> = match resource.resource_type {
             BROKER_LOGGER => broker_loggers::describe(levels, node.node_id, &resource.resource_name),
-            _ => shown(image, &layers, node, resource).map(|shown| shown.into_iter().map(of_shown).collect()),
+            _ => shown(image, node, resource).map(|shown| shown.into_iter().map(of_shown).collect()),
         };
         match rows {
             Ok(mut rows) => {
@@ -61,44 +60,25 @@ fn answer(
     DescribeConfigsResponse::default().with_results(results.collect())
 }
 
-fn shown<'a>(
-    image: &'a Image,
-    layers: &ConfigLayers<'a>,
-    node: &NodeConfig,
-    resource: &DescribeConfigsResource,
-) -> Result<Vec<DescribedConfig>, ErrorReply> {
+fn shown(image: &Image, node: &NodeConfig, resource: &DescribeConfigsResource) -> Result<Vec<DescribedConfig>, ErrorReply> {
     let name = resource.resource_name.as_str();
-    let own = |resource: ConfigResource| {
-        let values = image.configs.overrides.get(&resource);
-        move |config: &str| values?.get(config).map(String::as_str)
+    let target = match resource.resource_type {
+        TOPIC if !is_valid_topic(name) => {
+            return Err(ErrorReply::new(Code::InvalidTopicException, "no topic can have this name"));
+        }
+        TOPIC => ConfigResource::Topic(name.to_string()),
+        BROKER if name.is_empty() => ConfigResource::BrokerDefault,
+        BROKER => check_is_me(node.node_id, name).map(|()| ConfigResource::Broker(node.node_id))?,
+        GROUP if name.is_empty() => {
+            return Err(ErrorReply::new(Code::InvalidRequest, "the name of the group is missing"));
+        }
+        GROUP => ConfigResource::Group(name.to_string()),
+        other => {
+            return Err(ErrorReply::new(Code::InvalidRequest, format!("configs of resource type {other} are not served")));
+        }
     };
-    match resource.resource_type {
-        TOPIC => {
-            if !is_valid_topic(name) {
-                return Err(ErrorReply::new(Code::InvalidTopicException, "no topic can have this name"));
-            }
-            let Some(topic) = image.topic_by_name(name) else {
-                return Err(ErrorReply::new(Code::UnknownTopicOrPartition, "no topic has this name"));
-            };
-            let replicas = topic.partitions.front().map_or(1, |partition| partition.counted_replicas());
-            Ok(view::of_topic(own(ConfigResource::Topic(name.to_string())), layers, replicas))
-        }
-        BROKER if name.is_empty() => Ok(view::of_all_brokers(layers, default_replicas(image, node))),
-        BROKER => {
-            check_is_me(node.node_id, name)?;
-            Ok(view::of_broker(layers, &node.as_kafka_configs(), default_replicas(image, node)))
-        }
-        GROUP if name.is_empty() => Err(ErrorReply::new(Code::InvalidRequest, "the name of the group is missing")),
-        GROUP => Ok(view::of_group(own(ConfigResource::Group(name.to_string())), layers)),
-        other => Err(ErrorReply::new(Code::InvalidRequest, format!("configs of resource type {other} are not served"))),
-    }
-}
-
-/// Returns how many replicas a topic gets if its creator names no number.
-fn default_replicas(image: &Image, node: &NodeConfig) -> usize {
-    let by_default = node.kafka.int("default.replication.factor");
-    let automatic = || image.brokers.values().filter(|broker| !broker.draining).count().clamp(1, 3);
-    usize::try_from(by_default).ok().filter(|count| *count > 0).unwrap_or_else(automatic)
+    config_view::of_resource(image, node, &target)
+        .ok_or_else(|| ErrorReply::new(Code::UnknownTopicOrPartition, "no topic has this name"))
 }
 
 #[cfg(test)]
@@ -109,6 +89,7 @@ mod tests {
     use crate::kafka::handlers::configs::resource::CLIENT_METRICS;
     use crate::kafka::handlers::testing;
     use crate::kafka::versions::DESCRIBE_CONFIGS;
+    use crate::metadata::image::config_layers::ConfigLayers;
     use imbl::OrdMap;
 
     fn image() -> Image {

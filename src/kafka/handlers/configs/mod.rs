@@ -1,8 +1,8 @@
 //! Configs of topics, brokers, brokers' loggers and groups.
 //!
 //! ```text
-//! DescribeConfigs ─→ describe ─→ view: values and sources, from metadata/image/config_layers.rs
-//! IncrementalAlterConfigs ─→ alter ─→ the controller, or broker_loggers for this broker's log
+//! DescribeConfigs ─→ describe ─→ metadata/config_view.rs: values and sources ─→ row
+//! IncrementalAlterConfigs ─→ alter ─→ metadata/config_edit.rs ─→ the controller; or broker_loggers for this broker's log
 //! AlterConfigs ─→ replace ─→ alter
 //! ```
 
@@ -12,4 +12,4 @@ pub mod describe;
 pub mod list;
 pub mod replace;
 pub mod resource;
-pub mod view;
+mod row;

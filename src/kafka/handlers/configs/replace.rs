@@ -3,7 +3,7 @@
 //! The request becomes an incremental change. It sets the given configs and deletes every other config that the
 //! resource can have, so the outcome does not depend on how new this broker's image is.
 
-use super::alter::{definitions, results, target};
+use super::alter::{results, target};
 use super::resource::{BROKER_LOGGER, DELETE, SET};
 use crate::config::dynamic::is_dynamic;
 use crate::kafka::authorize::proof::Authorized;
@@ -11,6 +11,7 @@ use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::names::text;
 use crate::metadata::command::ConfigResource;
+use crate::metadata::config_edit::definitions;
 use crate::metadata::image::Image;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;

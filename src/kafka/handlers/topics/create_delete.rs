@@ -10,7 +10,7 @@ use crate::ids::*;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::configs::view::{self, DescribedConfig};
+use crate::metadata::config_view::{self, DescribedConfig};
 use crate::kafka::handlers::intents::{submit_valid, timeout};
 use crate::kafka::names::{text, topic_name};
 use crate::metadata::image::Image;
@@ -63,7 +63,7 @@ pub async fn create(
             .iter()
             .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())));
         created(context.version, &topic.name, result, |replicas| {
-            view::of_new_topic(&set.clone().collect(), &layers, replicas)
+            config_view::of_new_topic(&set.clone().collect(), &layers, replicas)
         })
     });
     CreateTopicsResponse::default().with_topics(rows.collect())

@@ -6,24 +6,18 @@
 //!
 //! Kafka Streams purges its repartition topics with this request.
 
-use crate::group::topic::is_internal;
 use crate::ids::*;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::{RequestContext, Services};
 use crate::kafka::errors::{self, Code};
 use crate::kafka::handlers::intents::timeout;
 use crate::kafka::names::topic_name;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
 use crate::platform::clock;
-use crate::replica::partition::Partition;
-use crate::replica::watcher::Watcher;
+use crate::replica::deletion::{self, Deletion, DeletionError, TopicRefusal};
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
-use tokio::sync::broadcast::error::RecvError;
 
 /// Asks to delete all records that are replicated.
 const HIGH_WATERMARK: i64 = -1;
@@ -33,18 +27,7 @@ const UNKNOWN: i64 = -1;
 struct Row {
     topic: Arc<str>,
     number: i32,
-    state: State,
-}
-
-enum State {
-    Failed(Code),
-    /// The leader's log starts at `required` or later, but some live replica still has records below it.
-    Waiting {
-        partition: Arc<Partition>,
-        required: Offset,
-        low_watermark: Offset,
-    },
-    Deleted(Offset),
+    state: Deletion,
 }
 
 pub async fn delete(
@@ -56,7 +39,8 @@ pub async fn delete(
     // Each log start is written to the disk, and one request may name thousands.
     match tokio::task::spawn_blocking(move || delete_here(&services, &request)).await {
         Ok(mut rows) => {
-            wait(&context.services, &mut rows, deadline).await;
+            let deletions = rows.iter_mut().map(|row| &mut row.state).collect();
+            deletion::wait_for_replicas(&context.services.quorum, deletions, deadline).await;
             answer(rows)
         }
         // The node is stopping.
@@ -74,12 +58,13 @@ fn delete_here(services: &Services, request: &DeleteRecordsRequest) -> Vec<Row> 
     let image = services.quorum.image();
     let mut rows = Vec::new();
     for (name, partitions) in asked {
-        let refusal = refusal(services, &image, name);
+        let deletable = deletion::deletable_topic(&image, &services.config, name);
         let topic: Arc<str> = name.into();
         for (number, offset) in partitions {
-            let state = match refusal {
-                Some(code) => State::Failed(code),
-                None => delete_one(services, &image, name, number, offset),
+            let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
+            let state = match deletable {
+                Ok(found) => Deletion::begin(&services.local_partitions, found, number, before),
+                Err(refusal) => Deletion::Failed(refusal.into()),
             };
             rows.push(Row { topic: topic.clone(), number, state });
         }
@@ -87,99 +72,27 @@ fn delete_here(services: &Services, request: &DeleteRecordsRequest) -> Vec<Row> 
     rows
 }
 
-/// Returns the reason why clients may delete nothing of this topic, if there is one.
-fn refusal(services: &Services, image: &Image, topic: &str) -> Option<Code> {
-    if image.topic_by_name(topic).is_none() {
-        return Some(Code::UnknownTopicOrPartition);
-    }
-    if is_internal(topic) {
-        return Some(Code::InvalidTopicException);
-    }
-    let layers = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
-    let config = layers.topic_config(topic);
-    // Compaction alone decides which records of this topic go.
-    (config.compact && !config.delete).then_some(Code::PolicyViolation)
-}
-
-fn delete_one(services: &Services, image: &Image, topic: &str, number: i32, offset: i64) -> State {
-    let known = image.topic_by_name(topic);
-    let exists = |count: usize| usize::try_from(number).is_ok_and(|number| number < count);
-    let Some(topic) = known.filter(|topic| exists(topic.partitions.len())) else {
-        return State::Failed(Code::UnknownTopicOrPartition);
-    };
-    let Some(partition) = services.local_partitions.get(TopicPartition::new(topic.id, number)) else {
-        return State::Failed(Code::NotLeaderOrFollower);
-    };
-    let deleted = match offset {
-        HIGH_WATERMARK => partition.delete_replicated_records(),
-        0.. => partition.delete_records(Offset(offset)).map(|_| Offset(offset)),
-        _ => return State::Failed(Code::OffsetOutOfRange),
-    };
-    match deleted {
-        Ok(required) => check_replicas(partition, required),
-        Err(error) => State::Failed(errors::partition(&error)),
-    }
-}
-
-/// Checks whether the live replicas have deleted the records, too.
-fn check_replicas(partition: Arc<Partition>, required: Offset) -> State {
-    match partition.low_watermark() {
-        Ok(low_watermark) if low_watermark >= required => State::Deleted(low_watermark),
-        Ok(low_watermark) => State::Waiting { partition, required, low_watermark },
-        Err(error) => State::Failed(errors::partition(&error)),
-    }
-}
-
-impl Row {
-    fn check_again(&mut self) {
-        if let State::Waiting { partition, required, .. } = &self.state {
-            self.state = check_replicas(partition.clone(), *required);
-        }
-    }
-
-    fn is_waiting(&self) -> bool {
-        matches!(self.state, State::Waiting { .. })
-    }
-}
-
-/// Waits until no live replica has any of the deleted records, or until the deadline.
-async fn wait(services: &Services, rows: &mut [Row], deadline: Instant) {
-    // These updates tell when a broker dies. It is then not waited for any longer.
-    let mut updates = services.quorum.subscribe();
-    let watcher = Watcher::of_deletion();
-    for (token, row) in (0..).zip(rows.iter_mut()) {
-        if let State::Waiting { partition, .. } = &row.state {
-            partition.watch(&watcher, token);
-            // A change before the watch began has set no mark, so check again.
-            row.check_again();
-        }
-    }
-    while rows.iter().any(Row::is_waiting) {
-        tokio::select! {
-            () = watcher.marked() => {
-                let marked = watcher.take().into_iter().filter_map(|token| usize::try_from(token).ok());
-                marked.for_each(|token| rows[token].check_again());
-            }
-            update = updates.recv() => match update {
-                Err(RecvError::Closed) => return,
-                Ok(_) | Err(RecvError::Lagged(_)) => rows.iter_mut().for_each(Row::check_again),
-            },
-            () = tokio::time::sleep_until(deadline.into()) => return,
-        }
+fn code(error: &DeletionError) -> Code {
+    match error {
+        DeletionError::Topic(TopicRefusal::Unknown) | DeletionError::UnknownPartition => Code::UnknownTopicOrPartition,
+        DeletionError::Topic(TopicRefusal::Internal) => Code::InvalidTopicException,
+        DeletionError::Topic(TopicRefusal::OnlyCompacted) => Code::PolicyViolation,
+        DeletionError::NegativeOffset => Code::OffsetOutOfRange,
+        DeletionError::Partition(error) => errors::partition(error),
     }
 }
 
 fn answer(rows: Vec<Row>) -> DeleteRecordsResponse {
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::new();
     for row in rows {
-        let (code, low_watermark) = match row.state {
-            State::Deleted(low_watermark) => (0, low_watermark.0),
-            State::Waiting { low_watermark, .. } => (Code::RequestTimedOut.code(), low_watermark.0),
-            State::Failed(code) => (code.code(), UNKNOWN),
+        let (error_code, low_watermark) = match row.state {
+            Deletion::Deleted(low_watermark) => (0, low_watermark.0),
+            Deletion::Waiting { low_watermark, .. } => (Code::RequestTimedOut.code(), low_watermark.0),
+            Deletion::Failed(error) => (code(&error).code(), UNKNOWN),
         };
         let partition = DeleteRecordsPartitionResult::default()
             .with_partition_index(row.number)
-            .with_error_code(code)
+            .with_error_code(error_code)
             .with_low_watermark(low_watermark);
         match topics.last_mut().filter(|topic| *topic.name == *row.topic) {
             Some(topic) => topic.partitions.push(partition),
@@ -203,9 +116,9 @@ mod tests {
         let row = |topic: &str, number, state| Row { topic: topic.into(), number, state };
         let rows = || {
             vec![
-                row("a", 0, State::Deleted(Offset(7))),
-                row("a", 3, State::Failed(errors::partition(&PartitionError::OffsetNotAvailable))),
-                row("b", 0, State::Failed(Code::PolicyViolation)),
+                row("a", 0, Deletion::Deleted(Offset(7))),
+                row("a", 3, Deletion::Failed(PartitionError::OffsetNotAvailable.into())),
+                row("b", 0, Deletion::Failed(TopicRefusal::OnlyCompacted.into())),
             ]
         };
         for version in 0..=2 {

@@ -24,7 +24,7 @@ fn every_version_of_create_encodes() {
     let node = node();
     let stored = Configs::default();
     let layers = ConfigLayers::new(&stored, &node.kafka, node.node_id);
-    let shown = |replicas| view::of_new_topic(&set, &layers, replicas);
+    let shown = |replicas| config_view::of_new_topic(&set, &layers, replicas);
     for version in 2..=7 {
         let name = topic_name("orders");
         let rows = vec![
@@ -103,7 +103,7 @@ fn a_topic_may_be_created_with_every_config_that_another_one_tells() {
     let node = node();
     let stored = Configs::default();
     let layers = ConfigLayers::new(&stored, &node.kafka, node.node_id);
-    let told = view::of_new_topic(&BTreeMap::new(), &layers, 3);
+    let told = config_view::of_new_topic(&BTreeMap::new(), &layers, 3);
     let pairs: Vec<(&str, &str)> = told.iter().map(|one| (one.name, one.value().unwrap_or_default())).collect();
     assert!(pairs.len() > 30 && pairs.contains(&("min.insync.replicas", "2")));
     assert_eq!(configs(&pairs).unwrap().configs.len(), pairs.len());

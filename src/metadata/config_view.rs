@@ -1,14 +1,15 @@
 //! Describes the configs of a resource: each with its value, the source of that, and the values that it overrides.
 
+use super::command::ConfigResource;
+use super::image::Image;
+use super::image::config_layers::{ConfigLayer, ConfigLayers, ConfigValue};
+use super::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
 use crate::config::broker::{self, CLUSTER_WIDE};
 use crate::config::definition::{Definition, Kind};
 use crate::config::dynamic::is_dynamic;
 use crate::config::group;
+use crate::config::node::NodeConfig;
 use crate::config::topic::{self, INTERNAL_SEGMENT_BYTES};
-use crate::kafka::names::text;
-use crate::metadata::image::config_layers::{ConfigLayer, ConfigLayers, ConfigValue};
-use crate::metadata::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
-use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use std::collections::BTreeMap;
 
 /// The source of a value, by Kafka's numbers.
@@ -48,13 +49,39 @@ pub struct DescribedConfig {
     pub read_only: bool,
     /// The value itself, then those that would hold if the ones before them were taken away.
     pub synonyms: Vec<SourcedValue>,
-    kind: Kind,
-    doc: &'static str,
+    pub kind: Kind,
+    pub doc: &'static str,
+}
+
+/// Lists the configs of a resource as `node` sees them. Returns `None` for a topic that does not exist, and for another
+/// broker, because only that broker knows its file.
+pub fn of_resource(image: &Image, node: &NodeConfig, resource: &ConfigResource) -> Option<Vec<DescribedConfig>> {
+    let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
+    let stored = image.configs.overrides.get(resource);
+    let own = |config: &str| stored?.get(config).map(String::as_str);
+    match resource {
+        ConfigResource::Topic(name) => {
+            let replicas = image.topic_by_name(name)?.partitions.front().map_or(1, |first| first.counted_replicas());
+            Some(of_topic(own, &layers, replicas))
+        }
+        ConfigResource::BrokerDefault => Some(of_all_brokers(&layers, default_replicas(image, node))),
+        ConfigResource::Broker(id) => {
+            (*id == node.node_id).then(|| of_broker(&layers, &node.as_kafka_configs(), default_replicas(image, node)))
+        }
+        ConfigResource::Group(_) => Some(of_group(own, &layers)),
+    }
+}
+
+/// Returns how many replicas a topic gets if its creator names no number.
+fn default_replicas(image: &Image, node: &NodeConfig) -> usize {
+    let by_default = node.kafka.int("default.replication.factor");
+    let automatic = || image.brokers.values().filter(|broker| !broker.draining).count().clamp(1, 3);
+    usize::try_from(by_default).ok().filter(|count| *count > 0).unwrap_or_else(automatic)
 }
 
 /// Lists all configs of this broker. `facts` are those whose values come from the node's own keys, such as its
 /// listeners. `replicas` is the number of replicas of a topic that asks for the default.
-pub fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replicas: usize) -> Vec<DescribedConfig> {
+fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replicas: usize) -> Vec<DescribedConfig> {
     let shown = |definition: &'static Definition| {
         let name = definition.name;
         let mut values = match facts.iter().find(|(known, _)| *known == name) {
@@ -79,7 +106,7 @@ pub fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], re
 }
 
 /// Lists the configs that are set on the default of all brokers.
-pub fn of_all_brokers(layers: &ConfigLayers<'_>, replicas: usize) -> Vec<DescribedConfig> {
+fn of_all_brokers(layers: &ConfigLayers<'_>, replicas: usize) -> Vec<DescribedConfig> {
     let set = broker::definitions().iter().filter_map(|definition| {
         let value = layers.of_broker(definition).find(|value| value.layer == ConfigLayer::AllBrokers)?;
         let values = sourced([value].into_iter(), Source::AllBrokers);
@@ -91,7 +118,7 @@ pub fn of_all_brokers(layers: &ConfigLayers<'_>, replicas: usize) -> Vec<Describ
 
 /// Lists all configs of a topic whose partitions have `replicas` replicas each. `own` returns the value that is stored
 /// for the topic itself.
-pub fn of_topic<'a>(
+fn of_topic<'a>(
     own: impl Fn(&str) -> Option<&'a str>,
     layers: &ConfigLayers<'a>,
     replicas: usize,
@@ -131,7 +158,7 @@ fn with_min_isr(
 }
 
 /// Lists the configs of a group. The group need not exist yet.
-pub fn of_group<'a>(own: impl Fn(&str) -> Option<&'a str>, layers: &ConfigLayers<'a>) -> Vec<DescribedConfig> {
+fn of_group<'a>(own: impl Fn(&str) -> Option<&'a str>, layers: &ConfigLayers<'a>) -> Vec<DescribedConfig> {
     let shown = |definition: &'static Definition| {
         let values = sourced(layers.of_resource(definition, own(definition.name)), Source::Group);
         DescribedConfig::new(definition, values, false)
@@ -164,48 +191,10 @@ impl DescribedConfig {
         }
     }
 
-    /// Returns Kafka's number for the type.
-    fn type_number(&self) -> i8 {
-        match self.kind {
-            Kind::Boolean => 1,
-            Kind::Text | Kind::AddressCounts | Kind::OneOf(_) | Kind::OneOfAnyCase(_) => 2,
-            Kind::Int { max, .. } | Kind::IntOrAuto { max, .. } if max <= i64::from(i32::MAX) => 3,
-            Kind::Int { .. } | Kind::IntOrAuto { .. } => 5,
-            Kind::Decimal { .. } => 6,
-            Kind::List | Kind::ListOf(_) | Kind::Replicas => 7,
-            Kind::Secret => 9,
-        }
-    }
-
     /// Returns the value, or `None` for a secret and for a config without a value. An empty list is a value.
     pub fn value(&self) -> Option<&str> {
         let is_list = matches!(self.kind, Kind::List | Kind::ListOf(_) | Kind::Replicas);
         let is_told = self.kind != Kind::Secret && (is_list || !self.value.is_empty());
         is_told.then_some(self.value.as_str())
-    }
-
-    pub fn row(self, version: i16, with_synonyms: bool, with_docs: bool) -> DescribeConfigsResourceResult {
-        let type_number = self.type_number();
-        let mut row = DescribeConfigsResourceResult::default()
-            .with_name(text(self.name))
-            .with_value(self.value().map(text))
-            .with_is_sensitive(self.kind == Kind::Secret)
-            .with_read_only(self.read_only)
-            .with_config_source(self.source as i8)
-            .with_documentation(None);
-        if with_synonyms && self.kind != Kind::Secret {
-            let synonyms = self.synonyms.into_iter().map(|(name, value, source)| {
-                DescribeConfigsSynonym::default()
-                    .with_name(text(name))
-                    .with_value(Some(text(&value)))
-                    .with_source(source as i8)
-            });
-            row.synonyms = synonyms.collect();
-        }
-        if version >= 3 {
-            row.config_type = type_number;
-            row.documentation = with_docs.then(|| text(self.doc));
-        }
-        row
     }
 }
