@@ -5,6 +5,8 @@ use crate::metadata::command::MetadataError;
 use crate::metadata::history::HistoryGone;
 use crate::metadata::intent::{IntentError, SubmitError};
 use crate::metadata::voters::request::VoterError;
+use crate::quota::entity::InvalidQuota;
+use crate::replica::deletion::TopicRefusal;
 use crate::transaction::error::TransactionError;
 use crate::transaction::hanging::HangingError;
 use tonic::{Code, Status};
@@ -131,6 +133,17 @@ pub fn of_resync(index: u64) -> Status {
         "this node caught up by a snapshot, so the events up to index {index} are not here; resume from {index}, \
          or on another node"
     ))
+}
+
+pub fn of_purge(topic: &str, refusal: TopicRefusal) -> Status {
+    match refusal {
+        TopicRefusal::Unknown => no_topic(topic),
+        _ => Status::failed_precondition(format!("cannot purge '{topic}': {refusal}")),
+    }
+}
+
+pub fn of_quota(error: InvalidQuota) -> Status {
+    Status::invalid_argument(error.to_string())
 }
 
 pub fn no_topic(name: &str) -> Status {

@@ -14,6 +14,16 @@ pub async fn submit(controller: &dyn ControllerChannel, intent: Intent) -> Resul
     controller.submit(intent, INTENT_TIMEOUT).await.map_err(|error| errors::of_submit(&error))
 }
 
+/// Submits an intent with one item. Fails if the controller refuses the item.
+pub async fn submit_one(controller: &dyn ControllerChannel, intent: Intent) -> Result<(), Status> {
+    match submit(controller, intent).await? {
+        IntentAnswer::Results(mut results) => {
+            results.pop().ok_or_else(errors::of_mismatch)?.map_err(|error| errors::of_intent(&error))
+        }
+        _ => Err(errors::of_mismatch()),
+    }
+}
+
 /// Waits until this node has all committed metadata, so that it sees a change that was just made through another node.
 pub async fn catch_up(controller: &dyn ControllerChannel, quorum: &Quorum) -> Result<(), Status> {
     let IntentAnswer::Quorum(report) = submit(controller, Intent::DescribeQuorum).await? else {

@@ -7,6 +7,8 @@
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
 //!                                           ├→ groups: the group's coordinator, here or on another node
 //!                                           ├→ transactions: all coordinators, and the leaders of partitions
+//!                                           ├→ configs, quotas: by the rules of Kafka's requests
+//!                                           ├→ doctor, audit ─→ nodes: the admin ports of all other nodes
 //!                                           ├→ events: the kept history, then updates, as fast as the watcher reads
 //!                                           ├→ health, reflection
 //!                                           ├→ /healthz, /readyz: also over HTTP/1
@@ -16,9 +18,12 @@
 //! Each gRPC service has a file of its name. `parts` lists the parts of the node that the services use.
 
 pub mod access;
+mod audit;
 mod brokers;
 mod cluster;
+mod configs;
 mod counts;
+pub mod doctor;
 mod errors;
 mod events;
 pub mod gate;
@@ -27,10 +32,12 @@ mod in_sync;
 mod intents;
 mod log_folders;
 mod metrics;
+mod nodes;
 pub mod parts;
 mod peers;
 pub mod proto;
 mod quorum;
+mod quotas;
 mod reassignments;
 mod router;
 pub mod server;

@@ -8,7 +8,13 @@ use crate::metadata::quorum::Quorum;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::tls::node::NodeTls;
 use crate::transaction::{self, hanging::Hanging};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use tonic::Status;
+use tonic::codegen::BoxFuture;
+
+/// Asks the node at a cluster address for its admin address. The image has only those of brokers.
+pub type AdminAddressLookup = Arc<dyn Fn(String) -> BoxFuture<String, Status> + Send + Sync>;
 
 /// The groups that this node coordinates, once it is a broker. Cheap to clone.
 pub type LocalGroups = Arc<OnceLock<Coordinator>>;
@@ -23,6 +29,9 @@ pub struct TransactionParts {
 
 /// The parts of the node that the admin services use.
 pub struct AdminParts {
+    pub admin_address_of: AdminAddressLookup,
+    /// `None` if the node writes no audit log.
+    pub audit_file: Option<PathBuf>,
     pub groups: LocalGroups,
     pub transactions: LocalTransactions,
     pub quorum: Quorum,

@@ -1,9 +1,12 @@
 //! Starts and stops the admin port.
 
 use super::access::service::AccessService;
+use super::audit::AuditService;
 use super::brokers::BrokersService;
 use super::cluster::ClusterService;
+use super::configs::ConfigsService;
 use super::counts::{self, Counts};
+use super::doctor::service::DoctorService;
 use super::events::EventsService;
 use super::gate::connections::Connections;
 use super::gate::protection::Protection;
@@ -12,22 +15,29 @@ use super::groups::GroupsService;
 use super::in_sync::InSyncProbe;
 use super::log_folders;
 use super::metrics::Metrics;
+use super::nodes::Nodes;
 use super::parts::AdminParts;
 use super::proto::DESCRIPTORS;
 use super::proto::acls_server::AclsServer;
+use super::proto::audit_server::AuditServer;
 use super::proto::brokers_server::BrokersServer;
 use super::proto::cluster_server::ClusterServer;
+use super::proto::configs_server::ConfigsServer;
+use super::proto::doctor_server::DoctorServer;
 use super::proto::events_server::EventsServer;
 use super::proto::groups_server::GroupsServer;
 use super::proto::quorum_server::QuorumServer;
+use super::proto::quotas_server::QuotasServer;
 use super::proto::reassignments_server::ReassignmentsServer;
 use super::proto::topics_server::TopicsServer;
 use super::proto::transactions_server::TransactionsServer;
 use super::proto::users_server::UsersServer;
 use super::quorum::QuorumService;
+use super::quotas::QuotasService;
 use super::reassignments::ReassignmentsService;
 use super::router::{AdminRouter, Page, Routes};
 use super::topics::TopicsService;
+use super::topics::purge::Purger;
 use super::transactions::TransactionsService;
 use crate::config::node::ListenerConfig;
 use crate::platform::network;
@@ -140,6 +150,11 @@ async fn services(
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
     let metrics = Arc::new(Metrics::new(&parts, counts));
+    let nodes = Nodes::new(&parts);
+    let doctor = DoctorService::start(&parts, nodes.clone(), metrics.clone(), stop.clone());
+    let (audit, purger) = (AuditService::new(&parts, nodes.clone()), Purger::new(&parts, nodes.clone()));
+    let configs = ConfigsService::new(&parts, nodes);
+    let quotas = QuotasService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
     let groups =
         GroupsService { node, quorum: parts.quorum.clone(), groups: parts.groups, connector: connector.clone() };
     let transactions = TransactionsService {
@@ -161,11 +176,16 @@ async fn services(
         .with(QuorumServer::new(QuorumService { controller: parts.controller.clone() }))
         .with(TopicsServer::new(TopicsService {
             node,
+            purger,
             quorum: parts.quorum.clone(),
             local_partitions: parts.local_partitions,
             controller: parts.controller,
             connector,
         }))
+        .with(ConfigsServer::new(configs))
+        .with(QuotasServer::new(quotas))
+        .with(DoctorServer::new(doctor))
+        .with(AuditServer::new(audit))
         .with(BrokersServer::new(brokers))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))

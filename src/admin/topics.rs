@@ -25,6 +25,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 mod elections;
+pub(super) mod purge;
 
 /// How long the other nodes may take to report their offsets.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,6 +39,7 @@ pub struct TopicsService {
     pub connector: Connector,
     pub local_partitions: LocalPartitions,
     pub controller: Arc<dyn ControllerChannel>,
+    pub purger: purge::Purger,
 }
 
 #[tonic::async_trait]
@@ -108,6 +110,15 @@ impl Topics for TopicsService {
         };
         self.outcome(intent).await?;
         Ok(Response::new(CreatePartitionsResponse {}))
+    }
+
+    async fn purge(
+        &self,
+        request: Request<proto::PurgeTopicRequest>,
+    ) -> Result<Response<proto::PurgeTopicResponse>, Status> {
+        let results = self.purger.purge(request.into_inner()).await?;
+        let refused = RefusedItems(results.iter().filter(|result| result.refused.is_some()).count());
+        Ok(refused.with(proto::PurgeTopicResponse { results }))
     }
 
     async fn elect_leaders(

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-mod views;
+pub(super) mod views;
 
 const SILENCE: &str = "the broker did not answer in time; retry";
 /// How long a search waits for the metadata that the asking node has.

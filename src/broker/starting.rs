@@ -5,13 +5,13 @@ use super::parts::{ClusterParts, StartedParts};
 use super::settings::{millis, replica_config, session_timeout};
 use super::{folder, registration};
 use crate::admin::gate::protection::Protection;
-use crate::admin::parts::{AdminParts, LocalGroups, LocalTransactions, TransactionParts};
+use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalGroups, LocalTransactions, TransactionParts};
 use crate::admin::server::AdminPort;
 use crate::cluster::channel::Channel;
 use crate::cluster::node::ClusterMember;
 use crate::cluster::session::{self, SessionParts};
 use crate::cluster::states::ReplicaClient;
-use crate::cluster::{formation, joining, refill, server};
+use crate::cluster::{formation, joining, peers, refill, server};
 use crate::config::node::ListenerConfig;
 use crate::controller::controller::Controller;
 use crate::controller::liveness::Timing;
@@ -82,6 +82,8 @@ impl StartedParts {
         let local_groups = LocalGroups::default();
         let local_transactions = LocalTransactions::default();
         let parts = AdminParts {
+            admin_address_of: admin_address_lookup(&node.quorum),
+            audit_file: audit.as_ref().map(|audit| audit.path().to_path_buf()),
             groups: local_groups.clone(),
             transactions: local_transactions.clone(),
             quorum: node.quorum.clone(),
@@ -358,6 +360,14 @@ impl StartedParts {
         }
         tracing::info!(logs = partitions.count(), took = ?clock::now().duration_since(began), "the logs are open");
     }
+}
+
+fn admin_address_lookup(quorum: &Quorum) -> AdminAddressLookup {
+    let connector = quorum.connector().clone();
+    Arc::new(move |cluster_address: String| {
+        let connector = connector.clone();
+        Box::pin(async move { Ok(peers::describe(&connector, &cluster_address, String::new()).await?.admin_address) })
+    })
 }
 
 fn port_error(listener: &ListenerConfig, source: io::Error) -> BrokerError {

@@ -3,6 +3,7 @@
 use crate::telemetry::escape::escaped;
 use crate::telemetry::former_names::with_present_names;
 use crate::telemetry::log_levels::{self, LogLevels};
+use crate::telemetry::recent_log::RememberedStderr;
 use std::io::IsTerminal;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
@@ -25,7 +26,7 @@ pub fn start() {
     let log = tracing_subscriber::fmt()
         .fmt_fields(EscapedFields)
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| RememberedStderr)
         .with_ansi(std::io::stderr().is_terminal())
         // Without this, a line that cannot be written, because the disk is full or the pipe closed, is reported by
         // `eprintln!`. That panics for the same reason and ends the node.

@@ -25,7 +25,7 @@ pub mod joining;
 mod log_ends;
 mod membership;
 pub mod node;
-mod peers;
+pub mod peers;
 pub mod proto;
 pub mod refill;
 pub mod server;

@@ -107,6 +107,7 @@ impl cluster_server::Cluster for ClusterService {
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<DescribeAnswer>, Status> {
         self.node.cluster.check_if_given(&request.get_ref().cluster_id)?;
         Ok(Response::new(DescribeAnswer {
+            admin_address: self.controller.config.admin_listener.advertised.clone(),
             cluster_id: self.node.cluster.text(),
             node_id: self.node.me.node.0,
             directory_id: self.node.me.directory.to_string(),

@@ -42,7 +42,7 @@ struct CountedLoads {
 /// retry.
 pub struct Controller {
     pub(super) quorum: Quorum,
-    pub(super) config: Arc<NodeConfig>,
+    pub config: Arc<NodeConfig>,
     replicas: Arc<dyn ReplicaStates>,
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,

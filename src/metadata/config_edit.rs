@@ -78,7 +78,11 @@ pub fn definitions(target: &ConfigResource) -> &'static [Definition] {
     }
 }
 
-fn insert_once(set: &mut BTreeMap<String, Option<String>>, name: &str, value: Option<String>) -> Result<(), IntentError> {
+fn insert_once(
+    set: &mut BTreeMap<String, Option<String>>,
+    name: &str,
+    value: Option<String>,
+) -> Result<(), IntentError> {
     match set.insert(name.to_string(), value) {
         None => Ok(()),
         Some(_) => Err(IntentError::InvalidRequest(format!("the request changes {name} more than once"))),

@@ -31,6 +31,16 @@ pub fn usage() -> io::Result<Usage> {
     })
 }
 
+/// Returns the limit on open files and sockets that is in force; `None` if there is none.
+pub fn open_files_limit() -> Option<u64> {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current
+}
+
+/// Counts the open files and sockets of this process.
+pub fn count_open_files() -> io::Result<u64> {
+    Ok(std::fs::read_dir("/dev/fd")?.count() as u64)
+}
+
 /// `VmRSS:     1234 kB`
 fn resident_bytes(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

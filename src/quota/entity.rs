@@ -4,9 +4,9 @@ use super::kind::QuotaKind;
 use crate::metadata::access::quota::{EntityName, QuotaEntity};
 use std::net::IpAddr;
 
-const USER: &str = "user";
-const CLIENT_ID: &str = "client-id";
-const IP: &str = "ip";
+pub const USER: &str = "user";
+pub const CLIENT_ID: &str = "client-id";
+pub const IP: &str = "ip";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidQuota {

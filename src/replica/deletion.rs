@@ -23,7 +23,11 @@ use tokio::sync::broadcast::error::RecvError;
 pub enum Deletion {
     Failed(DeletionError),
     /// The leader's log starts at `required` or later, but some live replica still has records below it.
-    Waiting { partition: Arc<Partition>, required: Offset, low_watermark: Offset },
+    Waiting {
+        partition: Arc<Partition>,
+        required: Offset,
+        low_watermark: Offset,
+    },
     /// No live replica has a record below this offset.
     Deleted(Offset),
 }

@@ -7,3 +7,4 @@ pub mod limits;
 pub mod log_levels;
 pub mod metrics;
 pub mod metrics_page;
+pub mod recent_log;

@@ -1,8 +1,10 @@
 //! The table of methods: the role that each needs, and the fields of its request that the audit log shows.
 
+use super::callers::Credential;
 use super::role::Role::{self, Admin, Operator, Viewer};
 use crate::admin::access::{acl_message, sentence};
 use crate::admin::proto::*;
+use crate::config::broker::may_be_secret;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -16,6 +18,8 @@ const OPEN_PATHS: [&str; 6] = [
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
 ];
+/// Reads that need the role admin, and that a node forwards after it has checked the first caller.
+const FORWARDED_FOR_ADMINS: [&str; 2] = ["Audit/List", "Doctor/ListBundleFiles"];
 /// The most items of a list that an audit line shows.
 const ITEMS_MAX: usize = 100;
 
@@ -35,6 +39,19 @@ pub enum Effect {
     Routine,
     Read,
     Change,
+}
+
+impl Method {
+    /// Returns the rule for a caller with this credential. A node has only the role operator.
+    pub(super) fn for_credential(self, path: &str, credential: Credential) -> Method {
+        let is_forwarded = credential == Credential::Node && FORWARDED_FOR_ADMINS.contains(&short_name(path));
+        if is_forwarded { Method { role: Operator, ..self } } else { self }
+    }
+}
+
+/// Tells whether the method of an audit line changes nothing.
+pub fn is_read(short_name: &str) -> bool {
+    listed(short_name).is_some_and(|method| method.effect != Effect::Change)
 }
 
 /// Returns the rule for a path; `None` if the path is open to all. An unknown path needs the role admin.
@@ -72,12 +89,19 @@ fn listed(path: &str) -> Option<Method> {
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),
         "Topics/Describe" => read(Viewer, fields!(DescribeTopicRequest: name)),
+        "Doctor/FindProblems" | "Doctor/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        // The service asks for a higher role where the configs are those of brokers.
+        "Configs/List" => read(Viewer, fields!(ListConfigsRequest: topic, broker)),
+        "Configs/Alter" => change(Operator, Some(configs)),
         "Groups/Describe" => read(Viewer, fields!(DescribeGroupRequest: name)),
         "Transactions/Describe" => read(Viewer, fields!(DescribeTransactionRequest: transactional_id)),
 
         "Users/List" | "Acls/List" => read(Operator, None),
         "Topics/Create" => change(Operator, fields!(CreateTopicRequest: name, partitions, validate_only)),
         "Topics/Delete" => change(Operator, fields!(DeleteTopicRequest: name)),
+        "Topics/Purge" => change(Operator, fields!(PurgeTopicRequest: name, partitions, before_offset)),
+        "Quotas/List" => read(Operator, None),
+        "Quotas/Alter" => change(Operator, Some(quotas)),
         "Topics/CreatePartitions" => change(Operator, fields!(CreatePartitionsRequest: topic, count, validate_only)),
         "Topics/ElectLeaders" => change(Operator, fields!(ElectLeadersRequest: topic, unclean)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
@@ -95,6 +119,9 @@ fn listed(path: &str) -> Option<Method> {
         "Users/Create" => change(Admin, fields!(CreateUserRequest: name, replace)),
         "Users/Delete" => change(Admin, fields!(DeleteUserRequest: name)),
         "Acls/Add" | "Acls/Remove" => change(Admin, Some(acls)),
+        // These show what other callers and clients have done.
+        "Audit/List" => read(Admin, None),
+        "Doctor/ListBundleFiles" => read(Admin, fields!(ListBundleFilesRequest: node)),
         _ => return None,
     })
 }
@@ -110,6 +137,28 @@ fn offset_reset(bytes: &[u8]) -> Option<Value> {
     let topics = Value::from_iter(topics.into_iter().take(ITEMS_MAX).map(|selection| selection.topic));
     let to = to.map(|to| format!("{to:?}"));
     Some(json!({ "name": name, "topics": topics, "all_topics": all_topics, "to": to, "execute": execute }))
+}
+
+fn configs(bytes: &[u8]) -> Option<Value> {
+    let AlterConfigsRequest { topic, broker, set, mut unset, validate_only } = Message::decode(bytes).ok()?;
+    let shown = |(name, value): (String, String)| {
+        let is_topic_config =
+            topic.is_some() && crate::config::topic::definitions().iter().any(|known| known.name == name);
+        format!("{name}={}", if !is_topic_config && may_be_secret(&name) { "…" } else { &value })
+    };
+    let mut set: Vec<String> = set.into_iter().take(ITEMS_MAX).map(shown).collect();
+    set.sort();
+    unset.truncate(ITEMS_MAX);
+    Some(json!({ "topic": topic, "broker": broker, "set": set, "unset": unset, "validate_only": validate_only }))
+}
+
+fn quotas(bytes: &[u8]) -> Option<Value> {
+    let AlterQuotasRequest { entity, set, mut remove } = Message::decode(bytes).ok()?;
+    let QuotaEntity { user, client_id, ip } = entity.unwrap_or_default();
+    let mut set: Vec<String> = set.iter().take(ITEMS_MAX).map(|(name, value)| format!("{name}={value}")).collect();
+    set.sort();
+    remove.truncate(ITEMS_MAX);
+    Some(json!({ "user": user, "client_id": client_id, "ip": ip, "set": set, "remove": remove }))
 }
 
 fn acls(bytes: &[u8]) -> Option<Value> {

@@ -10,7 +10,7 @@
 mod body;
 mod callers;
 pub(super) mod connections;
-mod methods;
+pub(super) mod methods;
 pub mod protection;
 pub mod refused_items;
 pub mod role;

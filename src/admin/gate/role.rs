@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use tonic::{Request, Status};
 
 /// Each role includes the rights of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,6 +10,24 @@ pub enum Role {
     Viewer,
     Operator,
     Admin,
+}
+
+/// The caller's role, as an extension of its request. It serves methods whose role depends on the request.
+#[derive(Clone, Copy)]
+pub struct CallerRole(pub Option<Role>);
+
+impl CallerRole {
+    pub fn of<T>(request: &Request<T>) -> CallerRole {
+        request.extensions().get().copied().unwrap_or(CallerRole(None))
+    }
+
+    /// Refuses the caller unless it has at least this role. `action` names what it tries.
+    pub fn require(self, needed: Role, action: &str) -> Result<(), Status> {
+        match self.0 >= Some(needed) {
+            true => Ok(()),
+            false => Err(Status::permission_denied(format!("{action} needs the role {needed}"))),
+        }
+    }
 }
 
 impl Role {

@@ -6,7 +6,7 @@ use super::connections::ConnectionInfo;
 use super::methods::{self, Effect, Method};
 use super::protection::Protection;
 use super::refused_items::RefusedItems;
-use super::role::Role;
+use super::role::{CallerRole, Role};
 use crate::admin::router::{self, AdminRouter};
 use crate::security::audit::entry::{Class, Entry};
 use serde_json::json;
@@ -44,6 +44,7 @@ impl Gate {
             connection.confirm();
         }
         let Some(method) = methods::of(request.uri().path()) else { return self.router.call(request).await };
+        let method = method.for_credential(request.uri().path(), caller.credential);
         let mut verdict = caller.require(method.role);
 
         let mut call = audit.zip(class(&caller, method, verdict.is_ok())).map(|(audit, class)| {
@@ -68,6 +69,7 @@ impl Gate {
             Ok(()) => {
                 let recheck = move || callers.identify(&connection.peer, authorization.as_ref()).require(method.role);
                 request.extensions_mut().insert(Recheck(Arc::new(recheck)));
+                request.extensions_mut().insert(CallerRole(caller.role));
                 let response = self.router.call(request).await?;
                 let status = status_of(&response);
                 (response, status)

@@ -11,6 +11,8 @@ const BTRFS: u32 = 0x9123_683E;
 const TMPFS: u32 = 0x0102_1994;
 const RAMFS: u32 = 0x8584_58F6;
 const OVERLAY: u32 = 0x794C_7630;
+const FUSE: u32 = 0x6573_5546;
+const NFS: u32 = 0x6969;
 
 /// Whether syncfs is as good as a sync of each file on the file system of `path`.
 pub fn honours_syncfs(path: &Path) -> bool {
@@ -21,6 +23,22 @@ pub fn honours_syncfs(path: &Path) -> bool {
 fn is_syncfs_reliable(file_system: u32, kernel_release: &str) -> bool {
     let mut numbers = kernel_release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
     [EXT4, XFS, BTRFS, TMPFS].contains(&file_system) && numbers.next().zip(numbers.next()) >= Some((5, 17))
+}
+
+/// Names the file system of `path`, if it is one whose behaviour is known.
+pub fn kind(path: &Path) -> Option<&'static str> {
+    let names = [
+        (EXT4, "ext4"),
+        (XFS, "XFS"),
+        (BTRFS, "btrfs"),
+        (TMPFS, "tmpfs"),
+        (RAMFS, "ramfs"),
+        (OVERLAY, "overlay"),
+        (FUSE, "FUSE"),
+        (NFS, "NFS"),
+    ];
+    let found = type_of(path)?;
+    names.into_iter().find(|(number, _)| *number == found).map(|(_, name)| name)
 }
 
 /// Names the file system of `path` if no sync makes anything durable there.
@@ -55,8 +73,6 @@ mod tests {
 
     #[test]
     fn syncfs_is_trusted_only_on_known_file_systems_and_kernels() {
-        const FUSE: u32 = 0x6573_5546;
-        const NFS: u32 = 0x6969;
         assert!(is_syncfs_reliable(EXT4, "5.17.0") && is_syncfs_reliable(XFS, "6.1.0-18-amd64"));
         assert!(["5.16.20", "5.8-rc1", "4.19.0", "unknown"].iter().all(|kernel| !is_syncfs_reliable(EXT4, kernel)));
         assert!([FUSE, NFS, OVERLAY].iter().all(|other| !is_syncfs_reliable(*other, "6.12.0")));

@@ -2,9 +2,15 @@
 
 use crate::platform::disk::{self, PathKind, private};
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const OLDER_FILES: u32 = 7;
+
+/// Returns the paths of all files that the log at `path` may have, the newest first.
+pub fn newest_first(path: &Path) -> impl Iterator<Item = PathBuf> {
+    std::iter::once(path.to_path_buf())
+        .chain((1..=OLDER_FILES).map(|number| path.with_added_extension(number.to_string())))
+}
 
 pub struct AuditFiles {
     pub path: PathBuf,

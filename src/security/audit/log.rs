@@ -8,6 +8,7 @@ use crate::config::admin::{AUDIT_FILE, AUDIT_FILE_BYTES};
 use crate::config::node::NodeConfig;
 use crate::platform::{clock, disk};
 use parking_lot::Mutex;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
@@ -19,6 +20,7 @@ const BUDGET_PERIOD: Duration = Duration::from_secs(10);
 pub struct AuditLog {
     queue: Arc<Mutex<Queue>>,
     wake: SyncSender<()>,
+    path: Arc<Path>,
 }
 
 impl AuditLog {
@@ -37,11 +39,16 @@ impl AuditLog {
             return Err(format!("{AUDIT_FILE}: cannot write {}: {error}", files.path.display()));
         }
         let (wake, woken) = sync_channel(1);
-        let log = AuditLog { queue: Arc::default(), wake };
+        let log = AuditLog { queue: Arc::default(), wake, path: files.path.as_path().into() };
         let queue = log.queue.clone();
         let thread = std::thread::Builder::new().name("audit".into()).spawn(move || write(&files, &queue, &woken));
         thread.map_err(|error| format!("cannot start the thread of the audit log: {error}"))?;
         Ok(Some(log))
+    }
+
+    /// Returns the path of the newest file.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     pub fn begin(self, entry: Entry) -> AuditedCall {
@@ -107,7 +114,7 @@ mod tests {
 
     #[test]
     fn an_abandoned_call_leaves_one_short_line() {
-        let log = AuditLog { queue: Arc::default(), wake: sync_channel(1).0 };
+        let log = AuditLog { queue: Arc::default(), wake: sync_channel(1).0, path: Path::new("audit.log").into() };
         let mut call =
             log.clone().begin(Entry::new(Class::Change, "a\nb", ([127, 0, 0, 1], 1).into(), "Topics/Delete"));
         call.entry.set_object(Some(json!({ "name": "€".repeat(10_000) })));

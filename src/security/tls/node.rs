@@ -183,7 +183,8 @@ impl NodeTls {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &Arc<WatchedCredentials>> {
+    /// Returns the credentials of all ports that have TLS.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<WatchedCredentials>> {
         self.listeners.iter().chain(&self.admin).chain(&self.nodes)
     }
 

@@ -49,6 +49,11 @@ impl WatchedCredentials {
         self.current.load_full()
     }
 
+    /// Tells whether the files hold something that was refused, so that the old content is still in use.
+    pub fn is_reload_failing(&self) -> bool {
+        self.history.lock().is_failure_reported
+    }
+
     /// Reads the files, which blocks. A change counts only when two reads in a row agree, because the files are
     /// replaced one by one. Refused files are tried again, because a certificate may become valid later.
     pub fn reload(&self) -> Reload {

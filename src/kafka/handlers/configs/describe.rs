@@ -60,7 +60,11 @@ fn answer(
     DescribeConfigsResponse::default().with_results(results.collect())
 }
 
-fn shown(image: &Image, node: &NodeConfig, resource: &DescribeConfigsResource) -> Result<Vec<DescribedConfig>, ErrorReply> {
+fn shown(
+    image: &Image,
+    node: &NodeConfig,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<DescribedConfig>, ErrorReply> {
     let name = resource.resource_name.as_str();
     let target = match resource.resource_type {
         TOPIC if !is_valid_topic(name) => {
@@ -74,7 +78,10 @@ fn shown(image: &Image, node: &NodeConfig, resource: &DescribeConfigsResource) -
         }
         GROUP => ConfigResource::Group(name.to_string()),
         other => {
-            return Err(ErrorReply::new(Code::InvalidRequest, format!("configs of resource type {other} are not served")));
+            return Err(ErrorReply::new(
+                Code::InvalidRequest,
+                format!("configs of resource type {other} are not served"),
+            ));
         }
     };
     config_view::of_resource(image, node, &target)

@@ -5,7 +5,12 @@ use crate::kafka::names::text;
 use crate::metadata::config_view::DescribedConfig;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 
-pub fn config_row(config: DescribedConfig, version: i16, with_synonyms: bool, with_docs: bool) -> DescribeConfigsResourceResult {
+pub fn config_row(
+    config: DescribedConfig,
+    version: i16,
+    with_synonyms: bool,
+    with_docs: bool,
+) -> DescribeConfigsResourceResult {
     let mut row = DescribeConfigsResourceResult::default()
         .with_name(text(config.name))
         .with_value(config.value().map(text))

@@ -1,0 +1,117 @@
+//! The `Configs` service. It describes and checks configs with the same functions as Kafka's requests.
+
+use super::gate::role::{CallerRole, Role};
+use super::nodes::{self, Nodes};
+use super::parts::AdminParts;
+use super::proto::configs_client::ConfigsClient;
+use super::proto::configs_server::Configs;
+use super::proto::{AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse};
+use super::{errors, intents};
+use crate::config::definition::Kind;
+use crate::config::dynamic::PER_BROKER;
+use crate::config::node::NodeConfig;
+use crate::ids::BrokerId;
+use crate::metadata::command::ConfigResource;
+use crate::metadata::config_edit::{self, ConfigEdit, Operation};
+use crate::metadata::config_view::{self, DescribedConfig, Source};
+use crate::metadata::image::Image;
+use crate::metadata::intent::{ControllerChannel, Intent};
+use crate::metadata::quorum::Quorum;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+
+const FORWARD_WAIT: Duration = Duration::from_secs(3);
+
+pub struct ConfigsService {
+    config: Arc<NodeConfig>,
+    quorum: Quorum,
+    controller: Arc<dyn ControllerChannel>,
+    nodes: Nodes,
+}
+
+impl ConfigsService {
+    pub fn new(parts: &AdminParts, nodes: Nodes) -> ConfigsService {
+        let (config, quorum, controller) = (parts.config.clone(), parts.quorum.clone(), parts.controller.clone());
+        ConfigsService { config, quorum, controller, nodes }
+    }
+}
+
+#[tonic::async_trait]
+impl Configs for ConfigsService {
+    async fn list(&self, request: Request<ListConfigsRequest>) -> Result<Response<ListConfigsResponse>, Status> {
+        let (role, request) = (CallerRole::of(&request), request.into_inner());
+        if request.topic.is_none() {
+            role.require(Role::Operator, "listing the configs of brokers")?;
+        }
+        let image = self.quorum.image();
+        let resource = resource(&image, request.topic.clone(), request.broker)?;
+        if let Some(described) = config_view::of_resource(&image, &self.config, &resource) {
+            return Ok(Response::new(ListConfigsResponse { configs: entries(&described) }));
+        }
+        // Only the broker itself knows its file.
+        let Some(broker) = request.broker.map(BrokerId).filter(|_| !request.forwarded) else {
+            return Err(self.nodes.misdirected());
+        };
+        let request = ListConfigsRequest { forwarded: true, ..request };
+        let call = |channel| async move { ConfigsClient::new(channel).list(request).await };
+        let response = self.nodes.call(broker, FORWARD_WAIT, call).await;
+        response.map(Response::new).map_err(|status| nodes::failure_of(broker, &status))
+    }
+
+    async fn alter(&self, request: Request<AlterConfigsRequest>) -> Result<Response<AlterConfigsResponse>, Status> {
+        let role = CallerRole::of(&request);
+        let AlterConfigsRequest { topic, broker, set, unset, validate_only } = request.into_inner();
+        let sets = set.iter().map(|(name, value)| ConfigEdit { name, operation: Operation::Set, value: Some(value) });
+        let unsets = unset.iter().map(|name| ConfigEdit { name, operation: Operation::Delete, value: None });
+        let edits: Vec<ConfigEdit<'_>> = sets.chain(unsets).collect();
+        // These decide which clients are trusted.
+        if let Some(edit) = edits.iter().find(|edit| PER_BROKER.contains(&edit.name)) {
+            role.require(Role::Admin, &format!("changing {}", edit.name))?;
+        }
+        let image = self.quorum.image();
+        let resource = resource(&image, topic, broker)?;
+        let change = config_edit::change(&image, &self.config.kafka, self.config.node_id, resource, &edits)
+            .map_err(|error| errors::of_intent(&error))?;
+        intents::submit_one(&*self.controller, Intent::SetConfigs { changes: vec![change], validate_only }).await?;
+        Ok(Response::new(AlterConfigsResponse {}))
+    }
+}
+
+fn resource(image: &Image, topic: Option<String>, broker: Option<i32>) -> Result<ConfigResource, Status> {
+    match (topic, broker.map(BrokerId)) {
+        (Some(_), Some(_)) => Err(Status::invalid_argument("name a topic or a broker, not both")),
+        (Some(topic), None) if image.topic_by_name(&topic).is_none() => Err(errors::no_topic(&topic)),
+        (Some(topic), None) => Ok(ConfigResource::Topic(topic)),
+        (None, Some(broker)) if image.brokers.contains_key(&broker) => Ok(ConfigResource::Broker(broker)),
+        (None, Some(broker)) => Err(Status::not_found(format!("broker {broker} is not registered"))),
+        (None, None) => Ok(ConfigResource::BrokerDefault),
+    }
+}
+
+/// Returns the configs sorted by name, without the values of secrets.
+pub fn entries(configs: &[DescribedConfig]) -> Vec<ConfigEntry> {
+    let entry = |config: &DescribedConfig| ConfigEntry {
+        name: config.name.into(),
+        value: config.value().map(String::from),
+        // The config's own source hides that Highwater's configs are inherited, for the sake of Kafka's tools.
+        source: source_name(config.synonyms.first().map_or(config.source, |(_, _, source)| *source)).into(),
+        read_only: config.read_only,
+        sensitive: config.kind == Kind::Secret,
+        doc: config.doc.into(),
+    };
+    let mut entries: Vec<ConfigEntry> = configs.iter().map(entry).collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries
+}
+
+fn source_name(source: Source) -> &'static str {
+    match source {
+        Source::Topic => "topic",
+        Source::Broker | Source::BrokerLogger => "broker",
+        Source::AllBrokers => "cluster",
+        Source::Static => "file",
+        Source::Default => "default",
+        Source::Group => "group",
+    }
+}

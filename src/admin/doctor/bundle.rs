@@ -1,0 +1,54 @@
+//! The configs of this node as text for a bundle, which people send to strangers.
+
+use crate::admin::configs::entries;
+use crate::config::node::NodeConfig;
+use crate::metadata::command::ConfigResource;
+use crate::metadata::config_view;
+use crate::metadata::image::Image;
+use crate::telemetry::escape::escaped;
+use std::borrow::Cow;
+
+/// Keeps the response of a node below the limit of a message.
+const OVERRIDES_BYTES_MAX: usize = 4 << 20;
+
+/// Returns the broker's configs with their sources, and then those that are set on topics and groups.
+pub fn configs(image: &Image, node: &NodeConfig) -> String {
+    let mut text = format!("[broker {}]\n", node.node_id);
+    let described = config_view::of_resource(image, node, &ConfigResource::Broker(node.node_id)).unwrap_or_default();
+    for entry in entries(&described) {
+        let value = if entry.sensitive { "(hidden)" } else { entry.value.as_deref().unwrap_or_default() };
+        text += &format!("{}={}  # {}\n", entry.name, escaped(&without_login(value)), entry.source);
+    }
+    for (resource, values) in &image.configs.overrides {
+        let (kind, name) = match resource {
+            ConfigResource::Topic(name) => ("topic", name),
+            ConfigResource::Group(name) => ("group", name),
+            ConfigResource::Broker(_) | ConfigResource::BrokerDefault => continue,
+        };
+        if text.len() > OVERRIDES_BYTES_MAX {
+            return text + "\n# Further topics and groups are left out.\n";
+        }
+        text += &format!("\n[{kind} {}]\n", escaped(name));
+        text.extend(values.iter().map(|(name, value)| format!("{name}={}\n", escaped(value))));
+    }
+    text
+}
+
+/// Hides the user and password in a URL.
+fn without_login(value: &str) -> Cow<'_, str> {
+    match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
+        Some((scheme, place)) => format!("{scheme}://(hidden)@{place}").into(),
+        None => value.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_loses_its_password_and_nothing_else() {
+        assert_eq!(without_login("https://me:p@ss@issuer/keys"), "https://(hidden)@issuer/keys");
+        assert_eq!(["1@a:9093", "A://a:9092"].map(without_login), ["1@a:9093", "A://a:9092"]);
+    }
+}

@@ -1,0 +1,78 @@
+//! Checks that replicas, bytes and leaders are spread evenly over the brokers.
+
+use crate::admin::doctor::facts::Facts;
+use crate::admin::doctor::finding::size;
+use crate::admin::proto::Finding;
+use crate::admin::proto::Severity::{Note, Warning};
+use crate::ids::BrokerId;
+use std::collections::BTreeMap;
+
+/// A broker may differ from the mean by this much, as in `highwater balance plan`.
+const TOLERANCE_PERCENT: u128 = 10;
+/// From here on, uneven replicas are a warning.
+const WARNING_PERCENT: u128 = 50;
+/// Smaller differences between two brokers are not worth a move, or cannot be evened out.
+const COUNT_GAP_MIN: u64 = 2;
+const BYTES_GAP_MIN: u64 = 1 << 30;
+const WARNING_GAP_MIN: u64 = 10;
+
+/// The brokers with the least and the most of something.
+struct Spread {
+    least: (u64, BrokerId),
+    most: (u64, BrokerId),
+    /// The largest difference from the mean.
+    percent: u128,
+}
+
+pub fn balance(facts: &Facts) -> Vec<Finding> {
+    let image = &facts.image;
+    let (mut replicas, mut leaders) = (BTreeMap::<BrokerId, u64>::new(), BTreeMap::<BrokerId, u64>::new());
+    for partition in image.topics.values().flat_map(|topic| topic.partitions.iter()) {
+        // Failures and moves skew the numbers for a while, and the balancer waits for their end too.
+        if partition.leader.is_none() || partition.is_under_replicated() || partition.reassignment.is_some() {
+            return Vec::new();
+        }
+        partition.replicas.iter().for_each(|broker| *replicas.entry(*broker).or_default() += 1);
+        partition.leader.iter().for_each(|broker| *leaders.entry(*broker).or_default() += 1);
+    }
+    let bytes: BTreeMap<BrokerId, u64> =
+        facts.of_nodes().map(|node| (BrokerId(node.node), node.replica_bytes)).collect();
+    // Replicas are spread over racks first, so the brokers of a small rack rightly hold more than others.
+    let mut racks: BTreeMap<Option<&str>, Vec<BrokerId>> = BTreeMap::new();
+    for (id, broker) in image.brokers.iter().filter(|(_, broker)| broker.takes_replicas()) {
+        racks.entry(broker.registration.rack.as_deref()).or_default().push(*id);
+    }
+    let worst = |load: &dyn Fn(&BrokerId) -> Option<u64>, gap_min| {
+        let spreads =
+            racks.values().filter_map(|rack| spread(rack.iter().filter_map(|id| Some((load(id)?, *id))).collect()));
+        let uneven =
+            spreads.filter(|spread| spread.percent > TOLERANCE_PERCENT && spread.most.0 - spread.least.0 >= gap_min);
+        uneven.max_by_key(|spread| spread.percent)
+    };
+    let uneven = [
+        ("Replicas", worst(&|id| Some(replicas.get(id).copied().unwrap_or(0)), COUNT_GAP_MIN)),
+        ("Bytes", worst(&|id| bytes.get(id).copied(), BYTES_GAP_MIN)),
+        ("Leaders", worst(&|id| Some(leaders.get(id).copied().unwrap_or(0)), COUNT_GAP_MIN)),
+    ];
+    let findings = uneven.into_iter().filter_map(|(what, spread)| {
+        let Spread { least, most, percent } = spread?;
+        let is_severe = what == "Replicas" && percent >= WARNING_PERCENT && most.0 - least.0 >= WARNING_GAP_MIN;
+        let [few, many] = [least.0, most.0].map(|load| if what == "Bytes" { size(load) } else { load.to_string() });
+        let problem =
+            format!("{what} are spread unevenly: broker {} has {many}, and broker {} has {few}.", most.1, least.1);
+        Some(
+            Finding::new(if is_severe { Warning } else { Note }, problem)
+                .because("The busiest broker limits the whole cluster.")
+                .mend("Look at the plan. `highwater balance apply` carries it out.")
+                .run("highwater balance plan"),
+        )
+    });
+    findings.collect()
+}
+
+fn spread(loads: Vec<(u64, BrokerId)>) -> Option<Spread> {
+    let (least, most) = (*loads.iter().min()?, *loads.iter().max()?);
+    let (total, count) = (loads.iter().map(|(load, _)| u128::from(*load)).sum::<u128>(), loads.len() as u128);
+    let off = (u128::from(most.0) * count - total).max(total - u128::from(least.0) * count);
+    Some(Spread { least, most, percent: (off * 100).checked_div(total)? })
+}

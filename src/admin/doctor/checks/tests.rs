@@ -1,0 +1,234 @@
+//! Breaks one thing at a time in the facts of a healthy cluster, and looks at the findings.
+
+use super::examine;
+use crate::admin::doctor::facts::{Examined, Facts, NodeState};
+use crate::admin::proto::Severity::{Critical, Note, Warning};
+use crate::admin::proto::{
+    CertificateFacts, DirectoryFacts, HangingTransaction, LogFolderState, NodeFacts, Severity, StallKind, StalledGroup,
+};
+use crate::ids::*;
+use crate::metadata::command::{BrokerRegistration, Endpoint};
+use crate::metadata::image::Image;
+use crate::metadata::image::brokers::Broker;
+use crate::metadata::image::topics::{Partition, Topic};
+use crate::metadata::quorum::status::{QuorumMember, QuorumStatus};
+use crate::metadata::raft::types::RaftNodeId;
+use crate::metadata::voters::report::QuorumReport;
+use std::sync::Arc;
+use std::time::Duration;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Returns three voters on three machines, with a topic of 30 partitions.
+fn healthy() -> Facts {
+    let mut facts = Facts { me: 1, ..Facts::default() };
+    (1..=3).for_each(|id| add_broker(&mut facts, id));
+    let partition = |number: i32| {
+        let replicas: Vec<BrokerId> = (0..3).map(|place| BrokerId((number + place) % 3 + 1)).collect();
+        Partition {
+            leader: Some(replicas[0]),
+            isr: replicas.clone(),
+            replicas,
+            elr: Vec::new(),
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            unclean_epoch: None,
+            reassignment: None,
+        }
+    };
+    let topic = Topic { id: TopicId::default(), name: "orders".into(), partitions: (0..30).map(partition).collect() };
+    image(&mut facts).topics.insert(topic.id, Arc::new(topic));
+    let voter = |id: u64| QuorumMember {
+        node: RaftNodeId::from(id),
+        address: format!("host-{id}:9093"),
+        voter: true,
+        heard: Some(Duration::ZERO),
+        ..QuorumMember::default()
+    };
+    facts.members = (1..=3).map(voter).collect();
+    let status = QuorumStatus { members: facts.members.clone(), ..QuorumStatus::default() };
+    facts.report = Some(QuorumReport::of(RaftNodeId::from(1), &status, 0));
+    facts
+}
+
+fn add_broker(facts: &mut Facts, id: i32) {
+    let endpoint = Endpoint { listener: "plain".into(), host: format!("host-{id}"), port: 9092 };
+    let registration = BrokerRegistration {
+        broker: BrokerId(id),
+        directory: DirectoryId::default(),
+        incarnation: IncarnationId::default(),
+        boot_id: String::new(),
+        clean_stop: true,
+        data_lost: false,
+        kafka_endpoints: vec![endpoint.clone()],
+        replica_endpoint: endpoint.clone(),
+        cluster_endpoint: endpoint.clone(),
+        admin_endpoint: endpoint,
+        rack: None,
+        version: "0.3.0".into(),
+    };
+    let broker = Broker { registration, epoch: BrokerEpoch(1), fenced: false, shutting_down: false, draining: false };
+    image(facts).brokers.insert(BrokerId(id), broker);
+    let directory = DirectoryFacts { holds_logs: true, total_bytes: 1_000, free_bytes: 500, ..Default::default() };
+    let node = NodeFacts {
+        node: id,
+        version: "0.3.0".into(),
+        machine_id: id.to_string(),
+        listeners: vec![Default::default()],
+        directories: vec![directory],
+        open_files_max: Some(100_000),
+        certificates: vec![CertificateFacts { expires_at_ms: 100 * DAY_MS, ..Default::default() }; 2],
+        ..NodeFacts::default()
+    };
+    facts.nodes.insert(BrokerId(id), NodeState::Examined(Box::new(Examined { facts: node, ..Examined::default() })));
+}
+
+fn image(facts: &mut Facts) -> &mut Image {
+    Arc::make_mut(&mut facts.image)
+}
+
+fn broker(facts: &mut Facts, id: i32) -> &mut Broker {
+    image(facts).brokers.get_mut(&BrokerId(id)).unwrap()
+}
+
+fn first_partition(facts: &mut Facts) -> &mut Partition {
+    &mut Arc::make_mut(image(facts).topics.get_mut(&TopicId::default()).unwrap()).partitions[0]
+}
+
+fn examined(facts: &mut Facts, id: i32) -> &mut Examined {
+    let Some(NodeState::Examined(examined)) = facts.nodes.get_mut(&BrokerId(id)) else { panic!("node {id} is silent") };
+    examined
+}
+
+fn node(facts: &mut Facts) -> &mut NodeFacts {
+    &mut examined(facts, 2).facts
+}
+
+/// Asserts the findings after `change`, each by its check, its severity and a part of its problem or command.
+#[track_caller]
+fn assert_finds(change: impl FnOnce(&mut Facts), expected: &[(&str, Severity, &str)]) {
+    let mut facts = healthy();
+    change(&mut facts);
+    let findings = examine(&facts).findings;
+    assert_eq!(findings.len(), expected.len(), "{findings:#?}");
+    for (found, (check, severity, text)) in findings.iter().zip(expected) {
+        assert_eq!((found.check.as_str(), found.severity()), (*check, *severity), "{found:#?}");
+        assert!(found.problem.contains(text) || found.command == *text, "{found:#?}");
+        assert!(!found.consequence.is_empty() && !found.remedy.is_empty(), "{found:#?}");
+    }
+}
+
+#[test]
+fn a_healthy_cluster_has_no_finding_and_the_manual_names_every_check() {
+    assert_finds(|_| {}, &[]);
+    for check in examine(&healthy()).checks {
+        assert!(include_str!("../../../../docs/doctor.md").contains(&format!("| `{check}` |")), "{check}");
+    }
+}
+
+#[test]
+fn dead_voters_are_a_warning_until_the_majority_is_gone() {
+    let one_dead = |facts: &mut Facts| {
+        broker(facts, 3).fenced = true;
+        facts.nodes.insert(BrokerId(3), NodeState::Fenced);
+        facts.report.as_mut().unwrap().members[2].last_fetch_ms = Some(-900);
+    };
+    assert_finds(one_dead, &[("quorum", Warning, "lacks voter 3"), ("nodes", Warning, "Broker 3 is fenced")]);
+    let two_dead = |facts: &mut Facts| {
+        one_dead(facts);
+        facts.nodes.insert(BrokerId(2), NodeState::Silent { reason: "refused".into() });
+        facts.report = None;
+    };
+    let nodes = [("nodes", Warning, "Node 2 could not be examined: refused"), ("nodes", Warning, "Broker 3")];
+    assert_finds(two_dead, &[("quorum", Critical, "without nodes 2 and 3"), nodes[0], nodes[1]]);
+    assert_finds(|facts| facts.stale_ms = Some(5_000), &[("quorum", Critical, "although 3 of 3")]);
+    let older = |facts: &mut Facts| {
+        broker(facts, 3).registration.version = "0.2.0".into();
+        facts.nodes.insert(BrokerId(3), NodeState::Older);
+    };
+    assert_finds(older, &[("versions", Warning, "0.2.0 on node 3 and 0.3.0 on nodes 1 and 2")]);
+}
+
+#[test]
+fn addresses_that_cannot_work_are_found() {
+    let host = |facts: &mut Facts, id, host: &str| broker(facts, id).registration.kafka_endpoints[0].host = host.into();
+    assert_finds(|facts| host(facts, 2, "::1"), &[("addresses", Critical, "loopback address on broker 2")]);
+    assert_finds(|facts| host(facts, 2, "HOST-1"), &[("addresses", Critical, "same address on brokers 1 and 2")]);
+    let second = |facts: &mut Facts, id| {
+        let endpoint = Endpoint { listener: "probe".into(), host: "localhost".into(), port: 9099 };
+        broker(facts, id).registration.kafka_endpoints.push(endpoint);
+    };
+    assert_finds(|facts| (1..=3).for_each(|id| second(facts, id)), &[("addresses", Note, "loopback")]);
+    let lacking = [("addresses", Warning, "missing on brokers 2 and 3"), ("addresses", Note, "loopback")];
+    assert_finds(|facts| second(facts, 1), &lacking);
+}
+
+#[test]
+fn the_odd_clock_is_named_and_a_slow_response_is_no_skew() {
+    let others_ahead = |facts: &mut Facts| (2..=3).for_each(|id| examined(facts, id).clock_offset_ms = 5_000);
+    assert_finds(others_ahead, &[("clocks", Warning, "node 1 is 5 seconds behind")]);
+    let slow = |facts: &mut Facts| {
+        let slow = examined(facts, 2);
+        (slow.clock_offset_ms, slow.clock_error_ms) = (1_400, 1_400);
+    };
+    assert_finds(slow, &[]);
+}
+
+#[test]
+fn troubles_of_a_machine_are_found_once() {
+    assert_finds(|facts| node(facts).directories[0].free_bytes = 40, &[("disks", Warning, "on node 2")]);
+    let full = |facts: &mut Facts| node(facts).directories[0].set_state(LogFolderState::Full);
+    assert_finds(full, &[("disks", Critical, "highwater broker drain 2")]);
+    assert_finds(|facts| node(facts).directories[0].is_volatile = true, &[("file-systems", Warning, "of node 2")]);
+    assert_finds(|facts| node(facts).open_files_max = Some(1_024), &[("open-files", Warning, "1024 on node 2")]);
+    assert_finds(|facts| node(facts).open_files = Some(95_000), &[("open-files", Critical, "95000")]);
+    let expiring =
+        |facts: &mut Facts| node(facts).certificates.iter_mut().for_each(|one| one.expires_at_ms = 5 * DAY_MS);
+    assert_finds(expiring, &[("certificates", Warning, "expires in 5 days")]);
+    let laptop = |facts: &mut Facts| {
+        facts.members.iter_mut().for_each(|member| member.address = "127.0.0.1:9093".into());
+        node(facts).directories[0].is_volatile = true;
+        node(facts).open_files_max = Some(1_024);
+    };
+    assert_finds(laptop, &[("file-systems", Note, "of node 2"), ("open-files", Note, "1024")]);
+}
+
+#[test]
+fn replicas_are_judged_by_what_clients_can_still_do() {
+    let in_sync = |count| move |facts: &mut Facts| first_partition(facts).isr.truncate(count);
+    assert_finds(in_sync(2), &[("replicas", Warning, "on broker 3 are out of sync: orders-0")]);
+    assert_finds(in_sync(1), &[("replicas", Critical, "min.insync.replicas: orders-0")]);
+    assert_finds(|facts| first_partition(facts).leader = None, &[("replicas", Critical, "No leader: orders-0")]);
+}
+
+#[test]
+fn an_empty_broker_is_an_imbalance_unless_it_is_drained_or_alone_in_its_rack() {
+    let uneven = [("balance", Warning, "highwater balance plan"), ("balance", Note, "Leaders")];
+    assert_finds(|facts| add_broker(facts, 4), &uneven);
+    let fourth = |change: fn(&mut Broker)| {
+        move |facts: &mut Facts| {
+            add_broker(facts, 4);
+            change(broker(facts, 4));
+        }
+    };
+    assert_finds(fourth(|broker| broker.draining = true), &[("nodes", Note, "highwater broker undrain 4")]);
+    assert_finds(fourth(|broker| broker.registration.rack = Some("b".into())), &[]);
+    assert_finds(|facts| node(facts).replica_bytes = 2 << 30, &[("balance", Note, "broker 2 has 2.0 GiB")]);
+}
+
+#[test]
+fn commands_quote_the_names_of_clients_and_findings_are_bounded() {
+    let stuck = StalledGroup {
+        name: "-a;b".into(),
+        kind: StallKind::NotCommitting.into(),
+        for_ms: 400_000,
+        ..Default::default()
+    };
+    let command = "highwater group describe -- '-a;b'";
+    assert_finds(|facts| node(facts).stalled_groups = vec![stuck], &[("groups", Warning, command)]);
+    let hanging = HangingTransaction { topic: "orders".into(), partition: 1, start_offset: 7, ..Default::default() };
+    let mut expected =
+        vec![("transactions", Critical, "highwater txn abort --topic orders --partition 1 --start-offset 7"); 10];
+    expected.push(("transactions", Critical, "40 more findings"));
+    assert_finds(|facts| node(facts).hanging = vec![hanging; 50], &expected);
+}

@@ -1,0 +1,76 @@
+//! Everything that the checks know of a cluster.
+
+use crate::admin::proto::{NodeFacts, Severity};
+use crate::ids::BrokerId;
+use crate::metadata::image::Image;
+use crate::metadata::quorum::status::QuorumMember;
+use crate::metadata::voters::report::QuorumReport;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub struct Facts {
+    /// The node that examines, and its clock.
+    pub me: i32,
+    pub now_ms: i64,
+    pub image: Arc<Image>,
+    /// The age of the image, if this node has no quorum.
+    pub stale_ms: Option<u64>,
+    pub members: Vec<QuorumMember>,
+    /// `None` if no controller has responded.
+    pub report: Option<QuorumReport>,
+    pub nodes: BTreeMap<BrokerId, NodeState>,
+}
+
+pub enum NodeState {
+    Examined(Box<Examined>),
+    /// The broker is fenced, so it was not asked.
+    Fenced,
+    /// The node runs a release without the doctor.
+    Older,
+    Silent {
+        reason: String,
+    },
+}
+
+#[derive(Default)]
+pub struct Examined {
+    pub facts: NodeFacts,
+    /// How far the node's clock is ahead of the examining node's, and the most by which that may be wrong.
+    pub clock_offset_ms: i64,
+    pub clock_error_ms: i64,
+}
+
+impl Facts {
+    pub fn examined(&self) -> impl Iterator<Item = &Examined> {
+        self.nodes.values().filter_map(|state| match state {
+            NodeState::Examined(examined) => Some(&**examined),
+            _ => None,
+        })
+    }
+
+    pub fn of_nodes(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.examined().map(|examined| &examined.facts)
+    }
+
+    pub fn responds(&self, node: BrokerId) -> bool {
+        matches!(self.nodes.get(&node), Some(NodeState::Examined(_) | NodeState::Older))
+    }
+
+    /// Tells whether all nodes reach each other over loopback, as those of `highwater dev` do.
+    pub fn is_local(&self) -> bool {
+        self.members.iter().all(|member| is_loopback(&member.address))
+    }
+
+    /// Returns the severity of a problem that matters in production, and not in a cluster for trying things out.
+    pub fn warning_unless_local(&self) -> Severity {
+        if self.is_local() { Severity::Note } else { Severity::Warning }
+    }
+}
+
+/// Tells whether "host:port" leads back to the machine that dials it.
+pub fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+}

@@ -1,0 +1,86 @@
+//! Gathers the facts of the whole cluster. It asks all nodes and the controller at the same time.
+
+use super::facts::{Examined, Facts, NodeState};
+use super::local::LocalNode;
+use crate::admin::nodes::{BRIEF_WAIT, Nodes};
+use crate::admin::peers::MESSAGE_BYTES_MAX;
+use crate::admin::proto::DescribeNodeRequest;
+use crate::admin::proto::doctor_client::DoctorClient;
+use crate::ids::BrokerId;
+use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use crate::metadata::quorum::Quorum;
+use crate::metadata::voters::report::QuorumReport;
+use crate::platform::clock;
+use futures::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Code;
+
+const THOROUGH_WAIT: Duration = Duration::from_secs(3);
+
+pub struct Gatherer {
+    pub quorum: Quorum,
+    pub controller: Arc<dyn ControllerChannel>,
+    pub nodes: Nodes,
+    pub local: Arc<LocalNode>,
+}
+
+impl Gatherer {
+    pub async fn facts(&self, thorough: bool) -> Facts {
+        let wait = if thorough { THOROUGH_WAIT } else { BRIEF_WAIT };
+        let ids = self.nodes.all();
+        let states: Vec<_> = ids.iter().map(|node| self.state_of(*node, thorough, wait)).collect();
+        let (states, report) = tokio::join!(join_all(states), self.report(wait));
+        // Read last, because a failure that began just before the waits has shown by now.
+        Facts {
+            me: self.nodes.me.0,
+            now_ms: clock::wall_ms(),
+            image: self.quorum.image(),
+            stale_ms: self.quorum.stale_ms(),
+            members: self.quorum.status().members,
+            report,
+            nodes: ids.into_iter().zip(states).collect(),
+        }
+    }
+
+    async fn report(&self, wait: Duration) -> Option<QuorumReport> {
+        if self.quorum.stale_ms().is_some() {
+            return None;
+        }
+        match timeout(wait, self.controller.submit(Intent::DescribeQuorum, wait)).await {
+            Ok(Ok(IntentAnswer::Quorum(report))) => Some(report),
+            _ => None,
+        }
+    }
+
+    async fn state_of(&self, node: BrokerId, thorough: bool, wait: Duration) -> NodeState {
+        if node == self.nodes.me {
+            return match timeout(wait, self.local.clone().facts(thorough)).await {
+                Ok(Some(facts)) => NodeState::Examined(Box::new(Examined { facts, ..Examined::default() })),
+                _ => NodeState::Silent { reason: format!("its disks did not respond within {wait:?}") },
+            };
+        }
+        if self.nodes.is_fenced(node) {
+            return NodeState::Fenced;
+        }
+        let call = |channel| async move {
+            let mut client = DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            client.describe_node(DescribeNodeRequest { thorough }).await
+        };
+        let sent_ms = clock::wall_ms();
+        match self.nodes.call(node, wait, call).await {
+            Ok(facts) if facts.node != node.0 => {
+                NodeState::Silent { reason: format!("its admin address leads to node {}", facts.node) }
+            }
+            Ok(facts) => {
+                // The node read its clock at some moment of the call.
+                let clock_error_ms = (clock::wall_ms() - sent_ms).abs() / 2;
+                let clock_offset_ms = facts.now_ms.saturating_sub(sent_ms + clock_error_ms);
+                NodeState::Examined(Box::new(Examined { facts, clock_offset_ms, clock_error_ms }))
+            }
+            Err(status) if status.code() == Code::Unimplemented => NodeState::Older,
+            Err(status) => NodeState::Silent { reason: status.message().into() },
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The `Quotas` service. It checks entities and values with the same functions as Kafka's requests.
+
+use super::proto::quotas_server::Quotas;
+use super::proto::{
+    AlterQuotasRequest, AlterQuotasResponse, ListQuotasRequest, ListQuotasResponse, Quota, QuotaEntity,
+};
+use super::{errors, intents};
+use crate::metadata::access::change::AccessChange;
+use crate::metadata::access::quota::EntityName;
+use crate::metadata::intent::{ControllerChannel, Intent};
+use crate::metadata::quorum::Quorum;
+use crate::quota::entity::{self, CLIENT_ID, IP, InvalidQuota, USER};
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+pub struct QuotasService {
+    pub quorum: Quorum,
+    pub controller: Arc<dyn ControllerChannel>,
+}
+
+#[tonic::async_trait]
+impl Quotas for QuotasService {
+    async fn list(&self, _request: Request<ListQuotasRequest>) -> Result<Response<ListQuotasResponse>, Status> {
+        let name = |name: &Option<EntityName>| match name.as_ref()? {
+            EntityName::Default => Some(String::new()),
+            EntityName::Named(name) => Some(name.clone()),
+        };
+        let image = self.quorum.image();
+        let quotas = image.access.quotas.iter().map(|(entity, values)| Quota {
+            entity: Some(QuotaEntity {
+                user: name(&entity.user),
+                client_id: name(&entity.client_id),
+                ip: name(&entity.ip),
+            }),
+            values: values.clone().into_iter().collect(),
+        });
+        Ok(Response::new(ListQuotasResponse { quotas: quotas.collect() }))
+    }
+
+    async fn alter(&self, request: Request<AlterQuotasRequest>) -> Result<Response<AlterQuotasResponse>, Status> {
+        let change = change(request.into_inner()).map_err(errors::of_quota)?;
+        intents::submit_one(&*self.controller, Intent::ChangeAccess(vec![change])).await?;
+        Ok(Response::new(AlterQuotasResponse {}))
+    }
+}
+
+fn change(request: AlterQuotasRequest) -> Result<AccessChange, InvalidQuota> {
+    let QuotaEntity { user, client_id, ip } = request.entity.unwrap_or_default();
+    let parts = [(USER, &user), (CLIENT_ID, &client_id), (IP, &ip)].into_iter();
+    let parts = parts.filter_map(|(kind, name)| Some((kind, Some(name.as_deref()?).filter(|name| !name.is_empty()))));
+    let entity = entity::parse(&parts.collect::<Vec<_>>())?;
+    let set = request.set.into_iter().map(|(name, value)| (name, Some(value)));
+    let values: Vec<_> = set.chain(request.remove.into_iter().map(|name| (name, None))).collect();
+    entity::check_values(&entity, &values)?;
+    Ok(AccessChange::SetQuotas { entity, values })
+}
