@@ -11,6 +11,7 @@
 //! Raft, sessions and the cluster port live on a runtime of their own (`control`), the rest on the caller's.
 
 mod control;
+mod declared_topics;
 mod durability;
 mod error;
 mod folder;

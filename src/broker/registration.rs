@@ -75,6 +75,9 @@ mod tests {
             tls: Default::default(),
             admin_listener: listener(),
             controllers: Vec::new(),
+            bootstrap_controllers: Vec::new(),
+            topics: Default::default(),
+            initial_users: Default::default(),
             kafka: Default::default(),
         };
         let folder = DataFolder::open(data.path(), BrokerId(1)).unwrap();

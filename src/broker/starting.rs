@@ -3,7 +3,7 @@
 use super::error::BrokerError;
 use super::parts::{ClusterParts, StartedParts};
 use super::settings::{millis, replica_config, session_timeout};
-use super::{folder, registration};
+use super::{declared_topics, folder, registration};
 use crate::admin::gate::protection::Protection;
 use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalGroups, LocalTransactions, TransactionParts};
 use crate::admin::server::AdminPort;
@@ -161,7 +161,8 @@ impl StartedParts {
         self.health.starting("waiting for the controller to unfence this broker");
         self.wait_until_unfenced(&node.quorum).await;
         let stop = self.ports_stop.subscribe();
-        sasl::upkeep::start(&services.logins, node.quorum.clone(), channel, stop).await;
+        sasl::upkeep::start(&services.logins, node.quorum.clone(), channel.clone(), stop).await;
+        declared_topics::start(&self.config, &node.quorum, channel, &self.health, self.ports_stop.subscribe()).await;
         for listener in self.config.kafka_listeners.clone() {
             self.serve_kafka(&services, &listener, false).await?;
         }

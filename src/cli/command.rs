@@ -5,7 +5,9 @@ use super::cluster_access::ClusterAccess;
 use super::kubernetes;
 use super::options::GlobalOptions;
 use super::output;
-use super::{acl, broker, cluster, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user};
+use super::{
+    acl, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
+};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -68,6 +70,8 @@ pub enum Command {
     User(user::Users),
     /// Add, list and remove ACLs, such as "alice may read topic orders"
     Acl(acl::Acls),
+    /// Check a node's configuration, convert Kafka's, or write the files of a new cluster
+    Config(config::args::Config),
     /// Make the certificates, tokens and settings of a secure cluster
     Security(security::args::Security),
     /// Write lines from standard input to a topic
@@ -85,6 +89,9 @@ pub fn main() -> ExitCode {
     let command = match command {
         Command::Serve(serve) => return serve::run(serve),
         Command::Kubernetes(command) => return exit_code(kubernetes::run(command)),
+        Command::Config(config) => {
+            return config::args::run(config, global.output).unwrap_or_else(|error| exit_code(Err(error)));
+        }
         Command::Log(log) => return exit_code(log::run(log, global.output)),
         Command::Security(security) => return exit_code(security::args::run(security, global.output)),
         command => command,
@@ -104,7 +111,12 @@ pub fn main() -> ExitCode {
         let port = if matches!(command, Command::Produce(_) | Command::Consume(_)) { Port::Kafka } else { Port::Admin };
         let access = ClusterAccess::of(&global, port)?;
         let done = match command {
-            Command::Serve(_) | Command::Log(_) | Command::Security(_) | Command::Dev(_) | Command::Kubernetes(_) => {
+            Command::Serve(_)
+            | Command::Config(_)
+            | Command::Log(_)
+            | Command::Security(_)
+            | Command::Dev(_)
+            | Command::Kubernetes(_) => {
                 unreachable!("handled above")
             }
             Command::User(user) => user::run(user, &access, format).await,
@@ -137,7 +149,7 @@ fn parse() -> Cli {
     let acts_on = match cli.command {
         Command::Dev(_) => "`highwater dev` acts on the cluster in --dir",
         Command::Serve(_) => "`highwater serve` takes its addresses from --config and --set",
-        Command::Log(_) | Command::Security(_) => "this command acts on files of this machine",
+        Command::Config(_) | Command::Log(_) | Command::Security(_) => "this command acts on files of this machine",
         _ => return cli,
     };
     if let Some(id) = ["admin", "bootstrap", "client_config"].into_iter().find(|id| is_flag(id)) {

@@ -21,6 +21,7 @@ mod client_settings;
 mod cluster;
 mod cluster_access;
 pub mod command;
+mod config;
 mod consume;
 mod dev;
 mod disks;

@@ -3,8 +3,9 @@
 use super::logging;
 use super::options::name_and_value;
 use crate::broker;
+use crate::config::findings::Severity;
 use crate::config::node::NodeConfig;
-use crate::platform::disk;
+use crate::config::sources::Loaded;
 use clap::Args;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::path::PathBuf;
@@ -27,17 +28,19 @@ const EXIT_AT_ONCE: i32 = 130;
 /// `info,highwater::replica=debug`.
 ///
 /// The configuration comes from the TOML file, then from environment variables such as HIGHWATER_NODE_ID or
-/// HIGHWATER_KAFKA_NUM_PARTITIONS, then from --set. Later sources win.
+/// HIGHWATER_KAFKA_NUM_PARTITIONS, then from --set. Later sources win. Kafka's server.properties, or the KAFKA_…
+/// variables of its images, may take the place of the TOML file. `highwater config check` lists all problems.
 ///
 /// Exit codes: 0 stopped cleanly, 1 failed, 2 wrong configuration, 130 ended by a second signal.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   highwater serve --config /etc/highwater.toml
+  highwater serve --config server.properties
   highwater serve --config n1.toml --set rack=a --set num.partitions=6
   HIGHWATER_NODE_ID=1 HIGHWATER_DATA_DIR=/var/lib/highwater highwater serve")]
 pub struct Serve {
-    /// The node's TOML file. Without it, environment variables and --set must give all required settings
+    /// The node's TOML file, or Kafka's server.properties. Without it, environment variables and --set must give all required settings
     #[arg(long, env = "HIGHWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Set a key of the file or a Kafka broker config; wins over the file and environment variables; may be repeated
@@ -68,16 +71,7 @@ pub fn run(serve: Serve) -> ExitCode {
             return ExitCode::FAILURE;
         }
     }
-    let config = match configuration(&serve) {
-        Ok(config) => config,
-        Err(message) => {
-            tracing::error!("{message}");
-            return ExitCode::from(EXIT_CONFIGURATION);
-        }
-    };
-    for (name, value, reason) in config.kafka.without_effect() {
-        tracing::warn!("{name}={value} changes nothing. {reason}");
-    }
+    let Some(config) = configuration(&serve) else { return ExitCode::from(EXIT_CONFIGURATION) };
     let workers = std::thread::available_parallelism().map_or(WORKERS_MAX, |cores| cores.get().min(WORKERS_MAX));
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).thread_name("data").enable_all().build();
@@ -109,22 +103,13 @@ pub fn run(serve: Serve) -> ExitCode {
     }
 }
 
-fn configuration(serve: &Serve) -> Result<NodeConfig, String> {
-    let text = match &serve.config {
-        None => None,
-        Some(path) => {
-            let read = disk::read_file(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            let bytes = read.ok_or_else(|| format!("{}: the configuration file does not exist", path.display()))?;
-            Some(
-                String::from_utf8(bytes)
-                    .map_err(|_| format!("{}: the configuration file is not UTF-8 text", path.display()))?,
-            )
-        }
-    };
-    let file = serve.config.as_deref().zip(text.as_deref());
-    // Do not use `vars`: it panics if any variable is not UTF-8, even one of another program.
-    let environment = std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
-    NodeConfig::load(file, environment, &serve.set).map_err(|error| error.to_string())
+/// Logs the problems of the configuration, and returns it if none is an error.
+fn configuration(serve: &Serve) -> Option<NodeConfig> {
+    let Loaded { config, findings, .. } = super::config::load::load(serve.config.as_deref(), &serve.set);
+    findings.of(Severity::Note).for_each(|text| tracing::info!("{text}"));
+    findings.of(Severity::Warning).for_each(|text| tracing::warn!("{text}"));
+    findings.of(Severity::Error).for_each(|text| tracing::error!("{text}"));
+    config.filter(|_| !findings.has_errors())
 }
 
 /// Resolves at the first SIGTERM or SIGINT. From then on, the next one ends the process at once.

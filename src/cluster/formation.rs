@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
+mod bootstrap;
 mod decision;
 
 /// Pause between two attempts.
@@ -45,11 +46,10 @@ pub enum FormationError {
 /// Returns once this node belongs to a cluster and its image has the cluster's id. If the folder is new, also returns
 /// the earlier folders of this node id.
 pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterId, LostFolder), FormationError> {
-    if config.controllers.is_empty() {
+    if config.controllers.is_empty() && config.bootstrap_controllers.is_empty() {
         return Err(FormationError::NoControllers);
     }
-    let listed = config.controllers.iter().any(|(id, _)| *id == node.me.node);
-    let addresses: BTreeMap<BrokerId, String> = config.controllers.iter().cloned().collect();
+    let mut addresses: BTreeMap<BrokerId, String> = config.controllers.iter().cloned().collect();
     let mut report = WaitLogger::default();
     let mut lost = LostFolder::default();
     let mut ask_again = AskAgain::default();
@@ -73,8 +73,11 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
             }
             report.log_reason("waiting for the cluster's metadata");
         } else {
-            let peers = ask_all(node, &addresses).await;
-            match decide(node.me, listed, &peers) {
+            let decision = match bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await {
+                Ok(()) => decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await),
+                Err(reason) => Decision::Wait(reason),
+            };
+            match decision {
                 Decision::Conflict(clusters) => return Err(FormationError::TwoClusters(clusters)),
                 Decision::Wait(reason) => report.log_reason(&reason),
                 Decision::Join(members) => {

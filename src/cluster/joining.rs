@@ -28,6 +28,7 @@ pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: wa
         let leader = node.leader().map(|(_, address)| address);
         let members = node.quorum.status().members.into_iter().map(|m| m.address);
         let listed = config.controllers.iter().map(|(_, address)| address.clone());
+        let listed = listed.chain(config.bootstrap_controllers.iter().cloned());
         let mut via: Vec<String> = Vec::new();
         for address in leader.into_iter().chain(members).chain(listed) {
             if !via.contains(&address) {

@@ -1,6 +1,6 @@
 //! Turns `HIGHWATER_…` variables into keys of the node's configuration.
 
-use super::listener::FIELDS;
+use super::listener::{FIELDS, MECHANISMS_FIELD};
 
 /// Variables that belong to the command line and the log, and not to the node's configuration.
 const OTHER_VARIABLES: [&str; 5] = ["ADMIN", "BOOTSTRAP", "LOG", "CONFIG", "CLIENT_CONFIG"];
@@ -18,7 +18,7 @@ pub(super) fn key_of_variable(variable: &str, value: &str) -> Option<String> {
 
 /// Tells whether Kubernetes has set the variable. It does so in every pod of a namespace that has a Service named
 /// `highwater`, `highwater-kafka` or the like.
-fn is_service_link(name: &str, value: &str) -> bool {
+pub(super) fn is_service_link(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|known| word.eq_ignore_ascii_case(known));
     match words[..] {
@@ -41,7 +41,7 @@ fn key_of(name: String) -> String {
     if let Some(field) = name.strip_prefix("tls_") {
         return format!("tls.{field}");
     }
-    for suffix in FIELDS {
+    for suffix in FIELDS.into_iter().chain([MECHANISMS_FIELD]) {
         if let Some(listener) = name.strip_suffix(&format!("_{suffix}")) {
             return match listener.strip_prefix("listeners_") {
                 Some(listener) => format!("listeners.{listener}.{suffix}"),

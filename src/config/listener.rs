@@ -1,12 +1,30 @@
 //! The keys of one listener: its addresses, its protocol and its certificates.
 
 use super::definition::ConfigError;
+use super::secret::Secret;
 use super::tls::{ClientAuth, FlatKeys, SecurityProtocol, TlsFiles, choose};
+use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 
 pub(super) const ADDRESS_FIELDS: [&str; 2] = ["bind", "advertised"];
 /// The fields of Kafka listeners and the admin port. The ports for other nodes follow `tls.between_nodes` instead.
-pub(super) const FIELDS: [&str; 7] = ["bind", "advertised", "protocol", "client_auth", "certificate", "key", "ca"];
+pub(super) const FIELDS: [&str; 12] = [
+    "bind",
+    "advertised",
+    "protocol",
+    "client_auth",
+    "certificate",
+    "key",
+    "ca",
+    "store_password",
+    "key_password",
+    "ca_password",
+    "certificate_pem",
+    "ca_pem",
+];
+/// Only Kafka listeners have this field and this table.
+pub(super) const MECHANISMS_FIELD: &str = "sasl_mechanisms";
+pub(super) const USERS_TABLE: &str = "plain_users";
 
 /// One port of a node. The bind address and the address that is advertised to others are each "host:port".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +38,10 @@ pub struct ListenerConfig {
     pub inherits_client_auth: bool,
     /// The listener's own files, or else those under `[tls]`. Empty without TLS.
     pub files: TlsFiles,
+    /// The listener's own list in place of `sasl.enabled.mechanisms`.
+    pub sasl_mechanisms: Option<String>,
+    /// Names and passwords. If there are any, only they log in with PLAIN here, and not the cluster's users.
+    pub plain_users: BTreeMap<String, Secret>,
 }
 
 impl ListenerConfig {
@@ -78,6 +100,19 @@ impl ListenerConfig {
         Ok(self)
     }
 
+    /// Reads the SASL keys below `key`.
+    pub(super) fn with_logins(mut self, flat: &FlatKeys, key: &str) -> Result<Self, ConfigError> {
+        self.sasl_mechanisms = flat.get(&format!("{key}.{MECHANISMS_FIELD}")).cloned();
+        self.plain_users = secrets_below(flat, &format!("{key}.{USERS_TABLE}"))?;
+        if !self.protocol.has_sasl() && (self.sasl_mechanisms.is_some() || !self.plain_users.is_empty()) {
+            let protocol = self.protocol.name();
+            return Err(ConfigError(format!(
+                "{key} has SASL settings, but speaks {protocol}: set {key}.protocol, or remove them"
+            )));
+        }
+        Ok(self)
+    }
+
     /// Like [`secured`](Self::secured), for the admin port. That asks for client certificates if it has a CA.
     pub(super) fn secured_admin(self, flat: &FlatKeys, shared: &TlsFiles) -> Result<Self, ConfigError> {
         const KEY: &str = "admin_listener";
@@ -88,6 +123,17 @@ impl ListenerConfig {
         }
         Ok(admin)
     }
+}
+
+/// Returns the users of a table with their passwords.
+pub(super) fn secrets_below(flat: &FlatKeys, table: &str) -> Result<BTreeMap<String, Secret>, ConfigError> {
+    let prefix = format!("{table}.");
+    let users = flat.iter().filter_map(|(key, password)| Some((key.strip_prefix(&prefix)?, password)));
+    let checked = |(name, password): (&str, &String)| match password.is_empty() {
+        true => Err(ConfigError(format!("{table}: the user {name} has an empty password"))),
+        false => Ok((name.to_string(), Secret(password.clone()))),
+    };
+    users.map(checked).collect()
 }
 
 /// Splits "host:port". An IPv6 host may be in brackets.

@@ -2,7 +2,9 @@
 //! names.
 //!
 //! ```text
-//! highwater.toml < HIGHWATER_… < flags ─→ NodeConfig ─→ BrokerConfigs (Kafka's names)
+//! server.properties < KAFKA_… ─→ translate ─┐
+//! highwater.toml ─→ toml_file ──────────────┼→ sources: dotted keys ─→ node: NodeConfig ─→ BrokerConfigs (Kafka's names)
+//! HIGHWATER_… < flags ──────────────────────┘
 //! ```
 //!
 //! The cluster's metadata holds configs, too. `metadata/image/config_layers.rs` tells which values are in force.
@@ -10,12 +12,16 @@
 pub mod acl;
 pub mod admin;
 pub mod broker;
+pub mod declared_topics;
 pub mod definition;
 pub mod dynamic;
 mod environment;
+pub mod findings;
 pub mod general;
 pub mod group;
 pub mod jaas;
+mod kafka_data;
+mod keys;
 mod limits;
 mod listener;
 #[cfg(test)]
@@ -26,6 +32,10 @@ pub mod paths;
 pub mod properties;
 mod refused;
 mod sasl;
+pub mod secret;
+pub mod sources;
 pub mod tls;
+pub mod toml_file;
 pub mod topic;
+mod translate;
 mod without_effect;

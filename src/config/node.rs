@@ -1,16 +1,16 @@
-//! The configuration of one node: a TOML file, then `HIGHWATER_…` variables, then flags.
-//!
-//! All three sources are flattened to dotted keys (`listeners.internal.bind`) and merged before any key is read. So
-//! each source can set every key, and an unknown key from any source is refused with a suggestion.
+//! The configuration of one node, made of the dotted keys that `sources` has merged.
 
 use super::broker::BrokerConfigs;
-use super::definition::{ConfigError, unknown};
-use super::environment::key_of_variable;
-use super::listener::{ADDRESS_FIELDS, FIELDS};
-use super::paths;
-use super::tls::{self, ClientAuth, FlatKeys, TlsConfig};
+use super::declared_topics::{self, DeclaredTopic};
+use super::definition::{ConfigError, items, unknown};
+use super::findings::Findings;
+use super::keys::{self, FIXED_LISTENERS, INITIAL_USERS};
+use super::listener::secrets_below;
+use super::secret::Secret;
+use super::tls::{ClientAuth, FlatKeys, TlsConfig};
 use crate::ids::BrokerId;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 pub use super::listener::{ListenerConfig, host_and_port};
 
@@ -31,181 +31,120 @@ pub struct NodeConfig {
     pub tls: TlsConfig,
     /// The initial controllers: (node id, cluster address). The same list on every node.
     pub controllers: Vec<(BrokerId, String)>,
+    /// The cluster addresses of the initial controllers, if their ids are not known. Then `controllers` is empty.
+    pub bootstrap_controllers: Vec<String>,
+    /// The topics that a broker creates at its start, if they are missing.
+    pub topics: BTreeMap<String, DeclaredTopic>,
+    /// The passwords of users that the cluster creates once.
+    pub initial_users: BTreeMap<String, Secret>,
     /// Broker configs under Kafka's names, validated.
     pub kafka: BrokerConfigs,
 }
 
 /// Each log folder has threads of its own, and a share of the open files.
 const LOG_DIRS_MAX: usize = 64;
-const TOP_KEYS: [&str; 6] = ["node_id", "data_dir", "log_dirs", "roles", "rack", "controllers"];
-const FIXED_LISTENERS: [(&str, u16); 3] =
-    [("replica_listener", 9095), ("cluster_listener", 9093), ("admin_listener", 9094)];
 
 impl NodeConfig {
-    /// Merges the text of a TOML file, `HIGHWATER_…` variables and `key=value` overrides, and checks the result.
-    pub fn load(
-        file: Option<(&Path, &str)>,
-        environment: impl IntoIterator<Item = (String, String)>,
-        overrides: &[(String, String)],
-    ) -> Result<NodeConfig, ConfigError> {
-        let mut flat = FlatKeys::new();
-        if let Some((path, text)) = file {
-            let table: toml::Table = text.parse().map_err(|error| syntax_error(path, text, &error))?;
-            flatten("", &toml::Value::Table(table), &mut flat)
-                .map_err(|error| ConfigError(format!("{}: {error}", path.display())))?;
-        }
-        let mut home = None;
-        for (variable, value) in environment {
-            if let Some(key) = key_of_variable(&variable, &value) {
-                flat.insert(key, value);
-            } else if variable == "HOME" {
-                home = Some(value);
-            }
-        }
-        for (key, value) in overrides {
-            let known = is_node_key(key)
-                || ["kafka.", "tls.", "listeners."].iter().any(|table| key.starts_with(table))
-                || FIXED_LISTENERS.iter().any(|(table, _)| key.starts_with(table));
-            flat.insert(if known { key.clone() } else { format!("kafka.{key}") }, value.clone());
-        }
-        paths::expand_all(&mut flat, home.as_deref())?;
-        assemble(flat)
-    }
-
     /// Returns the folders that hold the logs of partitions: at least one.
     pub fn log_folders(&self) -> &[PathBuf] {
         if self.log_dirs.is_empty() { std::slice::from_ref(&self.data_dir) } else { &self.log_dirs }
     }
 }
 
-/// Names the faulty line without quoting it, because it may hold a secret.
-fn syntax_error(path: &Path, text: &str, error: &toml::de::Error) -> ConfigError {
-    let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-    let line = 1 + before.filter(|byte| *byte == b'\n').count();
-    ConfigError(format!("{}: TOML parse error at line {line}: {}", path.display(), error.message()))
-}
-
-fn is_node_key(key: &str) -> bool {
-    keys_like(key).iter().any(|known| known == key)
-}
-
-/// Returns the node's own keys. Those of a Kafka listener have the name that `key` gives it.
-fn keys_like(key: &str) -> Vec<String> {
-    let named = key.strip_prefix("listeners.").and_then(|rest| rest.rsplit_once('.'));
-    let name = named.map(|(name, _)| name).filter(|name| !name.is_empty()).unwrap_or("<name>");
-    let tables: [(&str, &[&str]); 4] = [
-        (&format!("listeners.{name}"), &FIELDS),
-        ("admin_listener", &FIELDS),
-        ("replica_listener", &ADDRESS_FIELDS),
-        ("cluster_listener", &ADDRESS_FIELDS),
-    ];
-    let fields = tables.iter().flat_map(|(table, fields)| fields.iter().map(move |field| format!("{table}.{field}")));
-    TOP_KEYS.into_iter().chain(tls::KEYS).map(str::to_string).chain(fields).collect()
-}
-
-fn unknown_key(key: &str) -> ConfigError {
-    match key.split_once('.') {
-        Some(("replica_listener" | "cluster_listener", field)) if FIELDS.contains(&field) => {
-            ConfigError(format!("unknown key '{key}'; set tls.between_nodes to secure the ports for other nodes"))
-        }
-        _ => unknown("key", key, keys_like(key).iter().map(String::as_str).chain(["kafka.<Kafka's name>"])),
+/// Checks all keys. A default stands in for each faulty value, so that the later checks find their problems too.
+pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfig {
+    let kafka = broker_configs(&mut flat, findings);
+    flat.retain(|key, _| findings.keep(keys::check(key)).is_some());
+    let text = |key: &str| flat.get(key).map(String::as_str);
+    let node_id = findings.keep(node_id(text("node_id"))).unwrap_or_default();
+    if text("data_dir").is_none() {
+        findings.error("data_dir is missing: name the folder that is to hold this node's data");
     }
-}
-
-fn flatten(prefix: &str, value: &toml::Value, into: &mut FlatKeys) -> Result<(), String> {
-    let text = match value {
-        toml::Value::Table(table) => {
-            for (key, value) in table {
-                let key = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
-                flatten(&key, value, into)?;
-            }
-            return Ok(());
-        }
-        toml::Value::Array(items) => {
-            let items: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
-            items.ok_or_else(|| format!("{prefix} must be a list of strings"))?.join(",")
-        }
-        toml::Value::String(text) => text.clone(),
-        toml::Value::Integer(number) => number.to_string(),
-        toml::Value::Boolean(flag) => flag.to_string(),
-        toml::Value::Float(number) => number.to_string(),
-        toml::Value::Datetime(_) => return Err(format!("{prefix} may not be a date")),
-    };
-    into.insert(prefix.to_string(), text);
-    Ok(())
-}
-
-fn assemble(mut flat: FlatKeys) -> Result<NodeConfig, ConfigError> {
-    let mut kafka = BrokerConfigs::default();
-    for key in flat.keys().cloned().collect::<Vec<_>>() {
-        if let Some(name) = key.strip_prefix("kafka.") {
-            let value = flat.remove(&key).expect("the key was just listed");
-            kafka.given.insert(name.to_string(), super::broker::normalise(name, &value)?);
-        } else if !is_node_key(&key) {
-            return Err(unknown_key(&key));
-        }
-    }
-    kafka.convert_hours();
-    super::acl::validate_super_users(kafka.text(super::acl::SUPER_USERS))?;
-    super::group::validate_broker(&kafka)?;
-    super::broker::validate_session(&kafka)?;
-    let node_id = flat.remove("node_id").ok_or_else(|| {
-        ConfigError("node_id is missing: give each node a number of its own, such as node_id = 1".into())
-    })?;
-    let node_id = node_id
-        .parse::<i32>()
-        .ok()
-        .filter(|id| *id >= 0)
-        .ok_or_else(|| ConfigError(format!("node_id '{node_id}' must be a number from 0 to {}", i32::MAX)))?;
-    let data_dir = flat.remove("data_dir").ok_or_else(|| {
-        ConfigError("data_dir is missing: name the folder that is to hold this node's data".to_string())
-    })?;
-    let (is_broker, is_controller) = roles(flat.remove("roles").as_deref().unwrap_or("broker,controller"))?;
+    let (is_broker, is_controller) =
+        findings.keep(roles(text("roles").unwrap_or("broker,controller"))).unwrap_or((true, true));
     let [replica_listener, cluster_listener, admin_listener] = FIXED_LISTENERS.map(|(name, port)| {
-        ListenerConfig::of(&flat, name, name.trim_end_matches("_listener"), &format!("127.0.0.1:{port}"))
+        let listener =
+            ListenerConfig::of(&flat, name, name.trim_end_matches("_listener"), &format!("127.0.0.1:{port}"));
+        findings.keep(listener).unwrap_or_default()
     });
-    let (replica_listener, cluster_listener, admin_listener) = (replica_listener?, cluster_listener?, admin_listener?);
-    let tls = TlsConfig::of(&flat)?;
-    let admin_listener = admin_listener.secured_admin(&flat, &tls.files)?;
-    let client_auth = ClientAuth::parse("ssl.client.auth", kafka.text("ssl.client.auth"))?;
-    let mut names: Vec<String> = Vec::new();
-    for (name, _) in flat.keys().filter_map(|key| key.strip_prefix("listeners.")?.rsplit_once('.')) {
-        if !names.iter().any(|known| known == name) {
-            names.push(name.to_string());
-        }
-    }
-    if names.is_empty() {
-        names.push("plaintext".to_string());
-    }
-    let kafka_listeners = names
-        .iter()
-        .map(|name| {
-            let key = format!("listeners.{name}");
-            ListenerConfig::of(&flat, &key, name, "127.0.0.1:9092")?.secured(&flat, &key, &tls.files, client_auth)
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    let controllers = match flat.remove("controllers") {
-        Some(list) => controllers(&list)?,
-        None => vec![(BrokerId(node_id), cluster_listener.advertised.clone())],
+    let tls = findings.keep(TlsConfig::of(&flat)).unwrap_or_default();
+    let admin_listener = findings.keep(admin_listener.secured_admin(&flat, &tls.files)).unwrap_or_default();
+    let client_auth = ClientAuth::parse("ssl.client.auth", kafka.text("ssl.client.auth"));
+    let client_auth = findings.keep(client_auth).unwrap_or_default();
+    let kafka_listener = |name: &String| {
+        let key = format!("listeners.{name}");
+        let listener = ListenerConfig::of(&flat, &key, name, "127.0.0.1:9092")?;
+        listener.secured(&flat, &key, &tls.files, client_auth)?.with_logins(&flat, &key)
     };
-    if is_controller && !controllers.iter().any(|(id, _)| id.0 == node_id) && controllers.is_empty() {
-        return Err(ConfigError("controllers is empty: list the initial controllers as \"id@host:port\"".into()));
-    }
-    Ok(NodeConfig {
-        node_id: BrokerId(node_id),
-        data_dir: PathBuf::from(data_dir),
-        log_dirs: log_dirs(&flat.remove("log_dirs").unwrap_or_default())?,
+    let kafka_listeners = listener_names(&flat).iter().filter_map(|name| findings.keep(kafka_listener(name))).collect();
+    let bootstrap_controllers = text("bootstrap_controllers").filter(|_| text("controllers").is_none());
+    let bootstrap_controllers = findings.keep(addresses(bootstrap_controllers.unwrap_or_default())).unwrap_or_default();
+    let controllers = match text("controllers") {
+        Some(list) => findings.keep(controllers(list, is_controller)).unwrap_or_default(),
+        None if bootstrap_controllers.is_empty() => vec![(node_id, cluster_listener.advertised.clone())],
+        None => Vec::new(),
+    };
+    NodeConfig {
+        node_id,
+        data_dir: PathBuf::from(text("data_dir").unwrap_or_default()),
+        log_dirs: findings.keep(log_dirs(text("log_dirs").unwrap_or_default())).unwrap_or_default(),
         is_broker,
         is_controller,
-        rack: flat.remove("rack").filter(|rack| !rack.is_empty()),
+        rack: text("rack").filter(|rack| !rack.is_empty()).map(str::to_string),
         kafka_listeners,
         replica_listener,
         cluster_listener,
         admin_listener,
         tls,
         controllers,
+        bootstrap_controllers,
+        topics: declared_topics::read(&flat, findings),
+        initial_users: findings.keep(secrets_below(&flat, INITIAL_USERS)).unwrap_or_default(),
         kafka,
-    })
+    }
+}
+
+fn broker_configs(flat: &mut FlatKeys, findings: &mut Findings) -> BrokerConfigs {
+    let mut kafka = BrokerConfigs::default();
+    for (key, value) in flat.extract_if(.., |key, _| key.starts_with("kafka.")) {
+        let name = &key["kafka.".len()..];
+        kafka.given.extend(findings.keep(super::broker::normalise(name, &value)).map(|value| (name.into(), value)));
+    }
+    kafka.convert_hours();
+    findings.keep(super::acl::validate_super_users(kafka.text(super::acl::SUPER_USERS)));
+    findings.keep(super::group::validate_broker(&kafka));
+    findings.keep(super::broker::validate_session(&kafka));
+    kafka
+}
+
+fn node_id(text: Option<&str>) -> Result<BrokerId, ConfigError> {
+    let text = text.ok_or_else(|| {
+        ConfigError("node_id is missing: give each node a number of its own, such as node_id = 1".into())
+    })?;
+    let id = text.parse::<i32>().ok().filter(|id| *id >= 0).map(BrokerId);
+    id.ok_or_else(|| ConfigError(format!("node_id '{text}' must be a number from 0 to {}", i32::MAX)))
+}
+
+fn listener_names(flat: &FlatKeys) -> Vec<String> {
+    let mut names: Vec<String> = Vec::new();
+    for key in flat.keys() {
+        let (table, _) = keys::table_and_field(key);
+        let table =
+            if keys::is_user(key) { table.rsplit_once('.').map_or("", |(listener, _)| listener) } else { table };
+        if let Some(name) = table.strip_prefix("listeners.").filter(|name| !names.iter().any(|known| known == name)) {
+            names.push(name.to_string());
+        }
+    }
+    if names.is_empty() {
+        names.push("plaintext".to_string());
+    }
+    names
+}
+
+fn addresses(list: &str) -> Result<Vec<String>, ConfigError> {
+    let checked = |address: &str| host_and_port(address).map(|_| address.to_string());
+    let all: Result<_, _> = items(list).map(checked).collect();
+    all.map_err(|error| ConfigError(format!("bootstrap_controllers: {error}")))
 }
 
 fn log_dirs(list: &str) -> Result<Vec<PathBuf>, ConfigError> {
@@ -237,7 +176,7 @@ fn roles(text: &str) -> Result<(bool, bool), ConfigError> {
     Ok((broker, controller))
 }
 
-fn controllers(list: &str) -> Result<Vec<(BrokerId, String)>, ConfigError> {
+fn controllers(list: &str, is_controller: bool) -> Result<Vec<(BrokerId, String)>, ConfigError> {
     let mut found: Vec<(BrokerId, String)> = Vec::new();
     for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let refuse = || ConfigError(format!("controllers: '{item}' is not of the form id@host:port"));
@@ -249,12 +188,16 @@ fn controllers(list: &str) -> Result<Vec<(BrokerId, String)>, ConfigError> {
         }
         found.push((id, address.to_string()));
     }
+    if is_controller && found.is_empty() {
+        return Err(ConfigError("controllers is empty: list the initial controllers as \"id@host:port\"".into()));
+    }
     Ok(found)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::path::Path;
 
     const FILE: &str = r#"
         node_id = 2

@@ -39,7 +39,7 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        doc: "Highwater reads PEM files: set tls.certificate, tls.key and tls.ca in the node's configuration.",
+        doc: "The node's stores: set tls.certificate, tls.key and tls.ca in the node's configuration.",
         configs: &[
             ("ssl.key.password", "", SECRET),
             ("ssl.keystore.certificate.chain", "", SECRET),
@@ -87,7 +87,7 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        doc: "Highwater reads no JAAS. Create users with `highwater user create` or highwater.initial.users.file.",
+        doc: "Users: set plain_users under [listeners.NAME], or create them with `highwater user create`.",
         configs: &[("sasl.jaas.config", "", SECRET)],
     },
     Family {

@@ -1,14 +1,26 @@
 //! The protocols of listeners, the node's `[tls]` keys, and the broker configs of TLS.
 
 use super::definition::{ConfigError, Definition, Effect, Kind, items};
+use super::secret::Secret;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The node's keys from all sources, in dotted form.
 pub(super) type FlatKeys = BTreeMap<String, String>;
 
-pub(super) const KEYS: [&str; 6] =
-    ["tls.certificate", "tls.key", "tls.ca", "tls.crl", "tls.between_nodes", "tls.node_names"];
+pub(super) const KEYS: [&str; 11] = [
+    "tls.certificate",
+    "tls.key",
+    "tls.ca",
+    "tls.crl",
+    "tls.between_nodes",
+    "tls.node_names",
+    "tls.store_password",
+    "tls.key_password",
+    "tls.ca_password",
+    "tls.certificate_pem",
+    "tls.ca_pem",
+];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SecurityProtocol {
@@ -41,13 +53,20 @@ pub enum BetweenNodes {
     Require,
 }
 
-/// Paths of PEM files.
+/// Paths of PEM files, PKCS#12 stores or JKS stores, with their passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     pub certificate: Option<PathBuf>,
     /// `None` if the key is in the certificate's file.
     pub key: Option<PathBuf>,
     pub ca: Option<PathBuf>,
+    pub store_password: Option<Secret>,
+    pub key_password: Option<Secret>,
+    pub ca_password: Option<Secret>,
+    /// PEM text in place of a file. Then `certificate` holds the name of this key, for messages.
+    pub certificate_pem: Option<Secret>,
+    /// The same for `ca`.
+    pub ca_pem: Option<Secret>,
 }
 
 /// Invariants: `node_names` is empty only if `between_nodes` is off. With names there are a certificate and a CA.
@@ -89,7 +108,7 @@ impl ClientAuth {
 }
 
 impl TlsFiles {
-    /// Reads the keys `certificate`, `key` and `ca` below `prefix`.
+    /// Reads the keys below `prefix`.
     pub(super) fn of(flat: &FlatKeys, prefix: &str) -> Result<TlsFiles, ConfigError> {
         let path = |field| match flat.get(&format!("{prefix}.{field}")).filter(|path| !path.is_empty()) {
             // Later errors name the path, and so would write a key into the log.
@@ -98,7 +117,20 @@ impl TlsFiles {
             }
             path => Ok(path.map(PathBuf::from)),
         };
-        let files = TlsFiles { certificate: path("certificate")?, key: path("key")?, ca: path("ca")? };
+        let secret =
+            |field: &str| flat.get(&format!("{prefix}.{field}")).filter(|text| !text.is_empty()).cloned().map(Secret);
+        let path_or_text = |field: &'static str| match (path(field)?, secret(&format!("{field}_pem"))) {
+            (Some(_), Some(_)) => {
+                Err(ConfigError(format!("set only one of {prefix}.{field} and {prefix}.{field}_pem")))
+            }
+            (None, Some(text)) => Ok((Some(PathBuf::from(format!("{prefix}.{field}_pem"))), Some(text))),
+            file => Ok(file),
+        };
+        let ((certificate, certificate_pem), (ca, ca_pem)) = (path_or_text("certificate")?, path_or_text("ca")?);
+        let [store_password, key_password, ca_password] = ["store_password", "key_password", "ca_password"].map(secret);
+        let key = path("key")?;
+        let files =
+            TlsFiles { certificate, key, ca, store_password, key_password, ca_password, certificate_pem, ca_pem };
         if files.key.is_some() && files.certificate.is_none() {
             return Err(ConfigError(format!("{prefix}.key is set, so set {prefix}.certificate too")));
         }
@@ -108,7 +140,8 @@ impl TlsFiles {
     /// Takes missing files from `shared`. A certificate and its key always come from the same place.
     pub(super) fn or(&self, shared: &TlsFiles) -> TlsFiles {
         let pair = if self.certificate.is_some() { self } else { shared };
-        TlsFiles { ca: self.ca.clone().or_else(|| shared.ca.clone()), ..pair.clone() }
+        let TlsFiles { ca, ca_password, ca_pem, .. } = if self.ca.is_some() { self } else { shared }.clone();
+        TlsFiles { ca, ca_password, ca_pem, ..pair.clone() }
     }
 }
 

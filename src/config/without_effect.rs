@@ -300,7 +300,7 @@ pub(super) const FAMILIES: &[Family] = &[
         ],
     },
     Family {
-        doc: "No effect: Highwater's TLS is not Java's. It reads PEM files, always checks host names, and \
+        doc: "No effect: Highwater's TLS is not Java's. It tells stores by their content, always checks host names, and \
               follows ssl.enabled.protocols.",
         configs: &[
             ("ssl.keystore.type", "JKS", TEXT),

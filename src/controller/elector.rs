@@ -226,6 +226,9 @@ mod tests {
             tls: Default::default(),
             admin_listener: listener,
             controllers: Vec::new(),
+            bootstrap_controllers: Vec::new(),
+            topics: Default::default(),
+            initial_users: Default::default(),
             kafka: BrokerConfigs { given },
         };
         let controller = Controller::new(quorum.clone(), Arc::new(config), Arc::new(Nobody));

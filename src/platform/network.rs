@@ -13,6 +13,11 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
     TcpListener::bind(address).await
 }
 
+/// Returns the name of this machine or container.
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
 /// Connects to `address` ("host:port"), resolving the name anew each time: a container's address changes at restart.
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub async fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {

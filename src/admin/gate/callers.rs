@@ -73,7 +73,8 @@ impl Callers {
         if !certificate_roles.is_empty() && !sees_certificates {
             return Err(format!("{CERTIFICATE_ROLES} needs tls.ca and admin_listener.client_auth = \"requested\""));
         }
-        let has_other_nodes = config.controllers.iter().any(|(id, _)| *id != config.node_id);
+        let has_other_nodes = config.controllers.iter().any(|(id, _)| *id != config.node_id)
+            || config.bootstrap_controllers.iter().any(|address| *address != config.cluster_listener.advertised);
         if has_credentials && has_other_nodes && (!sees_certificates || config.tls.node_names.is_empty()) {
             return Err("nodes call each other's admin ports with their certificates; set tls.ca and tls.node_names, \
                         and leave admin_listener.client_auth at \"requested\""

@@ -104,6 +104,9 @@ impl Cluster {
             tls: Default::default(),
             admin_listener: listener("admin", "127.0.0.1:1".into()),
             controllers: self.controllers.clone(),
+            bootstrap_controllers: Vec::new(),
+            topics: Default::default(),
+            initial_users: Default::default(),
             kafka: BrokerConfigs::default(),
         }
     }

@@ -31,6 +31,7 @@ const MECHANISM_CHARS_MAX: usize = 20;
 
 pub struct Conversation {
     services: Arc<Services>,
+    listener: Arc<str>,
     client: IpAddr,
     exchange: Option<Exchange>,
     /// After version 0 of the handshake, SASL messages come as bare frames, without a request around them.
@@ -47,8 +48,8 @@ pub struct Login {
 }
 
 impl Conversation {
-    pub fn new(services: Arc<Services>, client: IpAddr) -> Conversation {
-        Conversation { services, client, exchange: None, expects_bare_messages: false, login: None }
+    pub fn new(services: Arc<Services>, listener: Arc<str>, client: IpAddr) -> Conversation {
+        Conversation { services, listener, client, exchange: None, expects_bare_messages: false, login: None }
     }
 
     /// Whether the password of the last login has since been changed or deleted.
@@ -107,7 +108,8 @@ impl Conversation {
 
     fn handshake(&mut self, header: &Header, request: &SaslHandshakeRequest) -> Outcome {
         let (image, node) = (self.services.quorum.image(), &self.services.config);
-        let mut offered = self.services.logins.offered(&ConfigLayers::new(&image.configs, &node.kafka, node.node_id));
+        let mut offered =
+            self.services.logins.offered(&self.listener, &ConfigLayers::new(&image.configs, &node.kafka, node.node_id));
         offered.retain(|mechanism| self.login.as_ref().is_none_or(|login| login.mechanism == *mechanism));
         let names = offered.iter().map(|mechanism| text(mechanism.name()));
         let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
@@ -131,7 +133,7 @@ impl Conversation {
         let exchange = self.exchange.take().ok_or(LoginFailure::OutOfOrder("a SaslHandshake must come first"))?;
         let (mechanism, logins, image) = (exchange.mechanism, &self.services.logins, self.services.quorum.image());
         let refused = |refusal| LoginFailure::Refused { mechanism: mechanism.name(), refusal };
-        match exchange.step(logins, self.client, &image, message).await.map_err(refused)? {
+        match exchange.step(logins, &self.listener, self.client, &image, message).await.map_err(refused)? {
             Step::Continue { message, next } => {
                 self.exchange = Some(next);
                 Ok((message, None))

@@ -56,7 +56,7 @@ async fn log_in(
     writer: &mut (impl AsyncWrite + Unpin),
     context: &mut RequestContext,
 ) -> Result<Session, CloseReason> {
-    let mut conversation = Conversation::new(context.services.clone(), context.peer.ip());
+    let mut conversation = Conversation::new(context.services.clone(), context.listener.clone(), context.peer.ip());
     let allowed = context.services.logins.timeout;
     let deadline = Instant::now() + allowed;
     for _ in 0..REQUESTS_MAX {

@@ -40,7 +40,8 @@ pub enum FileProblem {
     )]
     Der,
     #[error(
-        "holds an encrypted key; decrypt it with `openssl pkey -in FILE -out plain.key`, and let only its owner read \
+        "holds an encrypted key; give its key_password if it has the format PKCS#8, or decrypt it with \
+         `openssl pkey -in FILE -out plain.key`, and let only its owner read \
          the new file"
     )]
     EncryptedKey,

@@ -123,6 +123,9 @@ fn hosted_over(
         tls: Default::default(),
         admin_listener: listener,
         controllers: Vec::new(),
+        bootstrap_controllers: Vec::new(),
+        topics: Default::default(),
+        initial_users: Default::default(),
         kafka: Default::default(),
     };
     LocalPartitions::new(LocalPartitionsParts {

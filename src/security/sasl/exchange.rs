@@ -6,11 +6,13 @@ use super::keys;
 use super::logins::Logins;
 use super::mechanism::Mechanism;
 use super::scram::{Challenge, ClientFirst};
+use crate::config::secret::Secret;
 use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
 use crate::metadata::access::principal::Principal;
 use crate::metadata::image::Image;
 use crate::platform::{clock, random};
 use crate::security::identity::{Identity, Proof};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// A login that waits for the client's next message.
@@ -27,13 +29,17 @@ pub enum Step {
 /// The credential on which a login rests.
 pub enum Basis {
     Password(ScramCredential),
-    Token { expiry_ms: i64 },
+    /// A password of the node's configuration, which does not change while the node runs.
+    Configured,
+    Token {
+        expiry_ms: i64,
+    },
 }
 
 impl Basis {
     pub fn expiry_ms(&self) -> Option<i64> {
         match self {
-            Basis::Password(_) => None,
+            Basis::Password(_) | Basis::Configured => None,
             Basis::Token { expiry_ms } => Some(*expiry_ms),
         }
     }
@@ -51,9 +57,19 @@ impl Exchange {
     }
 
     /// Answers one message. A refusal ends the exchange, so a challenge allows only one guess.
-    pub async fn step(self, logins: &Logins, client: IpAddr, image: &Image, message: &[u8]) -> Result<Step, Refusal> {
+    pub async fn step(
+        self,
+        logins: &Logins,
+        listener: &str,
+        client: IpAddr,
+        image: &Image,
+        message: &[u8],
+    ) -> Result<Step, Refusal> {
         match (self.mechanism, self.challenge) {
-            (Mechanism::Plain, _) => verify_plain(logins, client, image, message).await,
+            (Mechanism::Plain, _) => match logins.plain_users.get(listener) {
+                Some(users) => verify_configured(users, message),
+                None => verify_plain(logins, client, image, message).await,
+            },
             (Mechanism::OAuthBearer, _) => verify_bearer(logins, client, message).await,
             (Mechanism::Scram(scram), None) => begin_scram(image, scram, message),
             (Mechanism::Scram(scram), Some(challenge)) if challenge.client_first.is_token => {
@@ -90,6 +106,18 @@ async fn verify_plain(logins: &Logins, client: IpAddr, image: &Image, message: &
             .judge(&user, is_right.then(|| logged_in(&user, String::new(), Basis::Password(stored.credential.clone()))))
     };
     logins.workers.run(client, verify).await.ok_or(Refusal::Stopping)?
+}
+
+fn verify_configured(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<Step, Refusal> {
+    let (user, password) = parse_plain(message)?;
+    // Hashes have one length, so the comparison takes the same time for every user and password.
+    let hash = |text: &str| keys::hash(ScramMechanism::Sha256, text.as_bytes());
+    let expected = users.get(&user).map(Secret::text);
+    match (keys::are_equal(&hash(expected.unwrap_or_default()), &hash(&password)), expected) {
+        (true, Some(_)) => Ok(logged_in(&user, String::new(), Basis::Configured)),
+        (false, Some(_)) => Err(Refusal::WrongPassword(user)),
+        (_, None) => Err(Refusal::UnknownUser(user)),
+    }
 }
 
 async fn verify_bearer(logins: &Logins, client: IpAddr, message: &[u8]) -> Result<Step, Refusal> {

@@ -1,13 +1,16 @@
 //! The settings and resources that all logins of a node share.
 
 use super::bearer::BearerRules;
+use super::keys;
 use super::mechanism::Mechanism;
 use super::tokens::TokenRules;
 use super::users_file::{self, Users};
 use super::workers::Workers;
 use crate::config::definition::{ConfigError, items};
 use crate::config::node::NodeConfig;
+use crate::config::secret::Secret;
 use crate::metadata::image::config_layers::ConfigLayers;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
@@ -15,8 +18,12 @@ pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const SESSION_MS_MAX: i64 = 365 * 24 * 3_600_000;
 
 pub struct Logins {
-    /// The mechanisms at the node's start.
+    /// The mechanisms of all listeners at the node's start.
     pub(super) mechanisms: Vec<Mechanism>,
+    /// The lists of the listeners that do not follow `sasl.enabled.mechanisms`.
+    own_mechanisms: BTreeMap<String, String>,
+    /// The users of the listeners that have their own for PLAIN.
+    pub(super) plain_users: BTreeMap<String, BTreeMap<String, Secret>>,
     pub timeout: Duration,
     pub failure_delay: Duration,
     pub bearer_request_bytes_max: usize,
@@ -32,18 +39,28 @@ impl Logins {
     /// Checks the settings, and reads the first users and the issuer's keys.
     pub async fn open(config: &NodeConfig) -> Result<Logins, ConfigError> {
         let configs = &config.kafka;
-        let has_sasl = config.is_broker && config.kafka_listeners.iter().any(|listener| listener.protocol.has_sasl());
-        let mechanisms = if has_sasl { parse_mechanisms(configs.text(MECHANISMS))? } else { Vec::new() };
+        let mechanisms = check(config)?;
         let has_bearer = mechanisms.contains(&Mechanism::OAuthBearer);
         let bearer = if has_bearer { Some(BearerRules::open(configs).await?) } else { None };
-        let first_users = match configs.text("highwater.initial.users.file") {
+        let mut first_users = match configs.text("highwater.initial.users.file") {
             "" => Vec::new(),
             path => users_file::read(path)?,
         };
+        first_users.retain(|(name, _)| !config.initial_users.contains_key(name));
+        let derive = |(name, password): (&String, &Secret)| (name.clone(), keys::for_all_mechanisms(password.text()));
+        first_users.extend(config.initial_users.iter().map(derive));
+        let listeners = || config.kafka_listeners.iter();
         let millis = |name| Duration::from_millis(configs.int(name).unsigned_abs());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Logins {
             mechanisms,
+            own_mechanisms: listeners()
+                .filter_map(|one| Some((one.name.clone(), one.sasl_mechanisms.clone()?)))
+                .collect(),
+            plain_users: listeners()
+                .filter(|one| !one.plain_users.is_empty())
+                .map(|one| (one.name.clone(), one.plain_users.clone()))
+                .collect(),
             timeout: millis("highwater.login.timeout.ms"),
             failure_delay: millis("connection.failed.authentication.delay.ms"),
             bearer_request_bytes_max: usize::try_from(configs.int("sasl.server.max.receive.size")).unwrap_or(0),
@@ -57,9 +74,13 @@ impl Logins {
     }
 
     /// Returns the mechanisms of new connections. OAUTHBEARER needs the issuer's keys, which only a start can set up.
-    pub fn offered(&self, configs: &ConfigLayers<'_>) -> Vec<Mechanism> {
+    pub fn offered(&self, listener: &str, configs: &ConfigLayers<'_>) -> Vec<Mechanism> {
         let is_usable = |mechanism: &Mechanism| *mechanism != Mechanism::OAuthBearer || self.bearer.is_some();
-        items(&configs.text(MECHANISMS)).filter_map(Mechanism::parse).filter(is_usable).collect()
+        let shared = configs.text(MECHANISMS);
+        items(self.own_mechanisms.get(listener).map_or(&*shared, String::as_str))
+            .filter_map(Mechanism::parse)
+            .filter(is_usable)
+            .collect()
     }
 
     /// Returns how long a session lasts that begins now, if it has an end. It never outlasts its token.
@@ -67,6 +88,22 @@ impl Logins {
         let token_ms = token_expiry_ms.map(|expiry_ms| expiry_ms.saturating_sub(now_ms));
         token_ms.into_iter().chain(self.session_ms).min().map(|ms| ms.clamp(1, SESSION_MS_MAX))
     }
+}
+
+/// Checks the mechanisms and the users of the configuration. Returns the mechanisms of all listeners.
+pub fn check(config: &NodeConfig) -> Result<Vec<Mechanism>, ConfigError> {
+    let mut all = Vec::new();
+    for listener in config.kafka_listeners.iter().filter(|listener| config.is_broker && listener.protocol.has_sasl()) {
+        all.extend(parse_mechanisms(listener.sasl_mechanisms.as_deref().unwrap_or(config.kafka.text(MECHANISMS)))?);
+    }
+    for name in config.kafka_listeners.iter().flat_map(|one| one.plain_users.keys()).chain(config.initial_users.keys())
+    {
+        keys::check_user_name(name).map_err(|error| ConfigError(format!("invalid user '{name}': {error}")))?;
+    }
+    if config.initial_users.len() > users_file::USERS_MAX {
+        return Err(ConfigError(format!("initial_users may hold at most {} users", users_file::USERS_MAX)));
+    }
+    Ok(all)
 }
 
 pub fn parse_mechanisms(list: &str) -> Result<Vec<Mechanism>, ConfigError> {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// All first users must fit into one command of the metadata log.
-const USERS_MAX: usize = 100;
+pub(super) const USERS_MAX: usize = 100;
 const LINE_FORMAT: &str = "SCRAM-SHA-256$ITERATIONS:SALT$STORED_KEY:SERVER_KEY NAME";
 
 pub type Users = Vec<(String, Vec<(ScramMechanism, ScramCredential)>)>;

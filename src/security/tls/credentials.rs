@@ -1,11 +1,13 @@
 //! Checks the certificate, key and CAs of one port, and makes rustls configs of them.
 
 use super::node_names;
+use crate::config::secret::Secret;
 use crate::config::tls::{ClientAuth, TlsFiles};
 use crate::platform::clock;
 use crate::platform::tls::connector::server_name;
 use crate::platform::tls::crypto::{self, Algorithms};
 use crate::platform::tls::error::{FileProblem, TlsError, explain};
+use crate::platform::tls::key_store::StoreFile;
 use crate::platform::tls::pem::PemFile;
 use crate::platform::tls::revocations::Revocations;
 use crate::platform::tls::trust::{Signers, Trust, Usage};
@@ -13,7 +15,7 @@ use crate::platform::tls::verifier::{check_name, client_config, server_config};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use x509_parser::certificate::X509Certificate;
@@ -34,7 +36,7 @@ pub enum Purpose {
     Clients,
     /// Other nodes pass requests on to the admin port, so it trusts their CA, too.
     Admin {
-        node_ca: Option<PathBuf>,
+        node_files: Box<TlsFiles>,
     },
     Nodes {
         names: Vec<String>,
@@ -44,10 +46,11 @@ pub enum Purpose {
 /// The content of a port's files at one moment.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Contents {
-    certificate: PemFile,
-    key: PemFile,
-    /// The port's own CA file comes first.
-    cas: Vec<PemFile>,
+    certificate: StoreFile,
+    /// `None` if the key is in the certificate's file.
+    key: Option<StoreFile>,
+    /// The CA files with their passwords. The port's own comes first.
+    cas: Vec<(StoreFile, Option<Secret>)>,
     crl: Option<PemFile>,
 }
 
@@ -67,33 +70,44 @@ pub struct Credentials {
 impl PortSettings {
     pub fn read(&self) -> Result<Contents, TlsError> {
         let unset = || TlsError::Setting { name: "tls.certificate", reason: "name a PEM file".into() };
-        let certificate = PemFile::read(self.files.certificate.as_ref().ok_or_else(unset)?)?;
-        let key = self.files.key.as_deref().map_or_else(|| Ok(certificate.clone()), PemFile::read)?;
-        let node_ca = match &self.purpose {
-            Purpose::Admin { node_ca } if *node_ca != self.files.ca => node_ca.as_ref(),
+        let files = &self.files;
+        let certificate = read(files.certificate.as_ref().ok_or_else(unset)?, files.certificate_pem.as_ref())?;
+        let key = files.key.as_deref().map(StoreFile::read).transpose()?;
+        let node_files = match &self.purpose {
+            Purpose::Admin { node_files } if node_files.ca != files.ca => Some(&**node_files),
             _ => None,
         };
-        let cas = self.files.ca.iter().chain(node_ca).map(|path| PemFile::read(path)).collect::<Result<_, _>>()?;
+        let mut cas = Vec::new();
+        for files in [files].into_iter().chain(node_files) {
+            if let Some(path) = &files.ca {
+                cas.push((read(path, files.ca_pem.as_ref())?, files.ca_password.clone()));
+            }
+        }
         Ok(Contents { certificate, key, cas, crl: self.crl.as_deref().map(PemFile::read).transpose()? })
     }
 
     pub fn credentials(&self, contents: &Contents) -> Result<Credentials, TlsError> {
         let unusable = |reason| FileProblem::Certificate(reason).at(&contents.certificate.path);
-        let own = crypto::certified_key(&contents.certificate, &contents.key)?;
+        let (store_password, key_password) = (self.files.store_password.as_ref(), self.files.key_password.as_ref());
+        let open = |file: &StoreFile| file.identity(store_password.map(Secret::text), key_password.map(Secret::text));
+        let (certificate, key) = (open(&contents.certificate)?, contents.key.as_ref().map(open).transpose()?);
+        let own = crypto::certified_key(&certificate, key.as_ref().unwrap_or(&certificate))?;
+        let cas = contents.cas.iter().map(|(file, password)| file.trusted(password.as_ref().map(Secret::text)));
+        let cas: Vec<PemFile> = cas.collect::<Result<_, _>>()?;
         let chain = own.cert.clone();
         let mut known = chain.clone();
-        for ca in &contents.cas {
+        for ca in &cas {
             known.extend(ca.certificates()?);
         }
         let expiry_seconds = check_dates(&known).map_err(unusable)?;
         let revocations = Arc::new(contents.crl.as_ref().map(Revocations::of).transpose()?.unwrap_or_default());
         let trust_in = |cas, signers| Trust::of(cas, signers, revocations.clone()).map(Arc::new);
         let signers = Signers::Authorities { own_chain: &chain };
-        let trust = trust_in(contents.cas.get(..1).unwrap_or_default(), signers)?;
+        let trust = trust_in(cas.get(..1).unwrap_or_default(), signers)?;
         let algorithms = self.algorithms.clone();
         let (server, client) = if let Purpose::Admin { .. } = self.purpose {
             // The admin port's acceptor checks each peer again, as a node or against `trust`.
-            let all = trust_in(&contents.cas[..], Signers::All)?;
+            let all = trust_in(&cas[..], Signers::All)?;
             let mut server = serve(&algorithms, &own, &all, self.client_auth)?;
             server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
             let system = contents.cas.is_empty().then(|| Trust::of_system(revocations.clone())).and_then(Result::ok);
@@ -127,6 +141,14 @@ impl Credentials {
     /// Returns the config of a Kafka listener whose broker configs have changed since the node's start.
     pub fn server_with(&self, algorithms: Option<&Algorithms>, auth: ClientAuth) -> Result<ServerConfig, TlsError> {
         serve(algorithms.unwrap_or(&self.algorithms), &self.own, &self.trust, auth)
+    }
+}
+
+/// Reads a file, unless the configuration holds its text.
+fn read(path: &Path, text: Option<&Secret>) -> Result<StoreFile, TlsError> {
+    match text {
+        Some(text) => Ok(StoreFile { path: path.to_path_buf(), bytes: text.text().into() }),
+        None => StoreFile::read(path),
     }
 }
 

@@ -72,7 +72,7 @@ impl NodeTls {
             handshake_timeout: Duration::from_millis(timeout_ms.unsigned_abs()),
             listeners: listeners.filter_map(|listener| load(listener, Purpose::Clients)).collect::<Result<_, _>>()?,
             admin_requires_tls: config.admin_listener.protocol.has_tls(),
-            admin: load(&admin_port(config), Purpose::Admin { node_ca: tls.files.ca.clone() }).transpose()?,
+            admin: load(&admin_port(config), Purpose::Admin { node_files: Box::new(tls.files.clone()) }).transpose()?,
             nodes: (!tls.node_names.is_empty()).then(|| WatchedCredentials::load(nodes)).transpose()?,
             handshake_failures: Arc::default(),
             reloads: Arc::default(),

@@ -1,0 +1,68 @@
+//! Passes the remaining settings on as broker configs, and reports each one that Highwater does not know.
+
+use super::settings::{FLAG, Setting, Translation, is_safeguard};
+use crate::config::broker;
+use crate::config::definition::{Effect, items};
+
+/// Settings that need no action, because Highwater always behaves as they ask or they concern only Kafka's start.
+const NEEDLESS: [&str; 4] =
+    ["early.start.listeners", "sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol", "port"];
+
+pub fn write(t: &mut Translation<'_>) {
+    adapt(t);
+    for (name, Setting { value, origin }) in std::mem::take(&mut t.settings.by_name) {
+        match broker::normalise(&name, &value) {
+            _ if NEEDLESS.contains(&name.as_str()) => {}
+            _ if name.ends_with("callback.handler.class") && is_standard_class(&value) => {}
+            Ok(value) => t.put(format!("kafka.{name}"), value),
+            Err(error) if origin == FLAG || broker::find(&name).is_some() || is_misspelt_safeguard(&name) => {
+                t.findings.error(format!("{origin}: {error}"));
+            }
+            Err(_) if name.starts_with("confluent.") => {
+                t.findings.warn(format!("{origin}: {name} is not used: Highwater has none of Confluent's additions"));
+            }
+            // Kafka starts with unknown settings, too. A line that lost its backslash may be a password, so it is not shown.
+            Err(_) if !name.contains('.') => {
+                t.findings.warn(format!("{origin} is not used: Highwater has no such config"))
+            }
+            Err(_) => t.findings.warn(format!("{origin}: {name} is not used: Highwater has no such config")),
+        }
+    }
+}
+
+/// Tells whether a class is Kafka's own, and does what Highwater does without a setting.
+pub fn is_standard_class(class: &str) -> bool {
+    let name = class.strip_prefix("org.apache.kafka.common.security.").and_then(|rest| rest.rsplit('.').next());
+    let standard = [
+        "PlainServerCallbackHandler",
+        "ScramServerCallbackHandler",
+        "OAuthBearerValidatorCallbackHandler",
+        "OAuthBearerLoginCallbackHandler",
+    ];
+    name.is_some_and(|name| standard.contains(&name))
+}
+
+/// Changes values that Kafka accepts into the nearest ones that Highwater accepts.
+fn adapt(t: &mut Translation<'_>) {
+    if let Some(Setting { value, origin }) = t.settings.by_name.get_mut("ssl.enabled.protocols") {
+        let (old, current): (Vec<_>, Vec<_>) =
+            items(value).partition(|one| ["TLSv1", "TLSv1.1", "SSLv3"].contains(one));
+        if !old.is_empty() && !current.is_empty() {
+            t.findings.warn(format!("{origin}: Highwater does not offer {}", old.join(" and ")));
+            *value = current.join(",");
+        }
+    }
+    if let Some(setting) = t.settings.take("controller.quorum.auto.join.enable").filter(|one| one.value != "false") {
+        t.findings
+            .warn(format!("{}: a controller that joins later votes only after `highwater quorum add`", setting.origin));
+    }
+    // Highwater's own session timeout is shorter than Kafka's heartbeat interval.
+    if t.settings.get("broker.heartbeat.interval.ms").is_some() {
+        t.settings.set_default("broker.session.timeout.ms", "9000", "Kafka's default");
+    }
+}
+
+fn is_misspelt_safeguard(name: &str) -> bool {
+    let mut working = broker::definitions().iter().filter(|one| one.effect == Effect::Works && is_safeguard(one.name));
+    working.any(|known| known.name.len().abs_diff(name.len()) <= 2 && strsim::levenshtein(known.name, name) <= 2)
+}
