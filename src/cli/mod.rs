@@ -33,6 +33,7 @@ pub mod logging;
 mod options;
 mod output;
 mod produce;
+mod progress;
 mod quorum;
 mod reassignments;
 mod record_bytes;

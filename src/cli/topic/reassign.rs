@@ -3,7 +3,8 @@
 use crate::admin::proto::{DescribeTopicRequest, ListReassignmentsRequest, Reassignment};
 use crate::cli::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
 use crate::cli::output::{self, Format, Table, list, or_dash};
-use crate::cli::reassignments::{RemainingData, alter, change};
+use crate::cli::progress::MoveProgress;
+use crate::cli::reassignments::{alter, change};
 use clap::Args;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -86,7 +87,7 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
     wait(&mut client, &name, partition, format).await
 }
 
-/// Prints a line each second until no partition moves. Ctrl-C ends the watching; the moves continue.
+/// Shows the progress each second until no partition moves. Ctrl-C ends the watching; the moves continue.
 async fn wait(
     client: &mut ReassignmentsClient,
     name: &str,
@@ -95,27 +96,18 @@ async fn wait(
 ) -> anyhow::Result<()> {
     let mut ticks = interval(LINE_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut progress = MoveProgress::new(&format!("topic {name}"), json!({"topic": name}), format);
     loop {
         ticks.tick().await;
         let moving = moving(client, name, partition).await?;
         if moving.is_empty() {
+            drop(progress);
             return match format {
                 Format::Json => output::json_line(&json!({"topic": name, "partitions_left": 0})),
                 Format::Table => output::line(format!("all moves of topic {name} are complete")),
             };
         }
-        let left = RemainingData::of(&moving);
-        match format {
-            Format::Json => output::json_line(&json!({
-                "topic": name, "partitions_left": moving.len(), "bytes_left": left.bytes_left,
-                "bytes_total": left.bytes_total, "records_left": left.records_left,
-            }))?,
-            Format::Table => output::line(format!(
-                "{}  topic {name}: {} partitions left, {left}",
-                output::time_of_day(),
-                moving.len()
-            ))?,
-        }
+        progress.show(moving.len(), &moving)?;
     }
 }
 
