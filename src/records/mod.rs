@@ -19,6 +19,7 @@
 //! | `builder`, `control` | new batches; the markers that end transactions |
 //! | `compression`, `codec`, `encoder` | the codecs' names; compression of a whole batch, and piece by piece |
 //! | `source`, `decoder`, `window`, `lz4_frame` | decompression piece by piece, within a bound |
+//! | `partitioner` | the partition of a key, as Kafka's clients choose it |
 //! | `error`, `varint` | `RecordError`; the numbers inside records |
 
 pub mod batch;
@@ -31,6 +32,7 @@ mod encoder;
 pub mod error;
 pub mod inspect;
 mod lz4_frame;
+pub mod partitioner;
 pub mod recode;
 pub mod record;
 pub mod retain;

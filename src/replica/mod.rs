@@ -15,6 +15,7 @@
 //! | folder or file | job |
 //! |---|---|
 //! | `partition/` | one partition: its state behind a lock, and a file for each kind of event |
+//! | `produce/` | the checks of a client's records, by the rules of their topic |
 //! | `leader/` | the leader's decisions on the high watermark, the ISR and the pace of producers; pure |
 //! | `fetch/` | the followers' fetches over the network |
 //! | `reconcile/` | follows the metadata image |
@@ -42,6 +43,7 @@ mod integrity;
 mod leader;
 pub mod local_partitions;
 pub mod partition;
+pub mod produce;
 mod proposals;
 mod reconcile;
 pub mod registry;

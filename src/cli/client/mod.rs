@@ -11,7 +11,6 @@ mod dialer;
 mod errors;
 mod leader;
 pub mod metadata;
-pub mod partitioner;
 pub mod producer;
 
 #[cfg(test)]

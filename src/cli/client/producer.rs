@@ -4,12 +4,12 @@
 use super::errors::{self, Reaction};
 use super::leader::Leader;
 use super::metadata::Metadata;
-use super::partitioner::partition_of;
 use crate::ids;
 use crate::platform::clock;
 use crate::records::batch::sequence_after;
 use crate::records::builder::BatchBuilder;
 use crate::records::error::RecordError;
+use crate::records::partitioner::partition_of;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};

@@ -2,7 +2,6 @@
 //! for the high watermark is a future.
 
 use super::growth;
-use super::records::{Prepared, Refusal, UncheckedRecords};
 use super::verification::{Denial, Unverified, Verifications};
 use crate::group::topic::is_internal;
 use crate::ids::*;
@@ -19,6 +18,7 @@ use crate::records::inspect::Rejected;
 use crate::records::validate::ValidBatches;
 use crate::replica::error::{LeaderHint, PartitionError};
 use crate::replica::partition::Partition;
+use crate::replica::produce::checks::{Prepared, Refusal, UncheckedRecords};
 use crate::replica::request::{AppendOutcome, HighWatermarkWait};
 use crate::wire::codec::Header;
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! request ─→ progress ─┬→ pace: wait while the replicas are far behind
-//!                      ├→ records: check each partition's batches by the topic_rules
+//!                      ├→ replica/produce: check each partition's batches by the topic's rules ─→ refusal_codes
 //!                      ├→ verification: ask the coordinator about the first batches of a transaction
 //!                      └→ append: write them, wait for the replicas, answer
 //! ```
@@ -13,6 +13,5 @@ pub mod init_producer_id;
 pub mod legacy;
 pub mod pace;
 pub mod progress;
-pub mod records;
-pub mod topic_rules;
+mod refusal_codes;
 pub mod verification;

@@ -11,7 +11,6 @@
 //! served.
 
 use super::append::{self, unchecked_records, wait_for_opening};
-use super::records::{Prepared, UncheckedRecords};
 use super::verification::Verifications;
 use super::{growth, pace};
 use crate::ids::TopicPartition;
@@ -19,6 +18,7 @@ use crate::kafka::authorize::produce::AuthorizedProduce;
 use crate::kafka::context::RequestContext;
 use crate::kafka::outcome::Started;
 use crate::kafka::throttle::{Meter, charged};
+use crate::replica::produce::checks::{Prepared, UncheckedRecords};
 use crate::transaction::types::Producer;
 use crate::wire::codec::Header;
 use std::time::Instant;

@@ -1,0 +1,138 @@
+//! Checks a producer's bytes before they are appended.
+
+use super::topic_rules::ProduceRules;
+use crate::records::batch::BatchHeader;
+use crate::records::compression::Compression;
+use crate::records::error::RecordError;
+use crate::records::inspect::{Inspected, RecordRules, Rejected, Rejection, inspect};
+use crate::records::validate::ValidBatches;
+use bytes::Bytes;
+
+/// The most decompressed bytes of a batch that is compressed anew with another codec. All of them are held in memory.
+const RECODED_BYTES_MAX: usize = 64 << 20;
+/// A batch may grow to this many times `max.message.bytes` while it is read, and to [`RECODED_BYTES_MAX`] in any
+/// case.
+const GROWTH_MAX: usize = 64;
+/// The first version of Produce that may use zstd (KIP-110). Older consumers of the topic would not know it either.
+const WITH_ZSTD: i16 = 7;
+
+/// One partition's batches, ready to be appended, or why they are refused.
+pub type Prepared = Result<ValidBatches, Refusal>;
+
+/// The reason why a partition's batches are refused.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("zstd needs Produce version 7 or later")]
+    Zstd,
+    #[error("the request has {0} batches for one partition, and must have one")]
+    Batches(usize),
+    #[error("the batch has {size} bytes, but max.message.bytes of the topic is {limit}")]
+    TooLarge { size: usize, limit: usize },
+    #[error("the batches of this request are too large together once decompressed; send fewer in one request")]
+    RequestTooLarge,
+    /// The topic refuses some records, and so the whole batch, as in Kafka. The answer names the records.
+    #[error("the topic refuses the batch, because {count} of its records are invalid; the first is record {}: {}",
+        .first.index, .first.reason)]
+    Rejected { count: usize, first: Rejected, records: Vec<Rejected> },
+}
+
+impl Refusal {
+    /// Returns the records that the topic refuses, with their places in the batch.
+    pub fn rejected(&self) -> &[Rejected] {
+        if let Refusal::Rejected { records, .. } = self { records } else { &[] }
+    }
+}
+
+/// One partition's bytes in a produce request, with the rules of its topic.
+pub struct UncheckedRecords {
+    pub version: i16,
+    pub bytes: Bytes,
+    pub rules: ProduceRules,
+    pub now_ms: i64,
+}
+
+impl UncheckedRecords {
+    /// Checks the bytes. They are changed only if the topic's rules ask for it, or if the newest timestamp in the
+    /// header is wrong.
+    pub fn prepare(&self) -> Result<ValidBatches, Refusal> {
+        self.prepare_within(self.decompressed_max())
+    }
+
+    /// Returns the most bytes that the batch may have once it is decompressed.
+    pub fn decompressed_max(&self) -> usize {
+        self.rules.batch_bytes_max.saturating_mul(GROWTH_MAX).max(RECODED_BYTES_MAX)
+    }
+
+    /// Works like [`UncheckedRecords::prepare`], but reads at most `decompressed_max` bytes of a compressed batch.
+    pub fn prepare_within(&self, decompressed_max: usize) -> Result<ValidBatches, Refusal> {
+        let UncheckedRecords { version, bytes, rules, now_ms } = self;
+        let batches = ValidBatches::from_client(bytes.clone())?;
+        // Only one batch is taken: an append answers with one offset, and a producer's sequence is judged by its
+        // newest batch.
+        if batches.batches.len() != 1 {
+            return Err(Refusal::Batches(batches.batches.len()));
+        }
+        // Checked before anything is decompressed. The log checks the size again if the batch is compressed anew.
+        let (size, limit) = (batches.largest_batch(), rules.batch_bytes_max);
+        if size > limit {
+            return Err(Refusal::TooLarge { size, limit });
+        }
+        for header in batches.headers() {
+            if *version < WITH_ZSTD && header.compression()? == Compression::Zstd {
+                return Err(Refusal::Zstd);
+            }
+        }
+        let Inspected { max_timestamp_ms, rejected, rejected_count } =
+            inspect(&batches.bytes, &record_rules(rules, *now_ms), decompressed_max)?;
+        if let Some(first) = rejected.first() {
+            return Err(Refusal::Rejected { count: rejected_count, first: *first, records: rejected });
+        }
+        let batches = batches.with_max_timestamp(max_timestamp_ms)?;
+        match rules.compression {
+            Some(codec) => Ok(batches.recompressed(codec, rules.compression_level, RECODED_BYTES_MAX)?),
+            None => Ok(batches),
+        }
+    }
+
+    /// Estimates the highest cost of preparing, where each byte to decompress counts as one. Only the header is read,
+    /// and it may lie.
+    pub fn weight(&self) -> usize {
+        let Ok(header) = BatchHeader::parse(&self.bytes) else { return 0 };
+        let codec = header.compression().unwrap_or(Compression::None);
+        let recoding = match self.rules.compression {
+            Some(wanted) if wanted != codec => {
+                let is_usual = self.rules.compression_level.is_none();
+                self.bytes.len().saturating_mul(if is_usual { RECODING_WEIGHT } else { SLOW_RECODING_WEIGHT })
+            }
+            _ => 0,
+        };
+        let reading = match codec {
+            // Reading the records' headers takes time, too. Only a walk would count them, so the size stands in for
+            // them.
+            Compression::None => {
+                let records = usize::try_from(header.record_count).unwrap_or(0).min(self.bytes.len());
+                records.max(self.bytes.len() / PLAIN_BYTES_WEIGHT)
+            }
+            _ => self.bytes.len(),
+        };
+        recoding.saturating_add(reading)
+    }
+}
+
+/// This many bytes that need no decompressing count as one at least.
+const PLAIN_BYTES_WEIGHT: usize = 128;
+/// Compressing takes about this many times as long as decompressing.
+const RECODING_WEIGHT: usize = 8;
+/// The same at the highest levels of `compression.zstd.level` and its like.
+const SLOW_RECODING_WEIGHT: usize = 1_000;
+
+fn record_rules(rules: &ProduceRules, now_ms: i64) -> RecordRules {
+    let (oldest_ms, newest_ms) = if rules.is_append_time {
+        (i64::MIN, i64::MAX)
+    } else {
+        (now_ms.saturating_sub(rules.timestamp_before_max_ms), now_ms.saturating_add(rules.timestamp_after_max_ms))
+    };
+    RecordRules { keys_required: rules.keys_required, oldest_ms, newest_ms }
+}
