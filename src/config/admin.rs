@@ -5,6 +5,7 @@ use super::definition::{Definition, Effect, Kind};
 pub const TOKENS_FILE: &str = "highwater.admin.tokens.file";
 pub const CERTIFICATE_ROLES: &str = "highwater.admin.certificate.roles";
 pub const ANONYMOUS_ROLE: &str = "highwater.admin.anonymous.role";
+pub const ANONYMOUS_RECORDS: &str = "highwater.admin.anonymous.records";
 pub const AUDIT_FILE: &str = "highwater.admin.audit.file";
 pub const AUDIT_FILE_BYTES: &str = "highwater.admin.audit.file.bytes";
 
@@ -23,7 +24,8 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         CERTIFICATE_ROLES,
         "",
         Kind::Text,
-        "Roles of client certificates on the admin port, by their user names, such as admin:alice;viewer:bob.",
+        "Roles of client certificates on the admin port, by their user names, such as \
+         admin:alice;viewer+records:bob.",
     ),
     define(
         ANONYMOUS_ROLE,
@@ -31,6 +33,13 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         Kind::OneOf(&["none", "viewer", "operator", "admin"]),
         "Role of callers without credentials on the admin port. If empty, it is none once tokens or certificate \
          roles are configured, and admin on a port without TLS.",
+    ),
+    define(
+        ANONYMOUS_RECORDS,
+        "false",
+        Kind::Boolean,
+        "Lets callers without credentials read records through the admin port, and send them if their role is at \
+         least operator. ACLs do not apply there. Set it on all nodes.",
     ),
     define(
         AUDIT_FILE,

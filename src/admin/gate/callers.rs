@@ -1,8 +1,8 @@
 //! Finds the name and role of a caller.
 
-use super::role::Role;
+use super::role::{Grant, Role};
 use super::tokens::Tokens;
-use crate::config::admin::{ANONYMOUS_ROLE, CERTIFICATE_ROLES, TOKENS_FILE};
+use crate::config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, CERTIFICATE_ROLES, TOKENS_FILE};
 use crate::config::node::NodeConfig;
 use crate::config::tls::ClientAuth;
 use crate::platform::tls::stream::Peer;
@@ -18,6 +18,8 @@ pub struct Caller {
     pub name: String,
     pub credential: Credential,
     pub role: Option<Role>,
+    /// The permission `records`, which no role includes. Sending a record also needs the role operator.
+    pub reads_records: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, serde::Serialize)]
@@ -50,13 +52,25 @@ impl Caller {
             )),
         })
     }
+
+    /// Refuses the caller unless it has the permission for records.
+    pub fn require_records(&self) -> Result<(), Status> {
+        let remedy = match self.credential {
+            _ if self.reads_records => return Ok(()),
+            Credential::Token => "make a token with `highwater security token NAME --role ROLE --records`".into(),
+            Credential::Certificate => format!("add +records to its role in {CERTIFICATE_ROLES}"),
+            _ => format!("use a token that was made with --records, or set {ANONYMOUS_RECORDS}=true on all nodes"),
+        };
+        Err(Status::permission_denied(format!("'{}' lacks the permission for records; {remedy}", self.name)))
+    }
 }
 
 /// The credentials that the port accepts.
 pub struct Callers {
     tokens: Option<Arc<ArcSwap<Tokens>>>,
-    certificate_roles: BTreeMap<String, Role>,
+    certificate_roles: BTreeMap<String, Grant>,
     anonymous_role: Option<Role>,
+    anonymous_reads_records: bool,
     tls: Arc<NodeTls>,
 }
 
@@ -92,7 +106,8 @@ impl Callers {
             "" if !has_credentials => Some(Role::Admin),
             role => role.parse().ok(),
         };
-        Ok(Callers { tokens, certificate_roles, anonymous_role, tls })
+        let anonymous_reads_records = anonymous_role.is_some() && config.kafka.boolean(ANONYMOUS_RECORDS);
+        Ok(Callers { tokens, certificate_roles, anonymous_role, anonymous_reads_records, tls })
     }
 
     pub fn anonymous_role(&self) -> Option<Role> {
@@ -106,26 +121,27 @@ impl Callers {
 
     /// Identifies a caller by its token, or else by its certificate. A wrong token is never made up for.
     pub fn identify(&self, peer: &Peer, authorization: Option<&HeaderValue>) -> Caller {
-        let nameless = |credential, role| Caller { name: "anonymous".into(), credential, role };
+        let nameless = |credential, role, reads_records| Caller { name: "anonymous".into(), credential, role, reads_records };
         if let (Some(tokens), Some(header)) = (&self.tokens, authorization) {
             return match bearer_token(header).and_then(|token| tokens.load().find(token)) {
-                Some((name, role)) => Caller { name, credential: Credential::Token, role: Some(role) },
-                None => nameless(Credential::UnknownToken, None),
+                Some((name, Grant { role, reads_records })) => Caller { name, credential: Credential::Token, role: Some(role), reads_records },
+                None => nameless(Credential::UnknownToken, None, false),
             };
         }
         if peer.certificates.is_empty() {
-            return nameless(Credential::None, self.anonymous_role);
+            return nameless(Credential::None, self.anonymous_role, self.anonymous_reads_records);
         }
         let name = self.tls.identity(peer).ok().map(|identity| identity.principal.name);
-        let (credential, role) = match self.tls.is_node(peer) {
-            // Nodes forward calls about topics, groups and transactions, after they have checked the first caller.
-            true => (Credential::Node, Some(Role::Operator)),
+        let (credential, grant) = match self.tls.is_node(peer) {
+            // Nodes forward calls about topics, records, groups and transactions, after they have checked the first caller.
+            true => (Credential::Node, Some(Grant { role: Role::Operator, reads_records: true })),
             false => {
                 (Credential::Certificate, name.as_ref().and_then(|name| self.certificate_roles.get(name).copied()))
             }
         };
         let name = name.unwrap_or_else(|| "(no mapping rule matches)".into());
-        Caller { name, credential, role: role.max(self.anonymous_role) }
+        let reads_records = self.anonymous_reads_records || grant.is_some_and(|grant| grant.reads_records);
+        Caller { name, credential, role: grant.map(|grant| grant.role).max(self.anonymous_role), reads_records }
     }
 }
 
@@ -134,8 +150,8 @@ fn bearer_token(header: &HeaderValue) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-/// Reads `admin:alice;viewer:bob`. Semicolons part the items, because the names of certificates can contain commas.
-fn parse_roles(list: &str) -> Result<BTreeMap<String, Role>, String> {
+/// Reads `admin:alice;viewer+records:bob`. Semicolons part the items, because certificates' names can contain commas.
+fn parse_roles(list: &str) -> Result<BTreeMap<String, Grant>, String> {
     let mut roles = BTreeMap::new();
     for item in list.split_terminator(';') {
         let refuse = |reason| format!("{CERTIFICATE_ROLES}: '{item}': {reason}");
@@ -154,9 +170,10 @@ mod tests {
 
     #[test]
     fn roles_of_certificates_are_read_strictly() {
-        let roles = parse_roles("admin:CN=a,O=b; viewer:User:bob;").unwrap();
-        assert_eq!(roles, BTreeMap::from([("CN=a,O=b".into(), Role::Admin), ("bob".into(), Role::Viewer)]));
-        for wrong in [";", "bob", "bob:admin", "admin:", "viewer:bob;admin:bob"] {
+        let roles = parse_roles("admin:CN=a,O=b; viewer+records:User:bob;").unwrap();
+        let bob = Grant { role: Role::Viewer, reads_records: true };
+        assert_eq!(roles, BTreeMap::from([("CN=a,O=b".into(), Role::Admin.into()), ("bob".into(), bob)]));
+        for wrong in [";", "bob", "bob:admin", "admin:", "records:bob", "admin+all:bob", "viewer:bob;admin:bob"] {
             assert!(parse_roles(wrong).is_err(), "{wrong}");
         }
     }

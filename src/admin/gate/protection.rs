@@ -2,7 +2,7 @@
 
 use super::callers::Callers;
 use super::role::Role;
-use crate::config::admin::{ANONYMOUS_ROLE, TOKENS_FILE};
+use crate::config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, TOKENS_FILE};
 use crate::config::node::NodeConfig;
 use crate::config::tls::{BetweenNodes, ClientAuth};
 use crate::security::acl::settings::AclSettings;
@@ -30,6 +30,13 @@ impl Protection {
                 address = config.admin_listener.bind,
                 "the admin port is open: logins and ACLs do not apply there, so anybody who reaches it can change \
                  the cluster; set admin_listener.protocol = SSL and {TOKENS_FILE}, and leave out {ANONYMOUS_ROLE}"
+            );
+        }
+        if config.kafka.boolean(ANONYMOUS_RECORDS) && callers.anonymous_role().is_some() && guards_other_ports(config) {
+            tracing::warn!(
+                address = config.admin_listener.bind,
+                "anybody who reaches the admin port can read all records, whatever the ACLs say; leave out \
+                 {ANONYMOUS_RECORDS}"
             );
         }
         let audit =

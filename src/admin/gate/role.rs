@@ -1,4 +1,4 @@
-//! The roles of the admin port.
+//! The roles of the admin port, and the permission for records, which no role includes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -46,6 +46,38 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Role, Self::Err> {
         let found = [Role::Viewer, Role::Operator, Role::Admin].into_iter().find(|role| role.name() == text);
         found.ok_or("the role must be viewer, operator or admin")
+    }
+}
+
+/// The role of a token or certificate, and whether it has the permission for records. Written as `viewer` or
+/// `viewer+records`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grant {
+    pub role: Role,
+    pub reads_records: bool,
+}
+
+impl From<Role> for Grant {
+    fn from(role: Role) -> Grant {
+        Grant { role, reads_records: false }
+    }
+}
+
+impl FromStr for Grant {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Grant, Self::Err> {
+        match text.split_once('+') {
+            None => text.parse::<Role>().map(Grant::from),
+            Some((role, "records")) => Ok(Grant { role: role.parse()?, reads_records: true }),
+            Some(_) => Err("only +records may follow a role, as in viewer+records"),
+        }
+    }
+}
+
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.role, if self.reads_records { "+records" } else { "" })
     }
 }
 

@@ -1,8 +1,8 @@
-//! The file of admin tokens. Each line is `NAME ROLE sha256:HEX`.
+//! The file of admin tokens. Each line is `NAME ROLE sha256:HEX`, where the role may end with `+records`.
 //!
 //! A fast hash without a salt is enough, because a token is random and too long to guess.
 
-use super::role::Role;
+use super::role::Grant;
 use crate::platform::disk::{self, PathKind};
 use crate::security::sasl::keys;
 use arc_swap::ArcSwap;
@@ -16,8 +16,8 @@ const RELOAD_EVERY: Duration = Duration::from_secs(1);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns the line of the file that admits `token`.
-pub fn line(name: &str, role: Role, token: &str) -> String {
-    format!("{name} {role} sha256:{}\n", hash(token))
+pub fn line(name: &str, grant: Grant, token: &str) -> String {
+    format!("{name} {grant} sha256:{}\n", hash(token))
 }
 
 fn hash(token: &str) -> String {
@@ -27,7 +27,7 @@ fn hash(token: &str) -> String {
 #[derive(PartialEq)]
 struct StoredToken {
     name: String,
-    role: Role,
+    grant: Grant,
     hash: String,
 }
 
@@ -52,7 +52,7 @@ impl Tokens {
     }
 
     /// Returns the name and role of a token. Compares it with every line, in constant time.
-    pub fn find(&self, token: &str) -> Option<(String, Role)> {
+    pub fn find(&self, token: &str) -> Option<(String, Grant)> {
         let hash = hash(token);
         let mut found = None;
         for stored in &self.stored {
@@ -60,7 +60,7 @@ impl Tokens {
                 found = Some(stored);
             }
         }
-        found.map(|stored| (stored.name.clone(), stored.role))
+        found.map(|stored| (stored.name.clone(), stored.grant))
     }
 
     fn read(path: &Path) -> Tokens {
@@ -92,9 +92,9 @@ impl Tokens {
 
 fn parse_line(line: &str) -> Result<StoredToken, &'static str> {
     const FORM: &str = "expected NAME ROLE sha256:HEX; `highwater security token` writes such lines";
-    let [name, role, hash] = line.split_whitespace().collect::<Vec<_>>()[..] else { return Err(FORM) };
+    let [name, grant, hash] = line.split_whitespace().collect::<Vec<_>>()[..] else { return Err(FORM) };
     let hash = hash.strip_prefix("sha256:").filter(|hex| hex.len() == 64 && hex.bytes().all(|c| c.is_ascii_hexdigit()));
-    Ok(StoredToken { name: name.into(), role: role.parse()?, hash: hash.ok_or(FORM)?.to_ascii_lowercase() })
+    Ok(StoredToken { name: name.into(), grant: grant.parse()?, hash: hash.ok_or(FORM)?.to_ascii_lowercase() })
 }
 
 async fn reload(path: PathBuf, current: Weak<ArcSwap<Tokens>>) {
@@ -117,11 +117,12 @@ async fn reload(path: PathBuf, current: Weak<ArcSwap<Tokens>>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::gate::role::Role;
 
     #[test]
     fn valid_lines_count_beside_a_wrong_one_which_is_not_quoted() {
-        let tokens = Tokens::parse(&format!("# note\n\nbob admin hunter2\n{}", line("ann", Role::Viewer, "secret")));
-        assert_eq!(tokens.find("secret"), Some(("ann".into(), Role::Viewer)));
+        let tokens = Tokens::parse(&format!("# note\n\nbob admin hunter2\n{}", line("ann", Role::Viewer.into(), "secret")));
+        assert_eq!(tokens.find("secret"), Some(("ann".into(), Role::Viewer.into())));
         for wrong in ["hunter2", "", "secre", &hash("secret")] {
             assert_eq!(tokens.find(wrong), None, "{wrong}");
         }

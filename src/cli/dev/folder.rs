@@ -1,6 +1,7 @@
 //! The dev cluster's folder: its files, the ports, and each node's configuration.
 
 use super::secure::{self, SecureConfig};
+use crate::config::admin::ANONYMOUS_RECORDS;
 use crate::platform::disk;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
@@ -134,6 +135,7 @@ impl ClusterFile {
             text += &secure.network_sections;
             defaults.extend(secure.broker_configs);
         } else {
+            defaults.insert(ANONYMOUS_RECORDS.into(), "true".into());
             for (name, port) in listeners {
                 let _ = writeln!(text, "\n[{name}]\nbind = \"127.0.0.1:{port}\"\nadvertised = \"127.0.0.1:{port}\"");
             }

@@ -1,5 +1,6 @@
 //! `highwater dev --secure`: the folder `security` inside a dev cluster's folder, as `security init` writes it.
 
+use crate::admin::gate::role::{Grant, Role};
 use crate::cli::security::folder::{CERTIFICATE_DAYS, CRL, SecurityFolder};
 use crate::cli::security::plan::Plan;
 use std::collections::BTreeMap;
@@ -20,7 +21,8 @@ pub fn init(root: &Path, nodes: u16, port: u16) -> anyhow::Result<()> {
     let (user, data_dir) = (USER.to_string(), root.to_path_buf());
     let mut plan = Plan { user, port, install_dir: None, data_dir, initial_nodes: nodes.into(), nodes: Vec::new() };
     (1..=nodes).try_for_each(|node| plan.add(node.into(), vec!["127.0.0.1".into(), "localhost".into()]))?;
-    let (security, _) = SecurityFolder::init(&folder(root), plan, CERTIFICATE_DAYS)?;
+    let grant = Grant { role: Role::Admin, reads_records: true };
+    let (security, _) = SecurityFolder::init(&folder(root), plan, CERTIFICATE_DAYS, grant)?;
     // `dev` writes its own configuration for each node, and a second one would only mislead.
     for node in &security.plan.nodes {
         crate::platform::disk::remove_file(&security.node_folder(node.id).join("highwater.toml"))?;

@@ -4,7 +4,7 @@ use super::client_files::ClientLogin;
 use super::folder::{CERTIFICATE_DAYS, CRL, SecurityFolder};
 use super::plan::Plan;
 use super::{revocation, token_files};
-use crate::admin::gate::role::Role;
+use crate::admin::gate::role::{Grant, Role};
 use crate::cli::output::{self, Format};
 use crate::platform::disk::FolderLock;
 use anyhow::Context;
@@ -24,6 +24,7 @@ Examples:
   highwater security client shop                         a client certificate for User:shop
   highwater security revoke shop                         shut out the certificates of User:shop
   highwater security token prometheus --role viewer      a token for the admin port
+  highwater security token ann --role viewer --records   a token that may also read records
   highwater security token prometheus --revoke")]
 pub struct Security {
     #[command(subcommand)]
@@ -108,6 +109,9 @@ struct Token {
     /// viewer, operator or admin
     #[arg(long, required_unless_present = "revoke")]
     role: Option<Role>,
+    /// Also let the token read the records of all topics, and send records if it is an operator's; no role includes this
+    #[arg(long, conflicts_with = "revoke")]
+    records: bool,
     /// Remove the token of this name
     #[arg(long, conflicts_with = "role")]
     revoke: bool,
@@ -166,7 +170,7 @@ fn init(wanted: Init, dir: &Path) -> anyhow::Result<(PathBuf, String)> {
     };
     wanted.nodes.into_iter().try_for_each(|(id, hosts)| plan.add(id, hosts))?;
     let days = wanted.validity.days;
-    let (folder, settings) = SecurityFolder::init(dir, plan, days)?;
+    let (folder, settings) = SecurityFolder::init(dir, plan, days, Role::Admin.into())?;
     let starts = folder.plan.nodes.iter().map(|node| start_advice(&folder, node.id, &folder.node_folder(node.id)));
     let message = format!(
         "{settings}\nWrote {}. The certificates expire in {days} days.\n\
@@ -215,7 +219,7 @@ fn token(wanted: Token, dir: &Path, format: Format) -> anyhow::Result<()> {
         None => open_for_change(dir).map(|(folder, lock)| (folder.token_files(), Some(lock)))?,
     };
     let token = match wanted.role {
-        Some(role) => Some(token_files::issue(&files, &wanted.name, role)?),
+        Some(role) => Some(token_files::issue(&files, &wanted.name, Grant { role, reads_records: wanted.records })?),
         None => token_files::revoke(&files, &wanted.name).map(|()| None)?,
     };
     output::note(&format!(

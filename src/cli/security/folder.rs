@@ -5,7 +5,7 @@ use super::client_files::{ClientFiles, ClientLogin};
 use super::files::{self, NewFolder, read_text};
 use super::plan::{Node, Plan, Port};
 use super::{secret, token_files};
-use crate::admin::gate::role::Role;
+use crate::admin::gate::role::Grant;
 use crate::platform::disk;
 use crate::security::sasl::{keys, users_file};
 use anyhow::{Context, ensure};
@@ -25,8 +25,8 @@ pub struct SecurityFolder {
 }
 
 impl SecurityFolder {
-    /// Writes a new folder. Also returns the first user's settings for printing.
-    pub fn init(dir: &Path, plan: Plan, days: u16) -> anyhow::Result<(SecurityFolder, String)> {
+    /// Writes a new folder. Also returns the first user's settings for printing. `grant` is that of the user's token.
+    pub fn init(dir: &Path, plan: Plan, days: u16, grant: Grant) -> anyhow::Result<(SecurityFolder, String)> {
         let new = NewFolder::create(dir)?;
         let ca = Authority::generate()?;
         let password = secret::generate()?;
@@ -34,7 +34,7 @@ impl SecurityFolder {
         new.write("ca.pem", &ca.certificate)?;
         new.write(DELEGATION_KEY, &secret::generate()?)?;
         new.write("users", &users_file::lines(&plan.user, &keys::for_all_mechanisms(&password)))?;
-        let token = token_files::issue(&[new.path.join(TOKENS)], &plan.user, Role::Admin)?;
+        let token = token_files::issue(&[new.path.join(TOKENS)], &plan.user, grant)?;
         let this = SecurityFolder { root: new.path, plan };
         files::replace(&this.root.join(CRL), &this.revocation_lists()?)?;
         for node in &this.plan.nodes {

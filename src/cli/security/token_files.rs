@@ -1,21 +1,21 @@
 //! Adds and removes lines in files of admin tokens.
 
 use super::{files, secret};
-use crate::admin::gate::role::Role;
+use crate::admin::gate::role::Grant;
 use crate::admin::gate::tokens;
 use crate::platform::disk;
 use anyhow::ensure;
 use std::path::{Path, PathBuf};
 
 /// Makes a token, adds its hash to each file, and returns the token.
-pub fn issue(paths: &[PathBuf], name: &str, role: Role) -> anyhow::Result<String> {
+pub fn issue(paths: &[PathBuf], name: &str, grant: Grant) -> anyhow::Result<String> {
     // The prefix lets people and secret scanners recognize a token.
     let token = format!("hwt_{}", secret::generate()?);
     let mut texts = Vec::new();
     for path in paths {
         let (others, is_taken) = lines_without(path, name)?;
         ensure!(!is_taken, "{} has a token '{name}'; choose another name, or --revoke it first", path.display());
-        texts.push(others + &tokens::line(name, role, &token));
+        texts.push(others + &tokens::line(name, grant, &token));
     }
     paths.iter().zip(texts).try_for_each(|(path, text)| files::replace(path, &text))?;
     Ok(token)

@@ -25,6 +25,9 @@ pub enum Class {
 pub struct Entry {
     #[serde(skip)]
     pub class: Class,
+    /// Clients repeat this call each second, so equal calls share one line a minute.
+    #[serde(skip)]
+    pub is_polled: bool,
     time: String,
     pub caller: String,
     pub credential: Value,
@@ -46,6 +49,7 @@ impl Entry {
     pub fn new(class: Class, caller: &str, from: SocketAddr, method: &str) -> Entry {
         Entry {
             class,
+            is_polled: false,
             time: time_now(),
             caller: shortened(caller),
             credential: Value::Null,
@@ -72,6 +76,11 @@ impl Entry {
     pub fn set_result(&mut self, result: &str, reason: &str) {
         self.result = result.to_string();
         self.reason = shortened(reason);
+    }
+
+    /// Returns a text that is equal for calls that repeat each other.
+    pub(super) fn call(&self) -> String {
+        format!("{:?}", (&self.caller, &self.credential, self.from.ip(), &self.method, &self.object, &self.result))
     }
 
     /// Returns the entry as JSON. JSON allows some raw characters that terminals obey, so these are escaped too.

@@ -79,7 +79,11 @@ pub struct AuditedCall {
 
 impl Drop for AuditedCall {
     fn drop(&mut self) {
-        let is_admitted = self.log.queue.lock().admit(self.entry.class, &self.entry.caller, None);
+        let Entry { class, caller, is_polled, .. } = &self.entry;
+        let is_admitted = match is_polled.then(|| self.entry.call()) {
+            Some(call) => self.log.queue.lock().admit_poll(*class, caller, call),
+            None => self.log.queue.lock().admit(*class, caller, None),
+        };
         if is_admitted {
             self.log.push(&self.entry);
         }
@@ -111,6 +115,21 @@ fn write(files: &AuditFiles, queue: &Mutex<Queue>, woken: &Receiver<()>) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_polled_call_has_one_line_a_minute_for_each_object() {
+        let log = AuditLog { queue: Arc::default(), wake: sync_channel(1).0 };
+        for period in 0..12 {
+            for topic in ["orders", "orders", "payments"] {
+                let from = ([127, 0, 0, 1], 1_000 + period).into();
+                let mut call = log.clone().begin(Entry::new(Class::Read, "ann", from, "Records/Read"));
+                call.entry.is_polled = true;
+                call.entry.set_object(Some(json!({ "topic": topic })));
+            }
+            log.queue.lock().end_period();
+        }
+        assert_eq!(log.queue.lock().lines.lines().count(), 4);
+    }
 
     #[test]
     fn an_abandoned_call_leaves_one_short_line() {

@@ -2,7 +2,7 @@
 
 use super::entry::{Class, time_now};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Lines other than changes are omitted once this many bytes wait.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
@@ -10,6 +10,10 @@ const QUEUED_BYTES_MAX: usize = 4 << 20;
 const QUEUED_CHANGES_BYTES_MAX: usize = 32 << 20;
 /// The lines that a caller gets in one period, in each class but `Change`.
 const BUDGET_LINES: usize = 100;
+/// A call that is polled gets another line after this many periods.
+const POLL_PERIODS: u8 = 6;
+/// The most polled calls that are remembered. Further ones get a line each, within their budget.
+const POLLS_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub struct Queue {
@@ -17,6 +21,9 @@ pub struct Queue {
     /// The fingerprints of this period's lines, by class and caller. Unauthenticated callers share one budget.
     accepted: BTreeMap<(Class, String), Vec<Option<u64>>>,
     omitted: BTreeMap<Class, u64>,
+    /// The polled calls that have a line, and the periods since this set was emptied.
+    polls: BTreeSet<String>,
+    poll_periods: u8,
 }
 
 impl Queue {
@@ -28,6 +35,15 @@ impl Queue {
         };
         if !is_admitted {
             *self.omitted.entry(class).or_default() += 1;
+        }
+        is_admitted
+    }
+
+    /// Like [`Queue::admit`], for a call that clients poll. A repeat of `call` needs no line, and is not counted.
+    pub fn admit_poll(&mut self, class: Class, caller: &str, call: String) -> bool {
+        let is_admitted = !self.polls.contains(&call) && self.admit(class, caller, None);
+        if is_admitted && self.polls.len() < POLLS_MAX {
+            self.polls.insert(call);
         }
         is_admitted
     }
@@ -49,6 +65,10 @@ impl Queue {
     /// Renews the budgets, and queues a line that counts the omitted ones.
     pub fn end_period(&mut self) {
         self.accepted.clear();
+        self.poll_periods = (self.poll_periods + 1) % POLL_PERIODS;
+        if self.poll_periods == 0 {
+            self.polls.clear();
+        }
         let omitted = std::mem::take(&mut self.omitted);
         if !omitted.is_empty() {
             self.push(&format!("{{\"time\":\"{}\",\"omitted\":{}}}", time_now(), json!(omitted)));
