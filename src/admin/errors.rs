@@ -1,12 +1,15 @@
 //! The one place where errors of other modules become gRPC statuses.
 
 use crate::group::error::GroupError;
+use crate::log::error::AppendError;
 use crate::metadata::command::MetadataError;
 use crate::metadata::history::HistoryGone;
 use crate::metadata::intent::{IntentError, SubmitError};
 use crate::metadata::voters::request::VoterError;
 use crate::quota::entity::InvalidQuota;
 use crate::replica::deletion::TopicRefusal;
+use crate::replica::error::PartitionError;
+use crate::replica::produce::checks::Refusal;
 use crate::transaction::error::TransactionError;
 use crate::transaction::hanging::HangingError;
 use tonic::{Code, Status};
@@ -30,6 +33,23 @@ pub fn of_transaction(id: &str, error: TransactionError) -> Status {
         _ => Code::Unavailable,
     };
     Status::new(code, format!("'{id}': {error}"))
+}
+
+/// Translates a topic's refusal of a single record.
+pub fn of_refusal(refusal: &Refusal) -> Status {
+    Status::invalid_argument(match refusal {
+        Refusal::Rejected { first, .. } => first.reason.to_string(),
+        _ => refusal.to_string(),
+    })
+}
+
+/// Translates the failure of an append, after which the log does not have the records.
+pub fn of_append(error: &PartitionError) -> Status {
+    let code = match error {
+        PartitionError::Append(AppendError::Invalid(_) | AppendError::TooLarge { .. }) => Code::InvalidArgument,
+        _ => Code::Unavailable,
+    };
+    Status::new(code, format!("the record was not written: {error}"))
 }
 
 pub fn of_hanging(error: &HangingError) -> Status {

@@ -6,6 +6,7 @@
 //!                                           │    reads ───→ the image, and the states of replicas
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
 //!                                           ├→ groups: the group's coordinator, here or on another node
+//!                                           ├→ records: the leaders of partitions, here or on other nodes
 //!                                           ├→ transactions: all coordinators, and the leaders of partitions
 //!                                           ├→ configs, quotas: by the rules of Kafka's requests
 //!                                           ├→ doctor, audit ─→ nodes: the admin ports of all other nodes
@@ -39,6 +40,7 @@ pub mod proto;
 mod quorum;
 mod quotas;
 mod reassignments;
+mod records;
 mod router;
 pub mod server;
 mod topics;

@@ -29,12 +29,14 @@ use super::proto::groups_server::GroupsServer;
 use super::proto::quorum_server::QuorumServer;
 use super::proto::quotas_server::QuotasServer;
 use super::proto::reassignments_server::ReassignmentsServer;
+use super::proto::records_server::RecordsServer;
 use super::proto::topics_server::TopicsServer;
 use super::proto::transactions_server::TransactionsServer;
 use super::proto::users_server::UsersServer;
 use super::quorum::QuorumService;
 use super::quotas::QuotasService;
 use super::reassignments::ReassignmentsService;
+use super::records::service::RecordsService;
 use super::router::{AdminRouter, Page, Routes};
 use super::topics::TopicsService;
 use super::topics::purge::Purger;
@@ -147,6 +149,7 @@ async fn services(
         controller: parts.controller.clone(),
         enforces_acls: AclSettings::of(&parts.config).is_some(),
     };
+    let records = RecordsService::new(&parts);
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
     let metrics = Arc::new(Metrics::new(&parts, counts));
@@ -189,6 +192,7 @@ async fn services(
         .with(BrokersServer::new(brokers))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
+        .with(RecordsServer::new(records))
         .with(TransactionsServer::new(transactions))
         .with(EventsServer::new(EventsService::new(parts.quorum.clone(), stop.clone())))
         .with(UsersServer::new(access.clone()))

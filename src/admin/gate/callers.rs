@@ -121,10 +121,13 @@ impl Callers {
 
     /// Identifies a caller by its token, or else by its certificate. A wrong token is never made up for.
     pub fn identify(&self, peer: &Peer, authorization: Option<&HeaderValue>) -> Caller {
-        let nameless = |credential, role, reads_records| Caller { name: "anonymous".into(), credential, role, reads_records };
+        let nameless =
+            |credential, role, reads_records| Caller { name: "anonymous".into(), credential, role, reads_records };
         if let (Some(tokens), Some(header)) = (&self.tokens, authorization) {
             return match bearer_token(header).and_then(|token| tokens.load().find(token)) {
-                Some((name, Grant { role, reads_records })) => Caller { name, credential: Credential::Token, role: Some(role), reads_records },
+                Some((name, Grant { role, reads_records })) => {
+                    Caller { name, credential: Credential::Token, role: Some(role), reads_records }
+                }
                 None => nameless(Credential::UnknownToken, None, false),
             };
         }

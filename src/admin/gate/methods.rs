@@ -60,6 +60,11 @@ pub fn of(path: &str) -> Option<Method> {
         .then(|| listed(path).unwrap_or(Method { role: Admin, effect: Effect::Change, object: None }))
 }
 
+/// Tells whether a path needs the permission for records, besides its role.
+pub fn needs_records(path: &str) -> bool {
+    short_name(path).starts_with("Records/")
+}
+
 /// Returns the name under which the audit log shows a path, such as `Topics/Create`.
 pub fn short_name(path: &str) -> &str {
     path.strip_prefix(PACKAGE).unwrap_or(path)
@@ -94,6 +99,8 @@ fn listed(path: &str) -> Option<Method> {
         "Configs/List" => read(Viewer, fields!(ListConfigsRequest: topic, broker)),
         "Configs/Alter" => change(Operator, Some(configs)),
         "Groups/Describe" => read(Viewer, fields!(DescribeGroupRequest: name)),
+        // The text of a search stays out of the audit log, because it may be part of a record.
+        "Records/List" => read(Viewer, fields!(ListRecordsRequest: topic)),
         "Transactions/Describe" => read(Viewer, fields!(DescribeTransactionRequest: transactional_id)),
 
         "Users/List" | "Acls/List" => read(Operator, None),
@@ -104,6 +111,7 @@ fn listed(path: &str) -> Option<Method> {
         "Quotas/Alter" => change(Operator, Some(quotas)),
         "Topics/CreatePartitions" => change(Operator, fields!(CreatePartitionsRequest: topic, count, validate_only)),
         "Topics/ElectLeaders" => change(Operator, fields!(ElectLeadersRequest: topic, unclean)),
+        "Records/Send" => change(Operator, fields!(SendRecordRequest: topic, partition)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
         "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name)),
         "Transactions/Abort" => change(Operator, fields!(AbortTransactionRequest: topic, partition, start_offset)),

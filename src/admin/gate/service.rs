@@ -46,10 +46,15 @@ impl Gate {
         let Some(method) = methods::of(request.uri().path()) else { return self.router.call(request).await };
         let method = method.for_credential(request.uri().path(), caller.credential);
         let mut verdict = caller.require(method.role);
+        let needs_records = methods::needs_records(request.uri().path());
+        if needs_records {
+            verdict = verdict.and_then(|()| caller.require_records());
+        }
 
         let mut call = audit.zip(class(&caller, method, verdict.is_ok())).map(|(audit, class)| {
             let name = methods::short_name(request.uri().path());
             let mut entry = Entry::new(class, &caller.name, connection.peer.address, name);
+            entry.is_polled = needs_records && class == Class::Read;
             entry.credential = json!(caller.credential);
             entry.role = caller.role.map(|role| role.name());
             if let Err(status) = &verdict {

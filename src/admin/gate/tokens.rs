@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn valid_lines_count_beside_a_wrong_one_which_is_not_quoted() {
-        let tokens = Tokens::parse(&format!("# note\n\nbob admin hunter2\n{}", line("ann", Role::Viewer.into(), "secret")));
+        let tokens =
+            Tokens::parse(&format!("# note\n\nbob admin hunter2\n{}", line("ann", Role::Viewer.into(), "secret")));
         assert_eq!(tokens.find("secret"), Some(("ann".into(), Role::Viewer.into())));
         for wrong in ["hunter2", "", "secre", &hash("secret")] {
             assert_eq!(tokens.find(wrong), None, "{wrong}");

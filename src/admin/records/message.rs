@@ -1,0 +1,41 @@
+//! Turns a stored record into a message of bounded size.
+
+use crate::admin::proto::{Record, RecordHeader};
+use crate::records::record;
+
+const HEADERS_MAX: usize = 256;
+const HEADER_KEY_BYTES_MAX: usize = 1_024;
+/// The headers of one record share this many bytes, or those of one field if that is more.
+const HEADERS_BYTES_MIN: usize = 64 << 10;
+
+pub fn of(partition: i32, record: &record::Record<'_>, field_bytes_max: usize) -> Record {
+    let cut = |field: Option<&[u8]>, max: usize| field.map(|bytes| bytes[..bytes.len().min(max)].to_vec());
+    let length = |field: Option<&[u8]>| u32::try_from(field.map_or(0, <[u8]>::len)).unwrap_or(u32::MAX);
+    let (mut headers, mut headers_cut) = (Vec::new(), false);
+    let mut bytes_left = field_bytes_max.max(HEADERS_BYTES_MIN);
+    for (key, value) in record.headers() {
+        if headers.len() == HEADERS_MAX || bytes_left == 0 {
+            headers_cut = true;
+            break;
+        }
+        let header = RecordHeader {
+            key: key[..key.floor_char_boundary(HEADER_KEY_BYTES_MAX)].to_string(),
+            value: cut(value, field_bytes_max.min(bytes_left)),
+        };
+        let kept_bytes = header.key.len() + header.value.as_ref().map_or(0, Vec::len);
+        headers_cut |= kept_bytes < key.len() + value.map_or(0, <[u8]>::len);
+        bytes_left = bytes_left.saturating_sub(kept_bytes);
+        headers.push(header);
+    }
+    Record {
+        partition,
+        offset: record.offset.0,
+        timestamp_ms: record.timestamp_ms,
+        key: cut(record.key, field_bytes_max),
+        value: cut(record.value, field_bytes_max),
+        headers,
+        key_bytes: length(record.key),
+        value_bytes: length(record.value),
+        headers_cut,
+    }
+}

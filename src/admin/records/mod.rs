@@ -1,0 +1,19 @@
+//! The service `Records`: lists pages of a topic's committed records, and sends single records.
+//!
+//! ```text
+//! service ─→ query: checks a request, and finds where each partition starts
+//!    ├→ local partitions ─→ scan: reads one partition ─→ message: cuts a record to size ─┐
+//!    ├→ leaders: the same call on other nodes ───────────────────────────────────────────┴→ page: merges by time
+//!    └→ send: the checks of a produce, the append, the wait for the in-sync replicas
+//! ```
+//!
+//! The nodes keep no state between calls: a response holds the cursors from which the next call continues.
+
+mod leaders;
+mod local;
+mod message;
+mod page;
+mod query;
+mod scan;
+mod send;
+pub mod service;

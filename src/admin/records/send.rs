@@ -1,0 +1,69 @@
+//! Appends one record as a produce with acks=all would.
+
+use crate::admin::errors;
+use crate::admin::proto::SendRecordRequest;
+use crate::ids::TopicPartition;
+use crate::metadata::image::topics::Topic;
+use crate::platform::{clock, random};
+use crate::records::builder::BatchBuilder;
+use crate::records::partitioner::partition_of;
+use crate::records::validate::ValidBatches;
+use crate::replica::error::PartitionError;
+use crate::replica::local_partitions::LocalPartitions;
+use crate::replica::produce::checks::{Prepared, UncheckedRecords};
+use crate::replica::produce::topic_rules::ProduceRules;
+use crate::replica::request::HighWatermarkWait;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+/// The rules are those of a current client, which may use every codec.
+const PRODUCE_VERSION: i16 = 9;
+const ACKS_ALL: i16 = -1;
+/// A replica takes up its leadership a moment after the metadata has named it, as for a new topic.
+const LEADERSHIP_WAIT_MAX: Duration = Duration::from_secs(2);
+const LEADERSHIP_CHECK_EVERY: Duration = Duration::from_millis(10);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the partition that Kafka's Java client would choose: by the key, or else any that has a leader.
+pub fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
+    let chosen = match key {
+        Some(key) => partition_of(key, topic.partitions.len().max(1)),
+        None => {
+            let led = topic.partitions.iter().enumerate().filter(|(_, partition)| partition.leader.is_some());
+            let led: Vec<usize> = led.map(|(index, _)| index).collect();
+            led.get(random::between(0..led.len().max(1) as u64) as usize).copied().unwrap_or(0)
+        }
+    };
+    i32::try_from(chosen).unwrap_or(0)
+}
+
+/// Builds the record's batch and checks it by the topic's rules. Blocks, because the topic may ask for compression.
+pub fn prepare(request: &SendRecordRequest, rules: ProduceRules) -> Prepared {
+    let headers: Vec<_> = request.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref())).collect();
+    let (mut builder, now_ms) = (BatchBuilder::new(), clock::wall_ms());
+    builder.append(now_ms, request.key.as_deref(), request.value.as_deref(), &headers);
+    UncheckedRecords { version: PRODUCE_VERSION, bytes: builder.build()?, rules, now_ms }.prepare()
+}
+
+/// Appends the batch on this node, and returns its offset once all in-sync replicas have it.
+pub async fn append(hosted: &LocalPartitions, id: TopicPartition, batch: &ValidBatches) -> Result<i64, Status> {
+    let began = clock::now();
+    let outcome = loop {
+        let partition = hosted.get(id).ok_or(PartitionError::NotHosted);
+        match partition.and_then(|partition| partition.append(batch, ACKS_ALL)) {
+            Err(PartitionError::NotHosted | PartitionError::NotLeader(_)) if began.elapsed() < LEADERSHIP_WAIT_MAX => {}
+            outcome => break outcome.map_err(|error| errors::of_append(&error))?,
+        }
+        sleep(LEADERSHIP_CHECK_EVERY).await;
+    };
+    let offset = outcome.appended.base_offset.0;
+    let Some(HighWatermarkWait(wait)) = outcome.wait else { return Ok(offset) };
+    let reason = match timeout(REPLICATION_TIMEOUT, wait).await {
+        Ok(Ok(Ok(()))) => return Ok(offset),
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(_)) => "the partition was closed".to_string(),
+        Err(_) => "the in-sync replicas did not acknowledge it in time".to_string(),
+    };
+    Err(Status::deadline_exceeded(format!("the record may or may not be stored at offset {offset}: {reason}")))
+}
