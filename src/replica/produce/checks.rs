@@ -4,7 +4,7 @@ use super::topic_rules::ProduceRules;
 use crate::records::batch::BatchHeader;
 use crate::records::compression::Compression;
 use crate::records::error::RecordError;
-use crate::records::inspect::{Inspected, RecordRules, Rejected, Rejection, inspect};
+use crate::records::inspect::{Inspected, RecordRules, Rejected, inspect};
 use crate::records::validate::ValidBatches;
 use bytes::Bytes;
 

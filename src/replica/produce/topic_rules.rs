@@ -100,7 +100,6 @@ fn resolve(image: &Image, topic: &Topic, config: &BrokerConfigs, me: BrokerId) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
 
     fn set(image: &mut Image, resource: ConfigResource, name: &str, value: &str) {
         let mut values = image.configs.of(&resource);
@@ -112,8 +111,8 @@ mod tests {
     #[test]
     fn rules_follow_the_config_and_only_the_config() {
         let (rules, config, me) = (TopicRules::default(), BrokerConfigs::default(), BrokerId(1));
-        let mut image = testing::image();
-        let topic = image.topic(testing::ORDERS).unwrap().clone();
+        let mut image = Image::default();
+        let topic = Topic { id: TopicId::default(), name: "orders".into(), partitions: Default::default() };
         let plain = ProduceRules {
             keys_required: false,
             compression: None,
