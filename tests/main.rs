@@ -26,6 +26,7 @@ mod offsets;
 mod powercut;
 mod quorum;
 mod racks;
+mod records;
 mod released;
 mod security;
 mod support;

@@ -1,9 +1,14 @@
 //! The admin port: roles, tokens, the audit log, and calls between nodes.
 
+use crate::records::client::{Client, newest, record, values};
 use crate::security::admin_commands::Shell;
 use crate::security::fixture::*;
 use crate::support::*;
+use highwater::admin::proto::{ListRecordsRequest, SendRecordRequest};
+use highwater::platform::tls::connector::Connector;
 use serde_json::{Value, json};
+use std::path::Path;
+use tonic::Code;
 
 /// Makes a token for each role, and sets the nodes to demand them.
 fn protect(nodes: &mut Nodes) {
@@ -89,6 +94,49 @@ fn roles_limit_tokens_and_certificates_and_the_audit_log_shows_it() {
 }
 
 #[test]
+fn records_need_their_own_permission_and_stay_out_of_the_audit_log() {
+    let mut nodes = Nodes::new("records", 3);
+    protect(&mut nodes);
+    let shell = Shell::new(&nodes.dir);
+    let [reader, writer] = ["reader --role viewer", "writer --role operator"]
+        .map(|token| shell.ok(&format!("highwater security token {token} --records --file tokens")));
+    nodes.tls().set("highwater.admin.certificate.roles", "viewer+records:CN=vera;admin:CN=adam").start();
+    with_token(&nodes, "operator").soon_create_topic("orders --partitions 3");
+    let client = |token: Option<&str>, name: Option<&str>| {
+        let files = name.map(|name| nodes.ca.client(name));
+        let pair = files.as_ref().map(|files| (Path::new(&files.certificate), Path::new(&files.key)));
+        Client::new(&nodes.admin(1), &Connector::from_files(Some(Path::new(&nodes.ca.path)), pair).unwrap(), token)
+    };
+    let [reader, writer] = [reader, writer].map(|token| client(Some(&token), None));
+
+    let secret = record("orders", Some("secret key"), "secret value");
+    for partition in (0..3).map(Some) {
+        wait_for("a record is sent", DEADLINE, || writer.send(SendRecordRequest { partition, ..secret.clone() }).ok());
+    }
+    let search = ListRecordsRequest { search: "secret".into(), ..newest("orders") };
+    for allowed in [&reader, &reader, &reader, &reader, &client(None, Some("vera"))] {
+        let found = || values(&allowed.list(search.clone()).unwrap().records);
+        wait_for("all leaders respond", DEADLINE, || (found() == ["secret value"; 3]).then_some(()));
+    }
+    assert!(reader.send(secret.clone()).unwrap_err().message().contains("needs operator"));
+    for admin in [client(Some(&shell.ok("cat admin.token")), None), client(None, Some("adam"))] {
+        for refusal in [admin.list(newest("orders")).unwrap_err(), admin.send(secret.clone()).unwrap_err()] {
+            assert!(refusal.code() == Code::PermissionDenied && refusal.message().contains("records"), "{refusal}");
+        }
+    }
+    assert_eq!(client(None, None).list(newest("orders")).unwrap_err().code(), Code::Unauthenticated);
+
+    wait_for_audit_line(
+        &nodes,
+        json!({ "caller": "reader", "method": "Records/List", "object": { "topic": "orders" } }),
+    );
+    wait_for_audit_line(&nodes, json!({ "caller": "CN=adam", "method": "Records/Send", "result": "PermissionDenied" }));
+    let log = shell.ok("cat node-*/audit.log");
+    let reads = log.lines().filter(|line| line.contains("\"reader\"") && line.contains("Records/List")).count();
+    assert!(reads < 4 && !log.contains("secret"), "{log}");
+}
+
+#[test]
 fn a_revoked_token_ends_its_watch_and_a_missing_file_admits_nobody() {
     let mut nodes = Nodes::new("revoke", 1);
     protect(&mut nodes);
@@ -147,4 +195,8 @@ fn a_node_with_acls_warns_of_its_open_admin_port_unless_that_is_read_only() {
     assert!(!nodes.log(1).contains("the admin port is open"));
     nodes.unset("highwater.admin.anonymous.role").restart(1);
     assert!(nodes.log(1).contains("the admin port is open"));
+    let anybody = Client::plain(&nodes.admin(1));
+    for refusal in [anybody.list(newest("t")).unwrap_err(), anybody.send(record("t", None, "v")).unwrap_err()] {
+        assert!(refusal.message().contains("highwater.admin.anonymous.records"), "{refusal}");
+    }
 }

@@ -1,0 +1,5 @@
+//! Tests the ways for people to read and write records: the service `Records`, and `consume` and `produce`.
+
+pub mod client;
+mod service;
+mod writers;
