@@ -1,7 +1,8 @@
 //! Chooses the addresses for a command, so that it never acts on another cluster than the one that the user named.
 //!
-//! The sources are flags, variables, the client settings, and the dev cluster or the defaults, in this order. The first
-//! source with any address names the cluster. A later source supplies the other port only if it lists the same nodes.
+//! The sources are flags, variables, the client settings or a profile, and the dev cluster or the defaults, in this
+//! order. The first source with any address names the cluster. A later source supplies the other port only if it lists
+//! the same nodes.
 
 use anyhow::bail;
 
@@ -24,6 +25,8 @@ pub enum Origin {
     Flags,
     Variables,
     ClientSettings,
+    /// A profile, with its client settings.
+    Profile,
     /// The dev cluster in the working directory, or the default ports of this machine.
     Local,
 }
@@ -82,6 +85,7 @@ fn setting_name(origin: Origin, port: Port) -> &'static str {
         (Origin::Variables, Port::Admin) => "HIGHWATER_ADMIN",
         (Origin::Variables, Port::Kafka) => "HIGHWATER_BOOTSTRAP",
         (Origin::ClientSettings, _) => "the file of client settings",
+        (Origin::Profile, _) => "the profile",
         (Origin::Local, _) => "the dev cluster",
     }
 }

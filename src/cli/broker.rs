@@ -1,5 +1,6 @@
 //! `highwater broker`: list, disks, drain, undrain, remove.
 
+mod drain;
 mod vote;
 
 use super::cluster_access::{BrokersClient, ClusterAccess, ReassignmentsClient, call_error};
@@ -41,7 +42,12 @@ enum Command {
     /// List the log folders of all brokers: online, full or offline, with their space and replicas
     Disks,
     /// Move leadership away from a broker, and place no new replicas on it, until it is undrained
-    Drain { broker: i32 },
+    Drain {
+        broker: i32,
+        /// Wait until the broker leads nothing
+        #[arg(long)]
+        wait: bool,
+    },
     /// Let a drained broker lead partitions and get new replicas again
     Undrain { broker: i32 },
     /// Move all replicas of a broker to other brokers, then remove it from the cluster
@@ -70,7 +76,12 @@ pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyh
     match broker.command {
         Command::List => list(&mut brokers, format).await,
         Command::Disks => super::disks::list(access, format).await,
-        Command::Drain { broker } => set_draining(&mut brokers, broker, true, format).await,
+        Command::Drain { broker, wait } => {
+            if wait {
+                drain::and_wait(&mut brokers, broker, format).await?;
+            }
+            set_draining(&mut brokers, broker, true, format).await
+        }
         Command::Undrain { broker } => set_draining(&mut brokers, broker, false, format).await,
         Command::Remove { broker, cancel: true, .. } => cancel(access, &mut brokers, broker, format).await,
         Command::Remove { broker, force, .. } => remove(access, brokers, broker, force, format).await,

@@ -1,9 +1,15 @@
 //! The file of `--client-config`: the addresses of a cluster, and the credentials for its Kafka and admin ports.
+//! It is our own TOML, or a properties file of a Kafka client.
 
+mod kafka_properties;
+
+use self::kafka_properties::TlsMaterial;
 use super::options;
 use crate::config::definition::unknown;
+use crate::config::properties;
 use crate::platform::disk;
 use crate::platform::tls::connector::Connector;
+use crate::platform::tls::pem::PemFile;
 use crate::security::sasl::client::Login;
 use crate::security::sasl::mechanism::Mechanism;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -46,7 +52,12 @@ impl ClientSettings {
     pub fn read(path: &Path) -> anyhow::Result<ClientSettings> {
         let read = || {
             let bytes = disk::read_file(path)?.context("the file does not exist")?;
-            ClientSettings::of(path, &parse(&String::from_utf8_lossy(&bytes))?)
+            let text = properties::decode(&bytes);
+            if !kafka_properties::is_properties(path, &text) {
+                return ClientSettings::of(path, &parse(&text)?, TlsMaterial::default());
+            }
+            let (values, tls) = kafka_properties::read(path, &text)?;
+            ClientSettings::of(path, &values, tls)
         };
         read().with_context(|| format!("cannot use the client settings in {}", path.display()))
     }
@@ -63,7 +74,8 @@ impl ClientSettings {
         }
     }
 
-    fn of(file: &Path, values: &Values) -> anyhow::Result<ClientSettings> {
+    /// `tls` holds the certificates of a properties file. Our own file names them in `values`.
+    fn of(file: &Path, values: &Values, mut tls: TlsMaterial) -> anyhow::Result<ClientSettings> {
         let path = |key: &str| -> anyhow::Result<Option<PathBuf>> {
             let path = values.get(key).map(|name| options::path(name)).transpose().map_err(anyhow::Error::msg)?;
             Ok(path.map(|path| file.parent().unwrap_or(Path::new("")).join(path)))
@@ -90,8 +102,13 @@ impl ClientSettings {
             Some("SSL") => true,
             Some(_) => bail!("`admin_protocol` must be PLAINTEXT or SSL"),
         };
+        if kafka_tls || admin_tls {
+            let read = |path: &Option<PathBuf>| path.as_deref().map(PemFile::read).transpose();
+            tls.trusted = tls.trusted.or(read(&ca)?);
+            tls.identity = tls.identity.or(read(&certificate)?.zip(read(&key)?));
+        }
         let connector = |has_tls| match has_tls {
-            true => Connector::from_files(ca.as_deref(), certificate.as_deref().zip(key.as_deref())),
+            true => Connector::from_pem(tls.trusted.as_ref(), tls.identity.as_ref()),
             false => Ok(Connector::default()),
         };
         Ok(ClientSettings {

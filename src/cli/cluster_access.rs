@@ -5,6 +5,7 @@ use super::client_settings::ClientSettings;
 use super::dev::folder::{ClusterFile, DEFAULT_FOLDER};
 use super::dev::secure;
 use super::options::{ADMIN_VARIABLE, BOOTSTRAP_VARIABLE, GlobalOptions};
+use super::profile_file::{ClusterProfile, ProfileFile};
 use super::staleness::{ObservedChannel, Staleness};
 use crate::admin::proto;
 use crate::platform::tls::grpc;
@@ -42,15 +43,24 @@ pub struct ClusterAccess {
 impl ClusterAccess {
     /// Finds the cluster for a command that uses `port`. The list of the other port is empty if it is not known.
     pub fn of(global: &GlobalOptions, port: Port) -> anyhow::Result<ClusterAccess> {
-        let [admin, bootstrap] = [ADMIN_VARIABLE, BOOTSTRAP_VARIABLE].map(|name| std::env::var(name).ok());
-        let settings = global.client_config.as_deref().map(ClientSettings::read).transpose()?.unwrap_or_default();
+        let [admin, bootstrap] = [ADMIN_VARIABLE, BOOTSTRAP_VARIABLE]
+            .map(|name| std::env::var(name).ok().filter(|_| !global.is_profile_flag));
+        let has_addresses = [&global.admin, &global.bootstrap, &admin, &bootstrap].iter().any(|list| list.is_some());
+        let profile = profile(global, has_addresses)?;
+        let origin = if profile.is_some() { Origin::Profile } else { Origin::ClientSettings };
+        let is_named = profile.is_some() || global.client_config.is_some();
+        let named = profile
+            .unwrap_or_else(|| ClusterProfile { client_config: global.client_config.clone(), ..Default::default() });
+        let settings = named.client_config.as_deref().map(ClientSettings::read).transpose()?.unwrap_or_default();
+        let (named_admin, named_bootstrap) =
+            (named.admin.or(settings.admin.clone()), named.bootstrap.or(settings.bootstrap.clone()));
         let mut sources = vec![
             AddressSource::parse(Origin::Flags, global.admin.as_deref(), global.bootstrap.as_deref()),
             AddressSource::parse(Origin::Variables, admin.as_deref(), bootstrap.as_deref()),
-            AddressSource::parse(Origin::ClientSettings, settings.admin.as_deref(), settings.bootstrap.as_deref()),
+            AddressSource::parse(origin, named_admin.as_deref(), named_bootstrap.as_deref()),
         ];
         let dev = match ClusterFile::read(Path::new(DEFAULT_FOLDER)) {
-            _ if global.client_config.is_some() => None,
+            _ if is_named => None,
             // If the dev cluster's file is damaged, commands for other clusters must still work.
             Err(_) if sources.iter().any(|source| source.of(port).is_some()) => None,
             read => read?,
@@ -154,6 +164,20 @@ impl Interceptor for Authorization {
         }
         Ok(request)
     }
+}
+
+/// Returns the profile that the user has named. The default profile counts only if nothing else names a cluster, not
+/// even a dev cluster in the working directory: a command that is meant for a trial must not reach production.
+fn profile(global: &GlobalOptions, has_addresses: bool) -> anyhow::Result<Option<ClusterProfile>> {
+    let named = global.profile.as_deref().filter(|name| !name.is_empty());
+    let has_settings = global.client_config.is_some();
+    anyhow::ensure!(named.is_none() || !has_settings, "both a profile and client settings are given; choose one");
+    let has_dev_cluster = || !matches!(ClusterFile::read(Path::new(DEFAULT_FOLDER)), Ok(None));
+    if named.is_none() && (has_addresses || has_settings || has_dev_cluster()) {
+        return Ok(None);
+    }
+    let file = ProfileFile::read()?;
+    named.or(file.default.as_deref()).map(|name| file.get(name).cloned()).transpose()
 }
 
 /// Returns the admin and the Kafka addresses of a dev cluster.

@@ -8,6 +8,7 @@ use super::output;
 use super::{
     acl, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
 };
+use super::{completions, profile};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -80,6 +81,10 @@ pub enum Command {
     Consume(consume::Consume),
     /// Print or check the files of a log on this machine's disk
     Log(log::Log),
+    /// Give names to clusters, and choose the one that commands use
+    Profile(profile::Profile),
+    /// Print the script with which a shell completes this command
+    Completions(completions::Completions),
 }
 
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
@@ -94,6 +99,8 @@ pub fn main() -> ExitCode {
         }
         Command::Log(log) => return exit_code(log::run(log, global.output)),
         Command::Security(security) => return exit_code(security::args::run(security, global.output)),
+        Command::Profile(profile) => return exit_code(profile::run(profile, &global)),
+        Command::Completions(shell) => return exit_code(completions::run(&shell, Cli::command())),
         command => command,
     };
     // Use one thread, and make it the main one: nodes that `dev` starts ask the kernel to kill them when the thread
@@ -119,6 +126,7 @@ pub fn main() -> ExitCode {
             | Command::Kubernetes(_) => {
                 unreachable!("handled above")
             }
+            Command::Profile(_) | Command::Completions(_) => unreachable!("handled above"),
             Command::User(user) => user::run(user, &access, format).await,
             Command::Acl(acl) => acl::run(acl, &access, format).await,
             Command::Cluster(cluster) => cluster::run(cluster, &access, format).await,
@@ -146,13 +154,18 @@ fn parse() -> Cli {
     let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     cli.global.admin.take_if(|_| !is_flag("admin"));
     cli.global.bootstrap.take_if(|_| !is_flag("bootstrap"));
+    // A flag wins over the variable of the other way to name a cluster.
+    cli.global.is_profile_flag = is_flag("profile");
+    let ignores_settings = is_flag("profile") || matches!(cli.command, Command::Profile(_));
+    cli.global.client_config.take_if(|_| ignores_settings && !is_flag("client_config"));
+    cli.global.profile.take_if(|_| is_flag("client_config") && !is_flag("profile"));
     let acts_on = match cli.command {
         Command::Dev(_) => "`highwater dev` acts on the cluster in --dir",
         Command::Serve(_) => "`highwater serve` takes its addresses from --config and --set",
         Command::Config(_) | Command::Log(_) | Command::Security(_) => "this command acts on files of this machine",
         _ => return cli,
     };
-    if let Some(id) = ["admin", "bootstrap", "client_config"].into_iter().find(|id| is_flag(id)) {
+    if let Some(id) = ["admin", "bootstrap", "client_config", "profile"].into_iter().find(|id| is_flag(id)) {
         let message = format!("{acts_on}; leave out --{}", id.replace('_', "-"));
         definition.error(ErrorKind::ArgumentConflict, message).exit();
     }

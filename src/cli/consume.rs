@@ -1,24 +1,30 @@
 //! `highwater consume`: prints records.
 
-use super::client::consumer::{Fetched, ReceivedRecord, Start, read_partition, start_offset};
+mod in_group;
+mod last;
+mod printer;
+
+use self::in_group::GroupConsumer;
+use self::printer::Printer;
+use super::client::consumer::{Start, start_offsets};
+use super::client::group::member::Member;
 use super::client::metadata::Metadata;
+use super::client::readers::Readers;
 use super::cluster_access::ClusterAccess;
-use super::output::{self, Format};
-use super::record_bytes;
+use super::output::Format;
+use super::times;
+use crate::platform::clock;
 use clap::Args;
-use serde_json::{Value, json};
+use clap::builder::NonEmptyStringValueParser;
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Print a topic's records, one a line, until Ctrl-C.
 ///
 /// Without options it prints only new records. The records of one partition are in order, but those of different
-/// partitions are mixed. The command commits no offsets.
+/// partitions are mixed. Only with --group does the command commit offsets.
 ///
 /// A pipe or a file gets the bytes as they are stored. A terminal gets control characters escaped, and binary data as
 /// hexadecimal digits. `-o json` adds the partition, the offset, the timestamp and the headers.
@@ -27,12 +33,25 @@ const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 Examples:
   highwater consume orders
   highwater consume orders --from-beginning --until-end | wc -l
+  highwater consume orders --last 10
+  highwater consume orders --since 15m --until-end
+  highwater consume orders --group billing --from-beginning
   highwater consume orders --partition 3 --offset 120 --max 10 -o json")]
 pub struct Consume {
     topic: String,
     /// Start at the first record of each partition
     #[arg(long, short = 'b', conflicts_with = "offset")]
     from_beginning: bool,
+    /// Start at a time such as 2026-11-21T19:00:00Z, or a duration ago, such as 15m
+    #[arg(long, value_name = "TIME", value_parser = since, conflicts_with_all = ["from_beginning", "offset"])]
+    since: Option<i64>,
+    /// Start with the newest N records of all partitions together, the oldest first
+    #[arg(long, value_name = "N", conflicts_with_all = ["from_beginning", "offset", "since"])]
+    last: Option<u32>,
+    /// Share the partitions with the other members of this consumer group, and commit offsets. --from-beginning and
+    /// --since apply only where the group has no offset
+    #[arg(long, short = 'g', value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["partition", "offset", "last"])]
+    group: Option<String>,
     /// Read only this partition
     #[arg(long, short = 'p')]
     partition: Option<usize>,
@@ -60,91 +79,52 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
             anyhow::bail!("topic '{}' has partitions 0 to {}, not {partition}", consume.topic, count - 1)
         }
     };
-    let start = match consume.offset {
-        Some(offset) => Start::At(offset),
-        None if consume.from_beginning => Start::Earliest,
-        None => Start::Latest,
+    let start = match (consume.offset, consume.since) {
+        (Some(offset), _) => Start::At(offset),
+        (None, Some(time_ms)) => Start::Time(time_ms),
+        (None, None) if consume.from_beginning => Start::Earliest,
+        (None, None) => Start::Latest,
     };
-    let (sender, mut fetched) = mpsc::channel::<Fetched>(16);
-    let mut tasks = JoinSet::new();
-    for partition in &partitions {
-        let (metadata, partition, sender) = (metadata.clone(), *partition, sender.clone());
-        tasks.spawn(async move {
-            let offset = start_offset(&metadata, partition, start, TOPIC_DEADLINE).await?;
-            read_partition(metadata, partition, offset, sender).await
-        });
+    let (mut printer, until_end) = (Printer::new(format, consume.key_separator, consume.max), consume.until_end);
+    if let Some(group) = &consume.group {
+        return GroupConsumer { member: Member::new(&metadata, group), metadata, printer, start, until_end }
+            .run()
+            .await;
     }
-    drop(sender);
-    let mut unfinished: BTreeSet<usize> = partitions.into_iter().collect();
-    let mut left = consume.max.unwrap_or(u64::MAX);
-    let (mut out, is_terminal) = (output::many_lines(), io::stdout().is_terminal());
-    while left > 0 && !unfinished.is_empty() {
-        let fetched = tokio::select! {
-            Some(fetched) = fetched.recv() => fetched,
-            Some(ended) = tasks.join_next() => {
-                ended??;
-                continue;
+    let starts = match consume.last {
+        None => start_offsets(&metadata, &partitions, start, TOPIC_DEADLINE).await?,
+        Some(count) => {
+            let (records, ends) = last::find(&metadata, &partitions, usize::try_from(count)?).await?;
+            for (partition, record) in records {
+                printer.add(partition, &record);
             }
-            // The channel also closes when the tasks fail, so end only after all their results are in.
-            else => break,
-        };
-        for record in fetched.records.iter().take(usize::try_from(left).unwrap_or(usize::MAX)) {
-            left -= 1;
-            match format {
-                Format::Json => {
-                    writeln!(out, "{}", output::escaped_json(to_json(fetched.partition, record).to_string()))?
-                }
-                Format::Table => write_record(&mut out, record, consume.key_separator.as_deref(), is_terminal)?,
+            printer.flush().await?;
+            if until_end {
+                return Ok(());
             }
+            ends
         }
-        out.flush()?;
-        if consume.until_end && fetched.next >= fetched.last_stable {
+    };
+    let mut readers = Readers::start(&metadata, starts);
+    let mut unfinished: BTreeSet<usize> = partitions.into_iter().collect();
+    while !printer.is_done() && !unfinished.is_empty() {
+        let fetched = readers.next().await?;
+        printer.print(&fetched).await?;
+        if until_end && fetched.next >= fetched.last_stable {
             unfinished.remove(&fetched.partition);
         }
     }
     Ok(())
 }
 
-fn write_record(
-    out: &mut impl Write,
-    record: &ReceivedRecord,
-    separator: Option<&str>,
-    is_terminal: bool,
-) -> io::Result<()> {
-    let mut write = |bytes: Option<&[u8]>, end: &str| {
-        match bytes {
-            Some(bytes) if !is_terminal => out.write_all(bytes)?,
-            _ => out.write_all(record_bytes::shown(bytes).as_bytes())?,
-        }
-        out.write_all(end.as_bytes())
-    };
-    if let Some(separator) = separator {
-        write(record.key.as_deref(), separator)?;
-    }
-    write(record.value.as_deref(), "\n")
-}
-
-/// Returns a record as JSON. Keys and values that are not text become hexadecimal digits under another name.
-fn to_json(partition: usize, record: &ReceivedRecord) -> Value {
-    let mut object = json!({
-        "partition": partition, "offset": record.offset, "timestamp_ms": record.timestamp_ms,
-    });
-    record_bytes::put(&mut object, "key", record.key.as_deref());
-    record_bytes::put(&mut object, "value", record.value.as_deref());
-    record_bytes::put_headers(&mut object, record.headers.iter().map(|(key, value)| (key.as_str(), value.as_deref())));
-    object
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_terminal_gets_no_control_characters() {
-        let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
-        let record = ReceivedRecord { offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
-        let mut out = Vec::new();
-        write_record(&mut out, &record, Some("\t"), true).unwrap();
-        assert_eq!(String::from_utf8(out).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
-    }
+/// Parses a time, or a duration before now. Returns milliseconds since 1970.
+fn since(text: &str) -> Result<i64, String> {
+    // A short number is a duration without its unit rather than a moment in January 1970.
+    let is_short_number = text.len() < 12 && text.parse::<u64>().is_ok_and(|number| number > 0);
+    let ago = times::duration_ms(text).ok().map(|ms| clock::wall_ms().saturating_sub(ms));
+    let time_ms = ago.or_else(|| times::datetime_ms(text).ok().filter(|_| !is_short_number));
+    // Negative times have other meanings in ListOffsets.
+    time_ms.map(|ms| ms.max(0)).ok_or_else(|| {
+        "give a duration such as 90s, 15m or 7d, a time such as 2026-11-21T19:00:00Z, or milliseconds since 1970".into()
+    })
 }

@@ -6,7 +6,7 @@
 //!                  ├→ cluster, quorum, topic, broker, group, txn, user, acl ─→ cluster_access ─→ admin port (gRPC)
 //!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
 //!                  ├→ produce, consume ─→ client ─→ Kafka port
-//!                  └→ log, security ─→ files on this machine
+//!                  └→ log, security, profile ─→ files on this machine
 //! ```
 //!
 //! Each noun has a file, with a folder for its larger commands. `options` are shared by all commands, and `output`
@@ -21,6 +21,7 @@ mod client_settings;
 mod cluster;
 mod cluster_access;
 pub mod command;
+mod completions;
 mod config;
 mod consume;
 mod dev;
@@ -33,10 +34,13 @@ pub mod logging;
 mod options;
 mod output;
 mod produce;
+mod profile;
+mod profile_file;
 mod progress;
 mod quorum;
 mod reassignments;
 mod record_bytes;
+mod record_json;
 mod security;
 mod serve;
 mod staleness;

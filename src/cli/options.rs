@@ -25,9 +25,16 @@ pub struct GlobalOptions {
         help_heading = "Global options"
     )]
     pub bootstrap: Option<String>,
-    /// File with the addresses and credentials of a secure cluster [default: that of the cluster in ./highwater-dev]
+    /// File with the addresses and credentials of a secure cluster: our TOML, or the properties of Java or librdkafka
+    /// [default: that of the cluster in ./highwater-dev]
     #[arg(long, global = true, env = "HIGHWATER_CLIENT_CONFIG", value_name = "FILE", help_heading = "Global options")]
     pub client_config: Option<PathBuf>,
+    /// Use the cluster that `highwater profile add` has saved under this name
+    #[arg(long, global = true, env = "HIGHWATER_PROFILE", value_name = "NAME", help_heading = "Global options")]
+    pub profile: Option<String>,
+    /// A profile that is named by a flag wins over the variables with addresses.
+    #[arg(skip)]
+    pub is_profile_flag: bool,
     /// Output format: tables for people, or JSON for programs
     #[arg(short = 'o', long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     pub output: Format,

@@ -4,6 +4,8 @@ use super::client::metadata::Metadata;
 use super::client::producer::{Acks, Options, Producer, RecordToSend};
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
+use super::record_json;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
@@ -15,6 +17,8 @@ const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 const BATCH_DEADLINE: Duration = Duration::from_secs(120);
 /// Brokers refuse larger batches by default.
 const LINE_BYTES_MAX: usize = 1 << 20;
+/// JSON takes up to six bytes for each byte of a record, which may have been compressed in its topic.
+const JSON_LINE_BYTES_MAX: usize = 64 << 20;
 
 /// Write lines from standard input to a topic.
 ///
@@ -28,7 +32,8 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 Examples:
   echo 'a book' | highwater produce orders
   printf 'alice:a book\\nbob:a pen\\n' | highwater produce orders --key-separator :
-  seq 1 100000 | highwater produce numbers --acks 1")]
+  seq 1 100000 | highwater produce numbers --acks 1
+  highwater consume orders --from-beginning --until-end -o json | highwater produce copy --json")]
 pub struct Produce {
     topic: String,
     /// Split each line at this text into key and value; blank lines are skipped
@@ -37,6 +42,12 @@ pub struct Produce {
     /// Keep every byte except the LF that ends a line, also a CR before it and a byte order mark
     #[arg(long)]
     raw: bool,
+    /// Read lines as `consume -o json` prints them: with key, value, headers and timestamp
+    #[arg(long, conflicts_with_all = ["key_separator", "raw"])]
+    json: bool,
+    /// Write each record to the partition that its line of JSON names
+    #[arg(long, requires = "json")]
+    keep_partitions: bool,
     /// The acks that a record needs
     #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
     acks: Acks,
@@ -48,13 +59,17 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
     let options = Options { acks: produce.acks, linger: Duration::ZERO, deadline: Some(BATCH_DEADLINE) };
     let (acked, _) = mpsc::channel(1);
     let mut producer = Producer::start(&metadata, partitions, options, acked).await?;
-    let mut lines = read_lines();
+    let mut lines = read_lines(if produce.json { JSON_LINE_BYTES_MAX } else { LINE_BYTES_MAX });
     let mut number = 0u64;
     let mut refused = None;
     while let Some(line) = lines.recv().await {
         number += 1;
         let line = line.and_then(|line| if produce.raw { Ok(line) } else { text_line(line, number == 1) });
-        match line.and_then(|line| record(line, produce.key_separator.as_deref())) {
+        let parsed = line.and_then(|line| match produce.json {
+            true => json_record(&line, produce.keep_partitions.then_some(partitions)),
+            false => record(line, produce.key_separator.as_deref()),
+        });
+        match parsed {
             Ok(None) => {}
             Ok(Some(record)) => {
                 if !producer.send(record).await {
@@ -76,12 +91,12 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
 }
 
 /// Reads lines on a thread of its own, because a read from a terminal cannot be cancelled.
-fn read_lines() -> mpsc::Receiver<anyhow::Result<Vec<u8>>> {
-    const AHEAD: usize = 64;
+fn read_lines(bytes_max: usize) -> mpsc::Receiver<anyhow::Result<Vec<u8>>> {
+    const AHEAD: usize = 16;
     let (sender, receiver) = mpsc::channel(AHEAD);
     std::thread::spawn(move || {
         let mut input = io::stdin().lock();
-        while let Some(line) = next_line(&mut input).transpose() {
+        while let Some(line) = next_line(&mut input, bytes_max).transpose() {
             let failed = line.is_err();
             if sender.blocking_send(line).is_err() || failed {
                 return;
@@ -91,16 +106,16 @@ fn read_lines() -> mpsc::Receiver<anyhow::Result<Vec<u8>>> {
     receiver
 }
 
-fn next_line(input: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
+fn next_line(input: &mut impl BufRead, bytes_max: usize) -> anyhow::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    let bound = u64::try_from(LINE_BYTES_MAX + 1).expect("a megabyte");
+    let bound = u64::try_from(bytes_max + 1)?;
     if input.take(bound).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);
     }
     if line.last() == Some(&b'\n') {
         line.pop();
-    } else if line.len() > LINE_BYTES_MAX {
-        anyhow::bail!("is longer than {LINE_BYTES_MAX} bytes");
+    } else if line.len() > bytes_max {
+        anyhow::bail!("is longer than {bytes_max} bytes");
     }
     Ok(Some(line))
 }
@@ -108,7 +123,7 @@ fn next_line(input: &mut impl BufRead) -> anyhow::Result<Option<Vec<u8>>> {
 /// Removes the bytes that editors on Windows put around the text of a line.
 fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
     if is_first {
-        anyhow::ensure!(
+        ensure!(
             !line.starts_with(b"\xff\xfe") && !line.starts_with(b"\xfe\xff"),
             "begins like UTF-16 text; convert the input with `iconv -f UTF-16 -t UTF-8`, or give --raw for binary data"
         );
@@ -126,7 +141,7 @@ fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
 /// Returns the record of a line; `None` for a blank line that would need a key.
 fn record(line: Vec<u8>, separator: Option<&str>) -> anyhow::Result<Option<RecordToSend>> {
     let Some(separator) = separator.filter(|separator| !separator.is_empty()) else {
-        return Ok(Some(RecordToSend { key: None, value: Bytes::from(line) }));
+        return Ok(Some(RecordToSend::new(None, Bytes::from(line))));
     };
     let at = line.windows(separator.len()).position(|window| window == separator.as_bytes());
     if at.is_none() && line.trim_ascii().is_empty() {
@@ -134,7 +149,23 @@ fn record(line: Vec<u8>, separator: Option<&str>) -> anyhow::Result<Option<Recor
     }
     let at = at.ok_or_else(|| anyhow::anyhow!("does not contain the key separator '{separator}'"))?;
     let line = Bytes::from(line);
-    Ok(Some(RecordToSend { key: Some(line.slice(..at)), value: line.slice(at + separator.len()..) }))
+    Ok(Some(RecordToSend::new(Some(line.slice(..at)), line.slice(at + separator.len()..))))
+}
+
+/// Returns the record of a line of JSON; `None` for a blank line. The record keeps its partition only if the topic's
+/// number of partitions is given.
+fn json_record(line: &[u8], partitions: Option<usize>) -> anyhow::Result<Option<RecordToSend>> {
+    if line.trim_ascii().is_empty() {
+        return Ok(None);
+    }
+    let record = record_json::read(line)?;
+    let Some(count) = partitions else { return Ok(Some(RecordToSend { partition: None, ..record })) };
+    let partition = record.partition.context("has no `partition`, which --keep-partitions needs")?;
+    ensure!(
+        partition < count,
+        "names partition {partition}, but the topic has only {count}; see `highwater topic grow`"
+    );
+    Ok(Some(record))
 }
 
 #[cfg(test)]
@@ -144,18 +175,18 @@ mod tests {
     #[test]
     fn a_line_splits_at_the_first_separator() {
         let split = record(b"alice::a::b".to_vec(), Some("::")).unwrap().unwrap();
-        assert_eq!((split.key.as_deref(), &split.value[..]), (Some(&b"alice"[..]), &b"a::b"[..]));
+        assert_eq!((split.key.as_deref(), &split.value.as_ref().unwrap()[..]), (Some(&b"alice"[..]), &b"a::b"[..]));
         let whole = record(b"alice:a".to_vec(), None).unwrap().unwrap();
-        assert_eq!((whole.key, &whole.value[..]), (None, &b"alice:a"[..]));
+        assert_eq!((whole.key, &whole.value.unwrap()[..]), (None, &b"alice:a"[..]));
         assert!(record(b"alice".to_vec(), Some(":")).unwrap_err().to_string().contains("':'"));
     }
 
     #[test]
     fn lines_are_bounded_and_the_last_needs_no_end() {
         let mut input = &b"one\n\ntwo"[..];
-        let lines: Vec<_> = std::iter::from_fn(|| next_line(&mut input).unwrap()).collect();
+        let lines: Vec<_> = std::iter::from_fn(|| next_line(&mut input, 3).unwrap()).collect();
         assert_eq!(lines, [b"one".to_vec(), b"".to_vec(), b"two".to_vec()]);
         let long = vec![b'x'; LINE_BYTES_MAX + 2];
-        assert!(next_line(&mut &long[..]).is_err());
+        assert!(next_line(&mut &long[..], LINE_BYTES_MAX).is_err());
     }
 }

@@ -45,7 +45,7 @@ pub mod coordinator;
 pub mod counts;
 mod draft;
 mod effect;
-mod embedded;
+pub mod embedded;
 pub mod error;
 mod handle;
 pub mod lag;

@@ -112,6 +112,18 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
     ) {
+        self.append_raw(offset_delta, timestamp_ms, key, value, headers.map(|(key, value)| (key.as_bytes(), value)));
+    }
+
+    /// Like [`append_at`](Self::append_at), with any bytes as the keys of headers.
+    pub fn append_raw<'a>(
+        &mut self,
+        offset_delta: i64,
+        timestamp_ms: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
+    ) {
         assert!(offset_delta > self.last_offset_delta, "records are appended in offset order");
         if self.count == 0 {
             self.header.base_timestamp_ms = timestamp_ms;
@@ -121,8 +133,7 @@ impl BatchBuilder {
         }
         let timestamp_delta = timestamp_ms.wrapping_sub(self.header.base_timestamp_ms);
         let header_count = headers.clone().count();
-        let headers_size: usize =
-            headers.clone().map(|(key, value)| size_of(Some(key.as_bytes())) + size_of(value)).sum();
+        let headers_size: usize = headers.clone().map(|(key, value)| size_of(Some(key)) + size_of(value)).sum();
         let size = 1
             + varint::size_of_long(timestamp_delta)
             + varint::size_of_long(offset_delta)
@@ -140,7 +151,7 @@ impl BatchBuilder {
         put_bytes(&mut self.body, value);
         varint::put_long(&mut self.body, header_count as i64);
         for (key, value) in headers {
-            put_bytes(&mut self.body, Some(key.as_bytes()));
+            put_bytes(&mut self.body, Some(key));
             put_bytes(&mut self.body, value);
         }
         self.count += 1;

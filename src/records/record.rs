@@ -82,9 +82,13 @@ impl<'a> Record<'a> {
 
     /// The headers in order, repeated keys included. A key that is not UTF-8 reads as the replacement character.
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> + use<'a> {
+        self.raw_headers().map(|(key, value)| (str::from_utf8(key).unwrap_or("\u{fffd}"), value))
+    }
+
+    /// Like [`Record::headers`], with the keys as they are stored.
+    pub fn raw_headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let mut rest = self.header_bytes;
-        let headers = (0..self.header_count).map_while(move |_| take_header(&mut rest));
-        headers.map(|(key, value)| (str::from_utf8(key).unwrap_or("\u{fffd}"), value))
+        (0..self.header_count).map_while(move |_| take_header(&mut rest))
     }
 }
 

@@ -7,13 +7,14 @@ use crate::platform::clock;
 use crate::records::record::Records;
 use crate::records::validate::ValidBatches;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use kafka_protocol::protocol::StrBytes;
 use std::cmp::Reverse;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -34,6 +35,15 @@ pub enum Start {
     Earliest,
     Latest,
     At(i64),
+    /// The first record at or after this time, in milliseconds since 1970. Without one, the end of the log.
+    Time(i64),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("offset {offset} is not in the log of partition {partition}")]
+pub struct OutOfRange {
+    pub partition: usize,
+    pub offset: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +52,7 @@ pub struct ReceivedRecord {
     pub timestamp_ms: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    pub headers: Vec<(String, Option<Bytes>)>,
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 /// The result of one fetch from one partition; `records` may be empty.
@@ -56,6 +66,17 @@ pub struct Fetched {
     pub last_stable: i64,
 }
 
+/// Like [`start_offset`], for several partitions side by side.
+pub async fn start_offsets(
+    metadata: &Metadata,
+    partitions: &[usize],
+    start: Start,
+    deadline: Duration,
+) -> anyhow::Result<BTreeMap<usize, i64>> {
+    let offsets = try_join_all(partitions.iter().map(|partition| start_offset(metadata, *partition, start, deadline)));
+    Ok(partitions.iter().copied().zip(offsets.await?).collect())
+}
+
 /// Asks the leader for the offset to start at; retries until `deadline`.
 pub async fn start_offset(
     metadata: &Metadata,
@@ -63,14 +84,25 @@ pub async fn start_offset(
     start: Start,
     deadline: Duration,
 ) -> anyhow::Result<i64> {
-    let timestamp = match start {
-        Start::At(offset) => return Ok(offset),
-        Start::Earliest => -2,
-        Start::Latest => -1,
-    };
+    const EARLIEST: i64 = -2;
+    const LATEST: i64 = -1;
     let mut leader = Leader::new(metadata.clone(), partition);
+    match start {
+        Start::At(offset) => Ok(offset),
+        Start::Earliest => list_offset(&mut leader, EARLIEST, deadline).await,
+        Start::Latest => list_offset(&mut leader, LATEST, deadline).await,
+        Start::Time(time_ms) => {
+            // Ask for the end first, so that no record falls between the two requests.
+            let end = list_offset(&mut leader, LATEST, deadline).await?;
+            list_offset(&mut leader, time_ms, deadline).await.map(|found| if found < 0 { end } else { found })
+        }
+    }
+}
+
+async fn list_offset(leader: &mut Leader, timestamp: i64, deadline: Duration) -> anyhow::Result<i64> {
+    let partition = leader.partition;
     let wanted = ListOffsetsPartition::default().with_partition_index(index(partition)).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(name(metadata)).with_partitions(vec![wanted]);
+    let topic = ListOffsetsTopic::default().with_name(name(&leader.metadata)).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_isolation_level(READ_COMMITTED).with_topics(vec![topic]);
     let began = clock::now();
     loop {
@@ -130,7 +162,7 @@ pub async fn read_partition(
                 sleep(PAUSE).await;
                 continue;
             }
-            Reaction::OutOfRange => anyhow::bail!("offset {position} is not in the log of partition {partition}"),
+            Reaction::OutOfRange => return Err(OutOfRange { partition, offset: position }.into()),
             Reaction::Final => anyhow::bail!("cannot read partition {partition}: {}", errors::code_name(code)),
         }
         let Some(data) = data else { continue };
@@ -207,7 +239,10 @@ fn read(
                     timestamp_ms: record.timestamp_ms,
                     key: owned(record.key),
                     value: owned(record.value),
-                    headers: record.headers().map(|(key, value)| (key.to_string(), owned(value))).collect(),
+                    headers: record
+                        .raw_headers()
+                        .map(|(key, value)| (Bytes::copy_from_slice(key), owned(value)))
+                        .collect(),
                 });
             }
         }

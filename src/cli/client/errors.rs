@@ -49,7 +49,11 @@ pub fn reaction(code: i16) -> Reaction {
 pub fn code_name(code: i16) -> String {
     match ErrorCode::from_code(code) {
         None => format!("error {code}"),
-        Some(denied @ (ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)) => {
+        Some(
+            denied @ (ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed),
+        ) => {
             format!("{denied}; the ACLs do not allow it (see `highwater acl list USER` and `highwater acl add`)")
         }
         Some(known) => known.to_string(),

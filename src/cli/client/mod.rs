@@ -1,17 +1,20 @@
-//! A small Kafka client for the commands: metadata, an idempotent producer, a consumer of partitions.
+//! A small Kafka client for the commands: metadata, an idempotent producer, a consumer of partitions, a
+//! member of a group.
 //!
 //! ```text
 //! Producer ─→ a task per partition ─┐
-//! Consumer ─→ a task per partition ─┴→ Leader (calls the present leader) ─→ Dialer ─→ wire::client
+//! Readers  ─→ a task per partition ─┴→ Leader (calls the present leader) ─→ Dialer ─→ wire::client
 //!                                        └─ Metadata: one task refreshes it, all others read it
 //! ```
 
 pub mod consumer;
 mod dialer;
 mod errors;
+pub mod group;
 mod leader;
 pub mod metadata;
 pub mod producer;
+pub mod readers;
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,7 @@ use crate::ids;
 use crate::platform::clock;
 use crate::records::batch::sequence_after;
 use crate::records::builder::BatchBuilder;
+use crate::records::compression::Compression;
 use crate::records::error::RecordError;
 use crate::records::partitioner::partition_of;
 use bytes::Bytes;
@@ -15,8 +16,9 @@ use futures::future::try_join_all;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -29,6 +31,10 @@ const BATCH_RECORDS_MAX: usize = 1_000;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// Records that wait for one partition. Beyond this a sender waits.
 const QUEUED_MAX: usize = 4_096;
+/// Bytes that wait for all partitions together.
+const QUEUED_BYTES_MAX: u32 = 64 << 20;
+/// Brokers refuse larger batches by default. A copied record may have fitted only because it was compressed.
+const UNCOMPRESSED_BYTES_MAX: usize = 1 << 20;
 
 /// The state in which the broker acks a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -54,10 +60,38 @@ impl Acks {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RecordToSend {
     pub key: Option<Bytes>,
-    pub value: Bytes,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// `None`: the time at which the record is sent.
+    pub timestamp_ms: Option<i64>,
+    /// `None`: the key chooses the partition.
+    pub partition: Option<usize>,
+}
+
+impl RecordToSend {
+    pub fn new(key: Option<Bytes>, value: Bytes) -> RecordToSend {
+        RecordToSend { key, value: Some(value), ..RecordToSend::default() }
+    }
+
+    fn size(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
+        [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten().map(|bytes| bytes.len() + 1).sum()
+    }
+}
+
+/// A record that waits for its partition, with its share of [`QUEUED_BYTES_MAX`].
+pub struct Queued {
+    record: RecordToSend,
+    _share: Option<OwnedSemaphorePermit>,
+}
+
+impl From<RecordToSend> for Queued {
+    fn from(record: RecordToSend) -> Queued {
+        Queued { record, _share: None }
+    }
 }
 
 /// Reports that some records of a partition were acked; with acks=0, that they were sent.
@@ -85,7 +119,8 @@ struct ProducerIdentity {
 }
 
 pub struct Producer {
-    queues: Vec<mpsc::Sender<RecordToSend>>,
+    queues: Vec<mpsc::Sender<Queued>>,
+    queue_bytes: Arc<Semaphore>,
     tasks: Vec<JoinHandle<anyhow::Result<u64>>>,
     /// Counts records without a key. They go to the partitions in turn, some at a time, so that batches form.
     turn: usize,
@@ -116,27 +151,30 @@ impl Producer {
                 (sender, tokio::spawn(writer.run(inbox)))
             })
             .unzip();
-        Ok(Producer { queues, tasks, turn: 0 })
+        Ok(Producer { queues, queue_bytes: Arc::new(Semaphore::new(QUEUED_BYTES_MAX as usize)), tasks, turn: 0 })
     }
 
     /// Returns the queue of one partition, for callers that choose the partition themselves.
-    pub fn queue(&self, partition: usize) -> mpsc::Sender<RecordToSend> {
+    pub fn queue(&self, partition: usize) -> mpsc::Sender<Queued> {
         self.queues[partition].clone()
     }
 
-    /// Queues a record for the partition that Kafka's default partitioner would choose for its key. Waits while that
-    /// queue is full. Returns false if the partition's task has given up; [`finish`](Self::finish) then returns the
-    /// reason.
+    /// Queues a record for its own partition, which must exist, or else for the one that Kafka's default partitioner
+    /// would choose. Waits while the queues are full. Returns false if the partition's task has given up;
+    /// [`finish`](Self::finish) then returns the reason.
     pub async fn send(&mut self, record: RecordToSend) -> bool {
         const IN_A_ROW: usize = 16;
-        let partition = match &record.key {
-            Some(key) => partition_of(key, self.queues.len()),
-            None => {
+        let partition = match (record.partition, &record.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partition_of(key, self.queues.len()),
+            (None, None) => {
                 self.turn += 1;
                 self.turn / IN_A_ROW % self.queues.len()
             }
         };
-        self.queues[partition].send(record).await.is_ok()
+        let size = u32::try_from(record.size()).unwrap_or(u32::MAX).min(QUEUED_BYTES_MAX);
+        let _share = self.queue_bytes.clone().acquire_many_owned(size).await.ok();
+        self.queues[partition].send(Queued { record, _share }).await.is_ok()
     }
 
     /// Waits until all queued records are written, and returns their number. Fails as soon as one partition's task
@@ -205,18 +243,26 @@ struct PartitionWriter {
 }
 
 impl PartitionWriter {
-    async fn run(mut self, mut inbox: mpsc::Receiver<RecordToSend>) -> anyhow::Result<u64> {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Queued>) -> anyhow::Result<u64> {
         let mut written = 0;
-        while let Some(first) = inbox.recv().await {
+        // The record that did not fit into the last batch.
+        let mut left_over = None;
+        loop {
+            let first = if left_over.is_some() { left_over.take() } else { inbox.recv().await };
+            let Some(Queued { record: first, .. }) = first else { break };
             if !self.options.linger.is_zero() {
                 sleep(self.options.linger).await;
             }
-            let mut bytes = first.value.len();
+            let mut bytes = first.size();
             let mut records = vec![first];
             while records.len() < BATCH_RECORDS_MAX && bytes < BATCH_BYTES_MAX {
                 let Ok(next) = inbox.try_recv() else { break };
-                bytes += next.value.len();
-                records.push(next);
+                bytes += next.record.size();
+                if bytes > BATCH_BYTES_MAX {
+                    left_over = Some(next);
+                } else {
+                    records.push(next.record);
+                }
             }
             let count = u64::try_from(records.len()).expect("a batch is small");
             self.write_batch(&records).await?;
@@ -297,8 +343,12 @@ fn batch(records: &[RecordToSend], stamp: Option<(ProducerIdentity, i32)>, now_m
     if let Some((identity, sequence)) = stamp {
         builder = builder.producer(ids::ProducerId(identity.id), ids::ProducerEpoch(identity.epoch), sequence);
     }
-    for record in records {
-        builder.append(now_ms, record.key.as_deref(), Some(&record.value), &[]);
+    for (delta, RecordToSend { key, value, headers, timestamp_ms, .. }) in (0..).zip(records) {
+        let headers = headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
+        builder.append_raw(delta, timestamp_ms.unwrap_or(now_ms), key.as_deref(), value.as_deref(), headers);
+    }
+    if builder.size() > UNCOMPRESSED_BYTES_MAX {
+        builder = builder.compression(Compression::Gzip);
     }
     builder.build()
 }
@@ -310,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_stamped_batch_is_valid_and_carries_identity_and_sequence() {
-        let record = |value: &'static str| RecordToSend { key: None, value: Bytes::from_static(value.as_bytes()) };
+        let record = |value: &'static str| RecordToSend::new(None, Bytes::from_static(value.as_bytes()));
         let identity = ProducerIdentity { id: 4_711, epoch: 3 };
         let bytes = batch(&[record("a"), record("b")], Some((identity, 17)), 1_000).unwrap();
         let checked = ValidBatches::from_client(bytes).unwrap();

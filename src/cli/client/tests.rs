@@ -195,7 +195,7 @@ async fn records_survive_a_change_of_leader_and_a_lost_answer_once_and_in_order(
     let options = Options { acks: Acks::All, linger: Duration::ZERO, deadline: Some(DEADLINE) };
     let mut producer = Producer::start(&metadata, 1, options, acked).await.unwrap();
     for number in 0..2_500 {
-        let record = RecordToSend { key: Some("k".into()), value: Bytes::from(format!("{number}")) };
+        let record = RecordToSend::new(Some("k".into()), Bytes::from(format!("{number}")));
         assert!(producer.send(record).await);
     }
     assert_eq!(producer.finish().await.unwrap(), 2_500);

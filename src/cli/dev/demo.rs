@@ -7,7 +7,7 @@ use crate::admin::proto::event::Kind;
 use crate::admin::proto::{CreateTopicRequest, ElectionReason, Event, WatchResponse};
 use crate::cli::client::consumer::{Fetched, Start, read_partition, start_offset};
 use crate::cli::client::metadata::{ClusterView, Metadata};
-use crate::cli::client::producer::{Acked, Acks, Options, Producer, RecordToSend};
+use crate::cli::client::producer::{Acked, Acks, Options, Producer, Queued, RecordToSend};
 use crate::cli::cluster_access::{ClusterAccess, call_error};
 use crate::cli::events;
 use crate::cli::events::watcher::Watcher;
@@ -159,7 +159,7 @@ async fn create_topic(access: &ClusterAccess) -> anyhow::Result<()> {
 }
 
 /// Sends records to one partition at its share of the rate, and waits while the partition cannot take them.
-async fn generate(queue: mpsc::Sender<RecordToSend>, run: u64, per_second: u64) {
+async fn generate(queue: mpsc::Sender<Queued>, run: u64, per_second: u64) {
     let mut ticks = interval(BURST_EVERY);
     // Do not make up for missed ticks: the rate after a failure is the same as before.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -172,7 +172,7 @@ async fn generate(queue: mpsc::Sender<RecordToSend>, run: u64, per_second: u64) 
         let due = u64::try_from(running.as_millis()).unwrap_or(u64::MAX).saturating_mul(per_second) / 1_000;
         while sent < due {
             let waiting = clock::now();
-            if queue.send(RecordToSend { key: None, value: value(run, sent) }).await.is_err() {
+            if queue.send(RecordToSend::new(None, value(run, sent)).into()).await.is_err() {
                 // The producer gave up on this partition and reports the reason itself.
                 return std::future::pending().await;
             }

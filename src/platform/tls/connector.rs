@@ -38,11 +38,17 @@ impl Connector {
 
     /// Returns a TLS connector that trusts `ca`, or else the system's CAs. `pair` names its own certificate and key.
     pub fn from_files(ca: Option<&Path>, pair: Option<(&Path, &Path)>) -> Result<Connector, TlsError> {
+        let read = |(chain, key): (&Path, &Path)| Ok::<_, TlsError>((PemFile::read(chain)?, PemFile::read(key)?));
+        Connector::from_pem(ca.map(PemFile::read).transpose()?.as_ref(), pair.map(read).transpose()?.as_ref())
+    }
+
+    /// Like [`Connector::from_files`], for certificates and a key that are in memory.
+    pub fn from_pem(ca: Option<&PemFile>, pair: Option<&(PemFile, PemFile)>) -> Result<Connector, TlsError> {
         let trust = match ca {
-            Some(path) => Trust::of(&[PemFile::read(path)?], Signers::All, Arc::default())?,
+            Some(ca) => Trust::of(std::slice::from_ref(ca), Signers::All, Arc::default())?,
             None => Trust::of_system(Arc::default())?,
         };
-        let own = pair.map(|(chain, key)| crypto::certified_key(&PemFile::read(chain)?, &PemFile::read(key)?));
+        let own = pair.map(|(chain, key)| crypto::certified_key(chain, key));
         let config = Arc::new(client_config(&Algorithms::default(), own.transpose()?, Arc::new(trust))?);
         Ok(Connector::tls(move || config.clone(), None))
     }

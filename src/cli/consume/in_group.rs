@@ -1,0 +1,133 @@
+//! Prints records as a member of a consumer group. An offset is committed only after its record is printed.
+
+use super::printer::Printer;
+use crate::cli::client::consumer::{OutOfRange, Start, start_offset, start_offsets};
+use crate::cli::client::group::member::{Member, Positions};
+use crate::cli::client::metadata::Metadata;
+use crate::cli::client::readers::Readers;
+use crate::cli::output;
+use anyhow::Context;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// The member commits and sends its heartbeat this often.
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+const OFFSET_DEADLINE: Duration = Duration::from_secs(30);
+/// How long the last commit may take, and how long the leaving.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct GroupConsumer {
+    pub metadata: Metadata,
+    pub member: Member,
+    pub printer: Printer,
+    /// The start of partitions in which the group has no offset.
+    pub start: Start,
+    pub until_end: bool,
+}
+
+/// The offsets of this member's partitions, in one generation of the group.
+#[derive(Default)]
+struct Offsets {
+    printed: Positions,
+    committed: Positions,
+}
+
+impl GroupConsumer {
+    /// Consumes until the end or a signal. Then commits and leaves the group, also after a failure.
+    pub async fn run(mut self) -> anyhow::Result<()> {
+        let [interrupt, terminate, hangup] =
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+        let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
+        let mut offsets = Offsets::default();
+        let consumed = tokio::select! {
+            consumed = self.consume(&mut offsets) => consumed,
+            _ = interrupt.recv() => Ok(()),
+            _ = terminate.recv() => Ok(()),
+            _ = hangup.recv() => Ok(()),
+        };
+        let committed = timeout(FAREWELL_TIMEOUT, self.commit(&mut offsets)).await;
+        // If this fails, the group drops the member when its session ends.
+        let _ = timeout(FAREWELL_TIMEOUT, self.member.leave()).await;
+        consumed?;
+        let is_committed =
+            committed.context("the last offsets are not committed: the coordinator did not respond")??;
+        anyhow::ensure!(is_committed, "the group rebalanced before the last commit, so it reads some records again");
+        Ok(())
+    }
+
+    async fn consume(&mut self, offsets: &mut Offsets) -> anyhow::Result<()> {
+        while !self.printer.is_done() {
+            let partitions = self.member.join().await?;
+            let committed = self.member.committed(&partitions).await?;
+            let new: Vec<usize> = partitions.into_iter().filter(|index| !committed.contains_key(index)).collect();
+            let mut printed = start_offsets(&self.metadata, &new, self.start, OFFSET_DEADLINE).await?;
+            printed.extend(committed.clone());
+            *offsets = Offsets { printed, committed };
+            if self.read_until_rebalance(offsets).await? {
+                break;
+            }
+            if !self.commit(offsets).await? {
+                output::note("warning: the group rebalanced before a commit, so it reads some records again");
+            }
+            *offsets = Offsets::default();
+        }
+        Ok(())
+    }
+
+    /// Prints the records of the member's partitions. Returns true if the command is done.
+    async fn read_until_rebalance(&mut self, offsets: &mut Offsets) -> anyhow::Result<bool> {
+        let mut readers = Readers::start(&self.metadata, offsets.printed.clone());
+        let mut unfinished: BTreeSet<usize> = offsets.printed.keys().copied().collect();
+        let mut heartbeat_at = Instant::now();
+        // A member without partitions stays for one heartbeat, because a cooperative group hands them over in a
+        // second round.
+        if self.until_end && unfinished.is_empty() {
+            sleep_until(heartbeat_at + HEARTBEAT_EVERY).await;
+            return self.member.heartbeat().await;
+        }
+        while !(self.printer.is_done() || self.until_end && unfinished.is_empty()) {
+            if Instant::now() >= heartbeat_at {
+                if !(self.commit(offsets).await? && self.member.heartbeat().await?) {
+                    return Ok(false);
+                }
+                heartbeat_at = Instant::now() + HEARTBEAT_EVERY;
+            }
+            let fetched = tokio::select! {
+                fetched = readers.next() => fetched,
+                () = sleep_until(heartbeat_at) => continue,
+            };
+            match fetched {
+                Ok(fetched) => {
+                    offsets.printed.insert(fetched.partition, self.printer.print(&fetched).await?);
+                    if fetched.next >= fetched.last_stable {
+                        unfinished.remove(&fetched.partition);
+                    }
+                }
+                Err(error) => {
+                    let gone: OutOfRange = error.downcast()?;
+                    readers.add(gone.partition, self.offset_after(&gone).await?);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns where to go on if retention has passed the group's offset, or the log ends before it.
+    async fn offset_after(&self, gone: &OutOfRange) -> anyhow::Result<i64> {
+        let find = |start| start_offset(&self.metadata, gone.partition, start, OFFSET_DEADLINE);
+        let log_start = find(Start::Earliest).await?;
+        let offset = if gone.offset < log_start { log_start } else { find(self.start).await? };
+        output::note(&format!("warning: {gone}; going on at offset {offset}"));
+        Ok(offset)
+    }
+
+    /// Commits the offsets if they have moved. Returns false if the group refuses them.
+    async fn commit(&mut self, offsets: &mut Offsets) -> anyhow::Result<bool> {
+        if offsets.printed != offsets.committed && self.member.commit(&offsets.printed).await? {
+            offsets.committed = offsets.printed.clone();
+        }
+        Ok(offsets.printed == offsets.committed)
+    }
+}

@@ -1,0 +1,81 @@
+//! Prints records, up to a number.
+
+use crate::cli::client::consumer::{Fetched, ReceivedRecord};
+use crate::cli::output::{self, Format};
+use crate::cli::{record_bytes, record_json};
+use std::io::{self, IsTerminal, Write};
+
+pub struct Printer {
+    format: Format,
+    key_separator: Option<String>,
+    is_terminal: bool,
+    /// The number of records that may still be printed.
+    left: u64,
+    /// Lines that [`Printer::flush`] has yet to write.
+    lines: Vec<u8>,
+}
+
+impl Printer {
+    pub fn new(format: Format, key_separator: Option<String>, max: Option<u64>) -> Printer {
+        let (is_terminal, left) = (io::stdout().is_terminal(), max.unwrap_or(u64::MAX));
+        Printer { format, key_separator, is_terminal, left, lines: Vec::new() }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.left == 0
+    }
+
+    /// Prints the records of a fetch. Returns the offset from which its partition is not printed yet.
+    pub async fn print(&mut self, fetched: &Fetched) -> anyhow::Result<i64> {
+        let unprinted = fetched.records.iter().find(|record| !self.add(fetched.partition, record));
+        self.flush().await?;
+        Ok(unprinted.map_or(fetched.next, |record| record.offset))
+    }
+
+    /// Queues a record's line. Returns false if enough records are printed.
+    pub fn add(&mut self, partition: usize, record: &ReceivedRecord) -> bool {
+        let Some(left) = self.left.checked_sub(1) else { return false };
+        self.left = left;
+        if self.format == Format::Json {
+            self.lines.extend(output::escaped_json(record_json::write(partition, record).to_string()).as_bytes());
+        } else {
+            let mut put = |bytes: Option<&[u8]>, end: &str| {
+                match bytes {
+                    Some(bytes) if !self.is_terminal => self.lines.extend(bytes),
+                    _ => self.lines.extend(record_bytes::shown(bytes).as_bytes()),
+                }
+                self.lines.extend(end.as_bytes());
+            };
+            if let Some(separator) = &self.key_separator {
+                put(record.key.as_deref(), separator);
+            }
+            put(record.value.as_deref(), "");
+        }
+        self.lines.push(b'\n');
+        true
+    }
+
+    /// Writes on another thread, so that a full pipe does not keep the command from seeing a signal.
+    pub async fn flush(&mut self) -> anyhow::Result<()> {
+        let lines = std::mem::take(&mut self.lines);
+        if !lines.is_empty() {
+            let write = move || io::stdout().write_all(&lines).and_then(|()| io::stdout().flush());
+            tokio::task::spawn_blocking(write).await??;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_terminal_gets_no_control_characters() {
+        let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
+        let record = ReceivedRecord { offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+        let mut printer = Printer { is_terminal: true, ..Printer::new(Format::Table, Some("\t".into()), Some(1)) };
+        assert!(printer.add(0, &record) && !printer.add(0, &record));
+        assert_eq!(String::from_utf8(printer.lines).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
+    }
+}
