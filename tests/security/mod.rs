@@ -4,6 +4,7 @@ mod acl;
 mod admin_commands;
 mod admin_port;
 mod admin_setup;
+mod client_properties;
 mod clients;
 mod cves;
 mod fixture;

@@ -246,6 +246,7 @@ pub fn run(program: &str, arguments: &[&str]) -> Finished {
         .env_remove("HIGHWATER_ADMIN")
         .env_remove("HIGHWATER_BOOTSTRAP")
         .env_remove("HIGHWATER_CLIENT_CONFIG")
+        .env_remove("HIGHWATER_PROFILE")
         .output()
         .unwrap_or_else(|error| panic!("{program} does not start: {error}"));
     Finished { command: format!("{program} {}", arguments.join(" ")), output }
