@@ -1,8 +1,10 @@
 //! The `Cluster` service: nodes, controller and quorum.
 
 use super::brokers::liveness;
+use super::partition_map;
 use super::proto::cluster_server::Cluster;
 use super::proto::{DescribeClusterRequest, DescribeClusterResponse, Listener, Node, PartitionCounts, QuorumMember};
+use super::proto::{ListPartitionsRequest, ListPartitionsResponse};
 use crate::ids::BrokerId;
 use crate::metadata::command::Endpoint;
 use crate::metadata::image::Image;
@@ -33,6 +35,13 @@ impl Cluster for ClusterService {
         answer.image_hash = request.into_inner().image_hash.then(|| image.hash());
         answer.stale_ms = self.quorum.stale_ms();
         Ok(Response::new(answer))
+    }
+
+    async fn list_partitions(
+        &self,
+        request: Request<ListPartitionsRequest>,
+    ) -> Result<Response<ListPartitionsResponse>, Status> {
+        Ok(Response::new(partition_map::list(&self.quorum.image(), request.into_inner().limit)))
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! admin port ─→ server ─→ gate ─→ security/audit
-//!                          └────→ router ───┬→ cluster, topics, brokers, quorum, reassignments, access
+//!                 ↓      ↗ │
+//!             the console  └────→ router ───┬→ cluster, topics, brokers, quorum, reassignments, access
 //!                                           │    reads ───→ the image, and the states of replicas
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
 //!                                           ├→ groups: the group's coordinator, here or on another node
@@ -34,6 +35,7 @@ mod intents;
 mod log_folders;
 mod metrics;
 mod nodes;
+mod partition_map;
 pub mod parts;
 mod peers;
 pub mod proto;

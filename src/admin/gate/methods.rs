@@ -70,6 +70,11 @@ pub fn short_name(path: &str) -> &str {
     path.strip_prefix(PACKAGE).unwrap_or(path)
 }
 
+/// Returns the path of a method such as `Topics/Create`.
+pub fn path(short_name: &str) -> String {
+    format!("{PACKAGE}{short_name}")
+}
+
 /// Shows the named fields of a request. Fields must be named one by one, so a new secret field stays out of the log.
 macro_rules! fields {
     ($request:ty: $($field:ident),+) => {
@@ -90,7 +95,7 @@ fn listed(path: &str) -> Option<Method> {
         | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => {
             Method { role: Viewer, effect: Effect::Routine, object: None }
         }
-        "Cluster/Describe" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
+        "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),
         "Topics/Describe" => read(Viewer, fields!(DescribeTopicRequest: name)),
