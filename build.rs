@@ -16,7 +16,10 @@ const FILES: &[&str] = &[
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed=proto");
+    // The console embeds its two directories, and cargo would not notice a new file in them.
+    for directory in ["proto", "src/console/assets", "src/console/templates"] {
+        println!("cargo:rerun-if-changed={directory}");
+    }
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     let descriptors = protox::compile(FILES, ["proto"])?;
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;

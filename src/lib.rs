@@ -38,6 +38,7 @@ pub mod broker;
 pub mod cli;
 pub mod cluster;
 pub mod config;
+pub mod console;
 pub mod controller;
 pub mod group;
 pub mod ids;

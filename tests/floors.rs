@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The rooms of each floor, from the highest to the lowest. Rooms on one floor must not import each other.
-const FLOORS: [&[&str]; 9] = [
+const FLOORS: [&[&str]; 10] = [
     &["cli"],
     &["broker"],
-    &["kafka", "admin", "cluster", "console"],
+    &["console"],
+    &["kafka", "admin", "cluster"],
     &["group", "transaction"],
     &["replica", "controller"],
     &["security", "quota"],

@@ -160,7 +160,7 @@ impl Service<Request<Body>> for AdminRouter {
             _ => page(
                 StatusCode::NOT_FOUND,
                 PLAIN,
-                "gRPC (see reflection), /healthz, /readyz and /metrics are served here\n",
+                "gRPC (see reflection), the console, /healthz, /readyz and /metrics are served here\n",
             ),
         };
         Box::pin(async move { Ok(answer) })

@@ -11,6 +11,7 @@ use super::events::EventsService;
 use super::gate::connections::Connections;
 use super::gate::protection::Protection;
 use super::gate::service::Gate;
+use super::gate::visitor::Visitor;
 use super::groups::GroupsService;
 use super::in_sync::InSyncProbe;
 use super::log_folders;
@@ -48,12 +49,16 @@ use crate::security::acl::settings::AclSettings;
 use crate::security::tls::node::NodeTls;
 use crate::telemetry::health::HealthState;
 use futures::StreamExt;
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+use tonic::codegen::http::{Request, Response};
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -63,6 +68,9 @@ const GRACE: Duration = Duration::from_secs(2);
 /// Limits for a connection, which apply before its caller is known.
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
+
+/// Serves the paths of the console. It lies on a higher floor, and calls the services through the visitor.
+pub type Website = Arc<dyn Fn(Request<Body>, Visitor) -> BoxFuture<Response<Body>, Infallible> + Send + Sync>;
 
 /// The open admin port.
 pub struct AdminPort {
@@ -79,6 +87,7 @@ impl AdminPort {
         listener: &ListenerConfig,
         tls: &Arc<NodeTls>,
         protection: Protection,
+        website: Option<Website>,
         stop: watch::Receiver<bool>,
         ready: watch::Receiver<HealthState>,
     ) -> io::Result<(AdminPort, SocketAddr, JoinHandle<()>)> {
@@ -92,8 +101,18 @@ impl AdminPort {
             .map(move |stream| stream.and_then(|stream| connections.admit(stream.peer(), stream)));
         let port = AdminPort { router: Arc::default(), stop: stop.clone(), ready: ready.clone() };
         let (router, starting) = (port.router.clone(), AdminRouter::starting(ready));
-        let service = tower::service_fn(move |request| {
-            Gate { protection: protection.clone(), router: router.get().unwrap_or(&starting).clone() }.serve(request)
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let gate = Gate { protection: protection.clone(), router: router.get().unwrap_or(&starting).clone() };
+            let path = request.uri().path();
+            let is_for_website = matches!(path, "/" | "/console") || path.starts_with("/console/");
+            match website
+                .as_ref()
+                .filter(|_| is_for_website)
+                .and_then(|site| Some((site, Visitor::of(&gate, &request)?)))
+            {
+                Some((website, visitor)) => website(request, visitor),
+                None => Box::pin(gate.serve(request)),
+            }
         });
         let task = tokio::spawn(async move {
             let serving = Server::builder()

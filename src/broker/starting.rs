@@ -183,7 +183,8 @@ impl StartedParts {
 
     async fn open_admin_port(&mut self, protection: Protection) -> Result<AdminPort, BrokerError> {
         let (listener, stop) = (self.config.admin_listener.clone(), self.ports_stop.subscribe());
-        let opened = AdminPort::open(&listener, &self.tls, protection, stop, self.health.watch()).await;
+        let website = crate::console::server::website(&self.config, stop.clone());
+        let opened = AdminPort::open(&listener, &self.tls, protection, website, stop, self.health.watch()).await;
         let (port, address, task) = opened.map_err(|source| port_error(&listener, source))?;
         self.keep_port(&listener, Ok((address, task)))?;
         Ok(port)

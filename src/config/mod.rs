@@ -12,6 +12,7 @@
 pub mod acl;
 pub mod admin;
 pub mod broker;
+pub mod console;
 pub mod declared_topics;
 pub mod definition;
 pub mod dynamic;

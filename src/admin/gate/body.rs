@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use std::time::Duration;
 use tonic::body::Body;
-use tonic::codec::{DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Status, Streaming};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,7 +19,22 @@ pub async fn peek_message(body: &mut Body, bytes_max: Option<usize>) -> Result<B
 }
 
 /// Passes the bytes of a message on as they are.
-struct RawCodec;
+pub(super) struct RawCodec;
+
+impl Codec for RawCodec {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = RawCodec;
+    type Decoder = RawCodec;
+
+    fn encoder(&mut self) -> RawCodec {
+        RawCodec
+    }
+
+    fn decoder(&mut self) -> RawCodec {
+        RawCodec
+    }
+}
 
 impl Decoder for RawCodec {
     type Item = Bytes;

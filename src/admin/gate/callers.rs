@@ -119,6 +119,19 @@ impl Callers {
         self.tokens.is_some() || !self.certificate_roles.is_empty() || self.anonymous_role != Some(Role::Admin)
     }
 
+    pub fn takes_tokens(&self) -> bool {
+        self.tokens.is_some()
+    }
+
+    /// Like [`Callers::identify`], but a visitor without credentials gets at most this role.
+    pub fn identify_at_most(&self, peer: &Peer, authorization: Option<&HeaderValue>, anonymous_max: Role) -> Caller {
+        let caller = self.identify(peer, authorization);
+        match caller.credential {
+            Credential::None => Caller { role: caller.role.min(Some(anonymous_max)), ..caller },
+            _ => caller,
+        }
+    }
+
     /// Identifies a caller by its token, or else by its certificate. A wrong token is never made up for.
     pub fn identify(&self, peer: &Peer, authorization: Option<&HeaderValue>) -> Caller {
         let nameless =

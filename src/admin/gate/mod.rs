@@ -2,17 +2,19 @@
 //!
 //! ```text
 //! connections (bounds) ─→ service ─┬→ callers: the role of a token or certificate ←─ tokens (file)
-//!                                  ├→ methods: the role that the call needs, and its object
+//! the console ─→ visitor ────↗     ├→ methods: the role that the call needs, and its object
 //!                                  ├→ audit log
 //!                                  └→ router
 //! ```
 
 mod body;
-mod callers;
+pub mod callers;
 pub(super) mod connections;
+mod console_call;
 pub(super) mod methods;
 pub mod protection;
 pub mod refused_items;
 pub mod role;
 pub(super) mod service;
 pub mod tokens;
+pub mod visitor;

@@ -3,6 +3,7 @@
 use super::body::peek_message;
 use super::callers::{Caller, Credential};
 use super::connections::ConnectionInfo;
+use super::console_call::ConsoleCall;
 use super::methods::{self, Effect, Method};
 use super::protection::Protection;
 use super::refused_items::RefusedItems;
@@ -38,14 +39,19 @@ impl Gate {
         };
         let Protection { callers, audit } = self.protection;
         let authorization = request.headers_mut().remove(header::AUTHORIZATION);
-        let caller = callers.identify(&connection.peer, authorization.as_ref());
+        let console = request.extensions().get::<ConsoleCall>().copied();
+        let anonymous_max = console.map_or(Role::Admin, |console| console.anonymous_role_max);
+        let caller = callers.identify_at_most(&connection.peer, authorization.as_ref(), anonymous_max);
         // Anonymous viewers stay pending, or one of them could take all connections.
         if caller.role.is_some_and(|role| role > Role::Viewer || caller.credential != Credential::None) {
             connection.confirm();
         }
-        let Some(method) = methods::of(request.uri().path()) else { return self.router.call(request).await };
+        let Some(mut method) = methods::of(request.uri().path()) else { return self.router.call(request).await };
+        if method.effect == Effect::Read && console.is_some_and(|console| console.is_refresh) {
+            method.effect = Effect::Routine;
+        }
         let method = method.for_credential(request.uri().path(), caller.credential);
-        let mut verdict = caller.require(method.role);
+        let mut verdict = refuse_web_pages(&request).and_then(|()| caller.require(method.role));
         let needs_records = methods::needs_records(request.uri().path());
         if needs_records {
             verdict = verdict.and_then(|()| caller.require_records());
@@ -86,6 +92,14 @@ impl Gate {
             call.entry.refused_items = response.extensions().get::<RefusedItems>().map(|refused| refused.0);
         }
         Ok(response)
+    }
+}
+
+/// Any web site can make a browser post a gRPC message to an open port. Browsers name the site in `Origin`.
+fn refuse_web_pages(request: &Request<Body>) -> Result<(), Status> {
+    match request.method() != "GET" && request.headers().contains_key(header::ORIGIN) {
+        true => Err(Status::permission_denied("the admin API takes no calls from web pages; use the console")),
+        false => Ok(()),
     }
 }
 

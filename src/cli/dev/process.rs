@@ -135,6 +135,7 @@ pub fn spawn(folder: &Folder, node: u16, parent: Option<u32>) -> anyhow::Result<
     let also = log.try_clone().with_context(|| path.display().to_string())?;
     let mut command = Command::new(&program);
     command.arg("serve").arg("--config").arg(folder.config(node));
+    command.arg("--set").arg(format!("{}={}", crate::config::console::DEV_DIR, folder.root.display()));
     if let Some(parent) = parent {
         command.arg("--parent").arg(parent.to_string());
     }

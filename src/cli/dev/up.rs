@@ -224,6 +224,11 @@ fn print_start_message(
     } else {
         format!(" --admin {}", file.addresses(|ports| ports.admin).join(","))
     };
+    let scheme = if file.secure { "https" } else { "http" };
+    output::lines(format!("\nConsole: {scheme}://127.0.0.1:{}", file.ports(1).admin))?;
+    if file.secure {
+        output::line(format!("  Sign in with the `token` in {}.", client.join("highwater.toml").display()))?;
+    }
     let victim = file.nodes.min(2);
     output::lines(format!(
         "\nbootstrap.servers={}\n\nTry in another shell:\n  \

@@ -1,0 +1,183 @@
+//! Turns the console's forms into calls of the admin API. `templates/outcome.html` shows their responses.
+
+use super::call::Call;
+use super::fields::Fields;
+use crate::admin::access::{acl_message, quoting, sentence};
+use crate::admin::proto::*;
+use crate::security::sasl::keys;
+use crate::security::sasl::mechanism::Mechanism;
+
+/// Returns the call for an action's form. This may hash a password, so it must not run on a serving thread.
+pub fn call(action: &str, form: &Fields) -> Result<Call, String> {
+    Ok(match action {
+        "create-topic" => {
+            let request = CreateTopicRequest {
+                name: form.required("topic")?.trim().to_string(),
+                partitions: form.number("partitions")?,
+                replication_factor: form.number("replicas")?,
+                configs: form.pairs("configs")?.into_iter().collect(),
+                validate_only: false,
+            };
+            to("Topics/Create", &request)
+        }
+        "grow-topic" => {
+            let (topic, count) = (confirmed(form, "topic")?, form.required_number("partitions")?);
+            to("Topics/CreatePartitions", &CreatePartitionsRequest { topic, count, validate_only: false })
+        }
+        "delete-topic" => to("Topics/Delete", &DeleteTopicRequest { name: confirmed(form, "topic")? }),
+        "purge-topic" => {
+            to("Topics/Purge", &PurgeTopicRequest { name: confirmed(form, "topic")?, ..Default::default() })
+        }
+        "set-config" | "unset-config" => to("Configs/Alter", &config_change(action == "set-config", form)?),
+        "set-retention" => to("Configs/Alter", &config_change(form.is_set("value"), form)?),
+        "send-record" => to("Records/Send", &record(form)?),
+
+        "preview-reset" => to("Groups/ResetOffsets", &offset_reset(form.required("group")?, false, form)?),
+        "reset-offsets" => to("Groups/ResetOffsets", &offset_reset(confirmed(form, "group")?, true, form)?),
+        "delete-group" => {
+            to("Groups/Delete", &DeleteGroupRequest { name: confirmed(form, "group")?, local_only: false })
+        }
+
+        "drain" | "undrain" => {
+            let request = SetDrainingRequest { broker: form.required_number("broker")?, draining: action == "drain" };
+            to("Brokers/SetDraining", &request)
+        }
+        "plan-balance" => to("Balance/Describe", &DescribeBalanceRequest { plan: true, ..Default::default() }),
+        "apply-balance" => to("Balance/Apply", &ApplyBalanceRequest::default()),
+        "set-balancer" => to("Balance/SetEnabled", &SetBalancerEnabledRequest { enabled: form.is_set("enabled") }),
+
+        "abort-transaction" => {
+            let request = AbortTransactionRequest {
+                topic: confirmed(form, "topic")?,
+                partition: form.required_number("partition")?,
+                start_offset: form.required_number("offset")?,
+                forwarded: false,
+            };
+            to("Transactions/Abort", &request)
+        }
+        "create-user" => to("Users/Create", &user(form.required("user")?, false, form)?),
+        "change-password" => to("Users/Create", &user(confirmed(form, "user")?, true, form)?),
+        "delete-user" => to("Users/Delete", &DeleteUserRequest { name: confirmed(form, "user")? }),
+        "add-acl" => to("Acls/Add", &acls(form, true)?),
+        "remove-acl" => confirmed(form, "principal").and_then(|_| Ok(to("Acls/Remove", &acls(form, false)?)))?,
+        "set-quota" | "remove-quota" => to("Quotas/Alter", &quota_change(action == "set-quota", form)?),
+        _ => return Err(format!("the console has no action '{action}'")),
+    })
+}
+
+fn to(method: &'static str, request: &impl prost::Message) -> Call {
+    Call::new("result", method, request)
+}
+
+/// Returns the name of the object of a destructive action, if the visitor has typed it again.
+fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
+    let name = form.required(field)?;
+    match form.get("confirm") {
+        Some(typed) if typed == name => Ok(name),
+        _ => Err(format!("nothing was changed; to confirm, type the name '{name}'")),
+    }
+}
+
+/// Tells whether a change of this config of a topic or broker can delete records.
+pub fn deletes_records(config: &str) -> bool {
+    let config = config.strip_prefix("log.").unwrap_or(config);
+    config.starts_with("retention.") || config == "cleanup.policy"
+}
+
+fn config_change(is_set: bool, form: &Fields) -> Result<AlterConfigsRequest, String> {
+    let (topic, broker, name) = (form.optional("topic"), form.number("broker")?, form.required("name")?);
+    if deletes_records(&name) {
+        confirmed(form, if topic.is_some() { "topic" } else { "name" })?;
+    }
+    let mut request = AlterConfigsRequest { topic, broker, ..Default::default() };
+    if is_set {
+        request.set.insert(name, form.text("value"));
+    } else {
+        request.unset.push(name);
+    }
+    Ok(request)
+}
+
+fn record(form: &Fields) -> Result<SendRecordRequest, String> {
+    let header = |(key, value): (String, String)| RecordHeader { key, value: Some(value.into_bytes()) };
+    Ok(SendRecordRequest {
+        topic: form.required("topic")?,
+        partition: form.number("partition")?,
+        key: form.optional("key").map(String::into_bytes),
+        value: (!form.is_set("tombstone")).then(|| form.text("value").into_bytes()),
+        headers: form.pairs("headers")?.into_iter().map(header).collect(),
+        ..Default::default()
+    })
+}
+
+fn offset_reset(name: String, execute: bool, form: &Fields) -> Result<ResetOffsetsRequest, String> {
+    use reset_offsets_request::To;
+    let to = match form.get("to") {
+        Some("earliest") => To::Earliest(true),
+        Some("latest") => To::Latest(true),
+        Some("offset") => To::Offset(form.required_number("offset")?),
+        Some("shift") => To::ShiftBy(form.required_number("shift")?),
+        _ => To::TimeMs(form.time_ms("time")?.ok_or("give the time from which the group should read")?),
+    };
+    let selection = form.optional("topic").map(|topic| TopicSelection { topic, partitions: Vec::new() });
+    let (all_topics, topics) = (selection.is_none(), selection.into_iter().collect());
+    Ok(ResetOffsetsRequest { name, topics, all_topics, to: Some(to), execute, local_only: false })
+}
+
+fn user(name: String, replace: bool, form: &Fields) -> Result<CreateUserRequest, String> {
+    let keys =
+        keys::for_all_mechanisms(&form.required("password")?).into_iter().map(|(mechanism, credential)| ScramKeys {
+            mechanism: Mechanism::Scram(mechanism).name().to_string(),
+            salt: credential.salt,
+            iterations: credential.iterations,
+            stored_key: credential.stored_key,
+            server_key: credential.server_key,
+        });
+    Ok(CreateUserRequest { name, keys: keys.collect(), replace })
+}
+
+fn acls(form: &Fields, is_adding: bool) -> Result<ChangeAclsRequest, String> {
+    let acls = sentence::parse(&quoting::split(&form.required("sentence")?)?)?;
+    acls.iter().filter(|_| is_adding).try_for_each(sentence::check_effect)?;
+    Ok(ChangeAclsRequest { acls: acls.iter().map(acl_message::encode).collect() })
+}
+
+/// Each part of the entity has two fields: its name, and `NAME_default` for the default of its kind.
+fn quota_change(is_set: bool, form: &Fields) -> Result<AlterQuotasRequest, String> {
+    let name =
+        |kind: &str| if form.is_set(&format!("{kind}_default")) { Some(String::new()) } else { form.optional(kind) };
+    let entity = QuotaEntity { user: name("user"), client_id: name("client_id"), ip: name("ip") };
+    let mut request = AlterQuotasRequest { entity: Some(entity), ..Default::default() };
+    if is_set {
+        request.set.insert(form.required("quota")?, form.required_number("limit")?);
+    } else {
+        request.remove.push(form.required("quota")?);
+    }
+    Ok(request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn destructive_actions_need_the_name_of_their_object() {
+        let actions =
+            ["delete-topic", "purge-topic", "grow-topic", "reset-offsets", "delete-group", "abort-transaction"];
+        for action in actions.into_iter().chain(["change-password", "delete-user", "remove-acl", "set-config"]) {
+            let form = |confirm| {
+                let names = ["topic", "group", "user", "principal"].map(|field| (field, "a"));
+                let numbers = ["partition", "partitions", "offset", "password"].map(|field| (field, "1"));
+                let rest = [
+                    ("to", "latest"),
+                    ("name", "retention.ms"),
+                    ("sentence", "a may read topic t"),
+                    ("confirm", confirm),
+                ];
+                Fields::of(&[&names[..], &numbers, &rest].concat())
+            };
+            assert!(call(action, &form("A")).is_err_and(|reason| reason.contains("type the name")), "{action}");
+            assert!(call(action, &form("a")).is_ok(), "{action}");
+        }
+    }
+}

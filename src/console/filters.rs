@@ -1,0 +1,179 @@
+//! The filters by which templates show numbers, times and bytes. Each shows `none` as a dash.
+
+use crate::admin::access::{acl_message, sentence};
+use crate::admin::proto;
+use crate::platform::clock;
+use crate::telemetry::escape::needs_escape;
+use minijinja::{Environment, Value};
+use time::OffsetDateTime;
+
+const NONE: &str = "–";
+
+pub fn register(environment: &mut Environment<'static>) {
+    let of_number = |show: fn(f64) -> String| move |value: Option<f64>| value.map_or(NONE.to_string(), show);
+    environment.add_filter("size", of_number(size));
+    environment.add_filter("short", of_number(short));
+    environment.add_filter("duration", of_number(duration));
+    environment.add_filter("exact", |value: Option<i64>| value.map_or(NONE.to_string(), exact));
+    environment.add_filter("utc", |at_ms: Option<i64>| at_ms.and_then(utc).unwrap_or_else(|| NONE.to_string()));
+    environment.add_filter("ago", |at_ms: Option<i64>| at_ms.map_or(NONE.to_string(), ago));
+    environment.add_filter("as_text", |value: Value| as_text(value.as_bytes().unwrap_or_default()));
+    environment.add_filter("as_json", |value: Value| as_json(value.as_bytes().unwrap_or_default()));
+    environment.add_filter("as_hex", |value: Value| as_hex(value.as_bytes().unwrap_or_default()));
+    // The built-in `tojson` marks its result as safe, and leaves quotes that would end an attribute.
+    environment.add_filter("json", |value: Value| serde_json::to_string(&value).unwrap_or_default());
+    environment.add_test("containing", |text: String, part: String| text.to_lowercase().contains(&part.to_lowercase()));
+    environment.add_test("deletes_records", |config: String| super::actions::deletes_records(&config));
+    environment.add_filter("sentence", |acl: Value| acl_sentence(&acl));
+}
+
+/// Scales a number to at most three digits, and returns them with the unit that fits.
+fn scaled(mut value: f64, base: f64, units: &[&'static str]) -> (String, &'static str) {
+    let mut unit = 0;
+    while value.abs() >= 999.5 && unit + 1 < units.len() {
+        value /= base;
+        unit += 1;
+    }
+    let digits = if value.abs() < 9.95 { format!("{value:.1}") } else { format!("{value:.0}") };
+    (digits.trim_end_matches(".0").to_string(), units[unit])
+}
+
+fn size(bytes: f64) -> String {
+    let (digits, unit) = scaled(bytes.round(), 1_024.0, &["B", "KiB", "MiB", "GiB", "TiB", "PiB"]);
+    format!("{digits} {unit}")
+}
+
+fn short(count: f64) -> String {
+    let (digits, unit) = scaled(count, 1_000.0, &["", "k", "M", "G", "T"]);
+    format!("{digits}{unit}")
+}
+
+fn duration(ms: f64) -> String {
+    let steps =
+        [(86_400_000.0 * 2.0, 86_400_000.0, "d"), (7_200_000.0, 3_600_000.0, "h"), (120_000.0, 60_000.0, "min")];
+    let (value, unit) = match steps.iter().find(|(from, _, _)| ms >= *from) {
+        Some((_, unit_ms, unit)) => ((ms / unit_ms).floor(), *unit),
+        None if ms >= 999.5 => (ms / 1_000.0, "s"),
+        None => (ms, "ms"),
+    };
+    format!("{} {unit}", if value < 0.995 && value > 0.0 { format!("{value:.2}") } else { short(value) })
+}
+
+fn exact(number: i64) -> String {
+    let digits = number.unsigned_abs().to_string();
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    format!("{}{}", if number < 0 { "-" } else { "" }, groups.join(","))
+}
+
+fn utc(at_ms: i64) -> Option<String> {
+    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at_ms) * 1_000_000).ok().filter(|_| at_ms >= 0)?;
+    Some(format!("{} {:02}:{:02}:{:02}.{:03}", at.date(), at.hour(), at.minute(), at.second(), at.millisecond()))
+}
+
+fn ago(at_ms: i64) -> String {
+    match clock::wall_ms().saturating_sub(at_ms) / 1_000 {
+        ..=2 => "just now".to_string(),
+        seconds => format!("{} ago", duration(seconds as f64 * 1_000.0)),
+    }
+}
+
+/// Shows bytes as text. Invalid UTF-8, and characters that would hide or reorder text, appear as escapes.
+fn as_text(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            match letter {
+                '\n' | '\t' => text.push(letter),
+                _ if needs_escape(letter) => text.extend(letter.escape_default()),
+                _ => text.push(letter),
+            }
+        }
+        text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+    }
+    text
+}
+
+/// Indents JSON, and shows anything else as text. It moves only blanks, so long numbers and the order of keys stay.
+fn as_json(bytes: &[u8]) -> String {
+    const INDENT_MAX: usize = 16;
+    if serde_json::from_slice::<serde::de::IgnoredAny>(bytes).is_err() {
+        return as_text(bytes);
+    }
+    let (mut shown, mut depth, mut in_string, mut is_escaped) = (Vec::new(), 0_usize, false, false);
+    let new_line = |shown: &mut Vec<u8>, depth: usize| {
+        shown.push(b'\n');
+        shown.extend(std::iter::repeat_n(b' ', 2 * depth.min(INDENT_MAX)));
+    };
+    for &byte in bytes {
+        match byte {
+            _ if in_string => {
+                shown.push(byte);
+                in_string = is_escaped || byte != b'"';
+                is_escaped = !is_escaped && byte == b'\\';
+            }
+            b'{' | b'[' | b',' => {
+                depth += usize::from(byte != b',');
+                shown.push(byte);
+                new_line(&mut shown, depth);
+            }
+            b'}' | b']' => {
+                depth = depth.saturating_sub(1);
+                shown.truncate(shown.trim_ascii_end().len());
+                if !matches!(shown.last(), Some(b'{' | b'[')) {
+                    new_line(&mut shown, depth);
+                }
+                shown.push(byte);
+            }
+            b':' => shown.extend(b": "),
+            _ if byte.is_ascii_whitespace() => {}
+            _ => {
+                in_string = byte == b'"';
+                shown.push(byte);
+            }
+        }
+    }
+    as_text(&shown)
+}
+
+fn as_hex(bytes: &[u8]) -> String {
+    let line = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ");
+    bytes.chunks(16).map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the ACL as the sentence that `highwater acl` prints and reads.
+fn acl_sentence(acl: &Value) -> String {
+    let field = |name| acl.get_attr(name).unwrap_or_default();
+    let message = proto::Acl {
+        principal: field("principal").to_string(),
+        host: field("host").to_string(),
+        deny: field("deny").is_true(),
+        operation: field("operation").to_string(),
+        resource_type: field("resource_type").to_string(),
+        name: field("name").to_string(),
+        prefixed: field("prefixed").is_true(),
+    };
+    acl_message::decode(&message).map_or_else(|reason| reason, |acl| sentence::write(&acl))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_three_digits_at_most() {
+        assert_eq!([0.0, 999.0, 1_023.0, 1_536.0, 3e12].map(size), ["0 B", "999 B", "1 KiB", "1.5 KiB", "2.7 TiB"]);
+        assert_eq!([0.4, 10.0, 100.0, 999.9, -1_250_000.0].map(short), ["0.4", "10", "100", "1k", "-1.2M"]);
+        assert_eq!([0.0, 0.25, 96.4, 1_500.0, 2e5].map(duration), ["0 ms", "0.25 ms", "96 ms", "1.5 s", "3 min"]);
+        assert_eq!([0, -1_000, i64::MAX].map(exact), ["0", "-1,000", "9,223,372,036,854,775,807"]);
+        assert_eq!([1_001, -1, i64::MAX].map(utc), [Some("1970-01-01 00:00:01.001".into()), None, None]);
+    }
+
+    #[test]
+    fn no_byte_of_a_record_is_hidden() {
+        assert_eq!(as_text(b"a\n\xff\0\xe2\x80\xae"), "a\n\\xff\\u{0}\\u{202e}");
+        assert_eq!(as_hex(&[0, 255]), "00 ff");
+        let json = br#"{"b":12345678901234567890123, "a":["x\",{", {}]}"#;
+        assert_eq!(as_json(json), "{\n  \"b\": 12345678901234567890123,\n  \"a\": [\n    \"x\\\",{\",\n    {}\n  ]\n}");
+        assert_eq!(as_json(b"{no"), "{no");
+    }
+}

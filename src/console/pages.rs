@@ -1,0 +1,193 @@
+//! The console's pages, their parts, and the calls that each part needs.
+//!
+//! A page is `templates/pages/NAME.html`, with the forms and dialogs. A part is `templates/parts/NAME.html`. Each part is
+//! refreshed by itself, so that a slow call does not hold back the map of the cluster.
+
+use super::call::Call;
+use super::fields::Fields;
+use crate::admin::proto::*;
+use std::time::Duration;
+
+/// The rows of a list on one page.
+pub const ROWS: u32 = 50;
+const MAP_PARTITIONS: u32 = 240;
+
+pub struct Part {
+    pub name: &'static str,
+    pub refresh: Duration,
+    /// The part shows a failure of its first call, and does without the other responses.
+    pub calls: fn(&Fields) -> Result<Vec<Call>, String>,
+}
+
+/// Returns the parts of a page; `None` if there is no such page.
+pub fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
+    let own: &[&'static Part] = match page {
+        "cluster" => &[&MAP, &THROUGHPUT, &ELECTIONS, &FINDINGS],
+        "topics" => &[&TOPICS],
+        "topic" => &[&TOPIC, &PARTITIONS, &READERS, &TOPIC_CLIENTS],
+        "configs" => &[&CONFIGS],
+        "records" if query.is_set("topic") => &[&RECORDS],
+        "records" => &[&TOPICS],
+        "groups" => &[&GROUPS],
+        "group" => &[&GROUP],
+        "clients" => &[&CLIENTS],
+        "brokers" => &[&BROKERS, &MOVES, &VOTERS],
+        "transactions" => &[&TRANSACTIONS],
+        "users" => &[&USERS],
+        "acls" => &[&ACLS],
+        "quotas" => &[&QUOTAS],
+        "audit" => &[&AUDIT],
+        _ => return None,
+    };
+    Some([&[&STATUS], own].concat())
+}
+
+const fn part(name: &'static str, refresh_ms: u64, calls: fn(&Fields) -> Result<Vec<Call>, String>) -> Part {
+    Part { name, refresh: Duration::from_millis(refresh_ms), calls }
+}
+
+static STATUS: Part = part("status", 400, |_| Ok(vec![cluster()]));
+
+static MAP: Part = part("map", 200, |_| {
+    Ok(vec![cluster(), Call::new("map", "Cluster/ListPartitions", &ListPartitionsRequest { limit: MAP_PARTITIONS })])
+});
+
+static THROUGHPUT: Part = part("throughput", 2_000, |query| {
+    let minutes: u64 = query.number("minutes")?.unwrap_or(5).clamp(1, 60);
+    Ok(vec![traffic(minutes * 60_000)])
+});
+
+static ELECTIONS: Part = part("elections", 400, |_| {
+    Ok(vec![Call::new("list", "Traffic/ListElections", &ListElectionsRequest { limit: 30 })])
+});
+
+static FINDINGS: Part =
+    part("findings", 3_000, |_| Ok(vec![Call::new("list", "Doctor/FindProblems", &FindProblemsRequest::default())]));
+
+static TOPICS: Part = part("topics", 2_000, |query| {
+    let request = ListTopicTrafficRequest {
+        filter: query.text("filter"),
+        include_internal: query.is_set("internal"),
+        sort: query.text("sort"),
+        reverse: query.is_set("reverse"),
+        skip: query.number("skip")?.unwrap_or(0),
+        limit: ROWS,
+        ..Default::default()
+    };
+    Ok(vec![Call::new("list", "Traffic/ListTopics", &request)])
+});
+
+static TOPIC: Part = part("topic", 2_000, |query| {
+    let request = ListTopicTrafficRequest { name: query.required("topic")?, ..Default::default() };
+    Ok(vec![Call::new("list", "Traffic/ListTopics", &request)])
+});
+
+static PARTITIONS: Part = part("partitions", 1_000, |query| {
+    let request = DescribeTopicRequest { name: query.required("topic")?, local_only: false };
+    Ok(vec![Call::new("topic", "Topics/Describe", &request)])
+});
+
+static READERS: Part = part("readers", 2_000, |query| {
+    let request = ListLagsRequest { topic: query.required("topic")?, limit: ROWS, ..Default::default() };
+    Ok(vec![Call::new("list", "Traffic/ListLags", &request)])
+});
+
+static TOPIC_CLIENTS: Part = part("topic_clients", 2_000, |query| {
+    let request = ListClientsRequest { topic: query.required("topic")?, limit: 10, ..Default::default() };
+    Ok(vec![Call::new("list", "Traffic/ListClients", &request)])
+});
+
+static CONFIGS: Part = part("configs", 5_000, |query| {
+    let request =
+        ListConfigsRequest { topic: query.optional("topic"), broker: query.number("broker")?, forwarded: false };
+    Ok(vec![Call::new("list", "Configs/List", &request)])
+});
+
+/// Without `live` in the query this part is read once, so that the records stand still.
+pub static RECORDS: Part = part("records", 1_000, |query| {
+    let (offset, time_ms) = (query.number("offset")?, query.time_ms("time")?);
+    let (older, newer) = (cursors(query, "older")?, cursors(query, "newer")?);
+    let has_start = offset.is_some() || time_ms.is_some() || !newer.is_empty() || query.get("start") == Some("oldest");
+    let request = ListRecordsRequest {
+        topic: query.required("topic")?,
+        partition: query.number("partition")?,
+        forward: has_start && older.is_empty(),
+        cursors: if older.is_empty() { newer } else { older },
+        offset,
+        time_ms,
+        search: query.text("search"),
+        limit: ROWS,
+        ..Default::default()
+    };
+    Ok(vec![Call::new("list", "Records/List", &request)])
+});
+
+static GROUPS: Part = part("groups", 2_000, |query| {
+    let (filter, skip) = (query.text("filter"), query.number("skip")?.unwrap_or(0));
+    let request = ListLagsRequest { filter, skip, limit: ROWS, ..Default::default() };
+    Ok(vec![Call::new("list", "Traffic/ListLags", &request)])
+});
+
+static GROUP: Part = part("group", 2_000, |query| {
+    let name = query.required("group")?;
+    Ok(vec![
+        Call::new("group", "Groups/Describe", &DescribeGroupRequest { name: name.clone(), local_only: false }),
+        Call::new("trends", "Traffic/ListLags", &ListLagsRequest { group: name, ..Default::default() }),
+    ])
+});
+
+static CLIENTS: Part = part("clients", 2_000, |query| {
+    let request = ListClientsRequest { sort: query.text("sort"), limit: ROWS, ..Default::default() };
+    Ok(vec![Call::new("list", "Traffic/ListClients", &request)])
+});
+
+static BROKERS: Part =
+    part("brokers", 1_000, |_| Ok(vec![Call::new("list", "Brokers/List", &ListBrokersRequest {}), traffic(0)]));
+
+static MOVES: Part = part("moves", 1_000, |_| {
+    Ok(vec![
+        Call::new("list", "Reassignments/List", &ListReassignmentsRequest::default()),
+        Call::new("balance", "Balance/Describe", &DescribeBalanceRequest::default()),
+    ])
+});
+
+static VOTERS: Part =
+    part("voters", 2_000, |_| Ok(vec![Call::new("quorum", "Quorum/Describe", &DescribeQuorumRequest {})]));
+
+static TRANSACTIONS: Part = part("transactions", 3_000, |_| {
+    let hanging = FindHangingRequest { older_than_ms: 60_000, ..Default::default() };
+    Ok(vec![
+        Call::new("list", "Transactions/List", &ListTransactionsRequest::default()),
+        Call::new("hanging", "Transactions/FindHanging", &hanging),
+    ])
+});
+
+static USERS: Part = part("users", 5_000, |_| Ok(vec![Call::new("list", "Users/List", &ListUsersRequest {})]));
+
+static ACLS: Part = part("acls", 5_000, |_| Ok(vec![Call::new("list", "Acls/List", &ListAclsRequest::default())]));
+
+static QUOTAS: Part =
+    part("quotas", 5_000, |_| Ok(vec![Call::new("list", "Quotas/List", &ListQuotasRequest::default())]));
+
+static AUDIT: Part = part("audit", 5_000, |query| {
+    let (filter, include_reads) = (query.text("filter"), query.is_set("reads"));
+    Ok(vec![Call::new("list", "Audit/List", &ListAuditRequest { filter, include_reads, ..Default::default() })])
+});
+
+fn cluster() -> Call {
+    Call::new("cluster", "Cluster/Describe", &DescribeClusterRequest::default())
+}
+
+fn traffic(history_ms: u64) -> Call {
+    Call::new("traffic", "Traffic/Describe", &DescribeTrafficRequest { history_ms })
+}
+
+/// Reads places in partitions, written as `0.17_1.4`.
+fn cursors(query: &Fields, name: &str) -> Result<Vec<RecordCursor>, String> {
+    let cursor = |text: &str| {
+        let (partition, offset) = text.split_once('.')?;
+        Some(RecordCursor { partition: partition.parse().ok()?, offset: offset.parse().ok()? })
+    };
+    let cursors = query.get(name).unwrap_or_default().split_terminator('_').map(cursor).collect::<Option<_>>();
+    cursors.ok_or_else(|| "the address of this page is damaged; begin again with the newest records".to_string())
+}

@@ -1,0 +1,216 @@
+//! The console's HTTP routes.
+
+use super::dev_nodes::DevNodes;
+use super::fields::Fields;
+use super::guard::{self, Guard};
+use super::templates::{self, Templates};
+use super::view::View;
+use super::{actions, files, live, pages, session};
+use crate::admin::gate::role::Role;
+use crate::admin::gate::visitor::Visitor;
+use crate::admin::server::Website;
+use crate::config::console::{DEV_DIR, ENABLE};
+use crate::config::node::NodeConfig;
+use crate::platform::stop::stopped;
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, FromRequest, Path, Query, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{Html, IntoResponse, Redirect, Response, Sse};
+use axum::routing::{get, post};
+use axum::{Extension, Form, Router};
+use futures::StreamExt;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use tonic::{Code, Status};
+use tower::ServiceExt;
+
+/// Pages that one node keeps current at a time.
+const LIVE_PAGES_MAX: usize = 64;
+/// Pages and actions that one node works on at a time.
+const REQUESTS_MAX: usize = 64;
+const FORM_BYTES_MAX: usize = 4 << 20;
+const SIGN_IN_BYTES_MAX: usize = 1_024;
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+
+const READ_ONLY: &str = "the console is read-only without credentials; protect the admin port with tokens, and sign in";
+
+struct Console {
+    guard: Guard,
+    templates: Templates,
+    dev_nodes: Option<DevNodes>,
+    live_pages: Arc<Semaphore>,
+    requests: Semaphore,
+    stop: watch::Receiver<bool>,
+}
+
+type Shared = State<Arc<Console>>;
+
+/// Returns the console for the admin port; `None` if it is turned off. Live pages end when `stop` turns true.
+pub fn website(config: &NodeConfig, stop: watch::Receiver<bool>) -> Option<Website> {
+    let dev_dir = Some(config.kafka.text(DEV_DIR)).filter(|dir| !dir.is_empty());
+    let console = Arc::new(Console {
+        guard: Guard::new(config),
+        templates: Templates::new(),
+        dev_nodes: dev_dir.map(|dir| DevNodes::new(dir.into(), config.node_id.0)),
+        live_pages: Arc::new(Semaphore::new(LIVE_PAGES_MAX)),
+        requests: Semaphore::new(REQUESTS_MAX),
+        stop,
+    });
+    // Addresses are relative, so that the console also works below a proxy's path.
+    let routes = Router::new()
+        .route("/", get(Redirect::to("console/cluster")))
+        .route("/console", get(Redirect::to("console/cluster")))
+        .route("/console/", get(Redirect::to("cluster")))
+        .route("/console/{page}", get(page))
+        .route("/console/live/{page}", get(live_page))
+        .route("/console/assets/{name}", get(asset))
+        .route("/console/actions/sign-in", post(sign_in).layer(DefaultBodyLimit::max(SIGN_IN_BYTES_MAX)))
+        .route("/console/actions/sign-out", post(async || with_cookie(session::end())))
+        .route("/console/actions/{action}", post(act).layer(DefaultBodyLimit::max(FORM_BYTES_MAX)))
+        .with_state(console.clone());
+    let website: Website = Arc::new(move |request, visitor| {
+        let (console, routes) = (console.clone(), routes.clone());
+        Box::pin(async move {
+            let mut response = console.serve(routes, request.map(Body::new), visitor).await;
+            guard::protect_response(response.headers_mut());
+            Ok(response.map(tonic::body::Body::new))
+        })
+    });
+    config.kafka.boolean(ENABLE).then_some(website)
+}
+
+impl Console {
+    async fn serve(&self, routes: Router, mut request: Request, mut visitor: Visitor) -> Response {
+        if let Err(reason) = self.guard.check(&request) {
+            return (StatusCode::FORBIDDEN, reason).into_response();
+        }
+        if let Some(token) = session::token(request.headers()) {
+            visitor = visitor.with_token(token);
+        }
+        if self.dev_nodes.is_some() {
+            visitor = visitor.trusted_without_credentials();
+        }
+        // Visitors without a role take no place, or they could lock operators out. The port bounds their connections.
+        let Ok(_place) = visitor.caller().role.map(|_| self.requests.try_acquire()).transpose() else {
+            return refusal(&Status::resource_exhausted("the console of this node is busy; try again, or use another"));
+        };
+        request.extensions_mut().insert(visitor);
+        let Ok(response) = routes.oneshot(request).await;
+        response
+    }
+
+    fn view(&self, visitor: Visitor, page: String, fields: Fields) -> View {
+        View { templates: self.templates.clone(), visitor, page, fields, is_dev: self.dev_nodes.is_some() }
+    }
+}
+
+async fn page(
+    State(console): Shared,
+    Extension(visitor): Extension<Visitor>,
+    Path(page): Path<String>,
+    Query(query): Query<Fields>,
+) -> Response {
+    let (status, page, parts) = match pages::parts(&page, &query) {
+        _ if visitor.caller().role.is_none() => (StatusCode::UNAUTHORIZED, "sign-in".into(), Vec::new()),
+        Some(parts) => (StatusCode::OK, page, parts),
+        None if page == "sign-in" => (StatusCode::OK, page, Vec::new()),
+        None => (StatusCode::NOT_FOUND, "missing".into(), Vec::new()),
+    };
+    (status, Html(console.view(visitor, page, query).render_page(&parts).await)).into_response()
+}
+
+async fn live_page(
+    State(console): Shared,
+    Extension(visitor): Extension<Visitor>,
+    Path(page): Path<String>,
+    Query(query): Query<Fields>,
+) -> Result<Response, Response> {
+    visitor.caller().require(Role::Viewer).map_err(|status| refusal(&status))?;
+    let parts = pages::parts(&page, &query).ok_or_else(|| StatusCode::NOT_FOUND.into_response())?;
+    let place = console.live_pages.clone().try_acquire_owned().map_err(|_| {
+        refusal(&Status::resource_exhausted(format!("this node serves {LIVE_PAGES_MAX} live pages; use another")))
+    })?;
+    let mut stop = console.stop.clone();
+    let events = live::events(console.view(visitor, page, query), parts).take_until(async move {
+        let _place = place;
+        stopped(&mut stop).await;
+    });
+    Ok(Sse::new(events.map(Ok::<_, Infallible>)).into_response())
+}
+
+async fn asset(Path(name): Path<String>) -> Response {
+    match files::asset(&name) {
+        Some((content_type, bytes)) => ([(header::CONTENT_TYPE, content_type)], bytes).into_response(),
+        None => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+async fn act(
+    State(console): Shared,
+    Extension(visitor): Extension<Visitor>,
+    Path(action): Path<String>,
+    request: Request,
+) -> Response {
+    perform(&console, visitor, action, request).await.unwrap_or_else(|status| refusal(&status))
+}
+
+async fn perform(console: &Console, visitor: Visitor, action: String, request: Request) -> Result<Response, Status> {
+    if visitor.caller().role.is_none() {
+        visitor.permit("Console/Action", Role::Viewer, None)?;
+    }
+    let view = Arc::new(console.view(visitor, action, read_form(request).await?));
+    let mut replies = Vec::new();
+    if let Some(dev_nodes) = console.dev_nodes.as_ref().filter(|_| view.page == "dev") {
+        dev_nodes.run(&view.visitor, &view.fields).await?;
+    } else {
+        let asked = view.clone();
+        let call = tokio::task::spawn_blocking(move || actions::call(&asked.page, &asked.fields)).await;
+        let call = call.map_err(|_| Status::unavailable("the node is stopping"))?.map_err(Status::invalid_argument)?;
+        let response = call.perform(&view.visitor, false).await.response.map_err(|status| match status.code() {
+            Code::Unauthenticated if !view.visitor.takes_tokens() => Status::permission_denied(READ_ONLY),
+            _ => status,
+        })?;
+        replies.push(call.reply(Ok(response)));
+    }
+    Ok(Html(view.templates.render("outcome.html".into(), view.context(), replies).await).into_response())
+}
+
+async fn sign_in(Extension(visitor): Extension<Visitor>, request: Request) -> Response {
+    let signed_in = read_form(request).await.and_then(|form| {
+        let token = form.text("token");
+        let visitor = visitor.with_token(token.trim());
+        visitor.permit("Console/SignIn", Role::Viewer, None)?;
+        let cookie = session::begin(token.trim()).filter(|_| visitor.has_token());
+        cookie.ok_or_else(|| Status::invalid_argument("this node takes no such token; see `highwater security token`"))
+    });
+    signed_in.map_or_else(|status| refusal(&status), |cookie| with_cookie(Some(cookie)))
+}
+
+fn with_cookie(cookie: Option<HeaderValue>) -> Response {
+    let mut response = Html("").into_response();
+    response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
+    response
+}
+
+async fn read_form(request: Request) -> Result<Fields, Status> {
+    match tokio::time::timeout(FORM_TIMEOUT, Form::from_request(request, &())).await {
+        Ok(Ok(Form(fields))) => Ok(fields),
+        Ok(Err(rejection)) => Err(Status::invalid_argument(rejection.body_text())),
+        Err(_) => Err(Status::invalid_argument("the form did not arrive in time")),
+    }
+}
+
+fn refusal(status: &Status) -> Response {
+    let code = match status.code() {
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (code, Html(templates::failure(status))).into_response()
+}

@@ -1,0 +1,81 @@
+//! One page, as one visitor sees it.
+
+use super::call::{Call, Reply};
+use super::fields::Fields;
+use super::pages::{self, Part};
+use super::templates::{self, Context, Templates};
+use crate::admin::gate::role::Role;
+use crate::admin::gate::visitor::Visitor;
+use crate::platform::clock;
+use futures::future::join_all;
+use minijinja::value::Serde;
+use minijinja::{Value, context};
+use std::time::Duration;
+use tonic::Status;
+
+/// How long a page waits for its parts. A slower part follows on the page's live stream.
+const FIRST_PAINT: Duration = Duration::from_millis(400);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub struct View {
+    pub templates: Templates,
+    pub visitor: Visitor,
+    pub page: String,
+    /// The query string of a page, or the form of an action.
+    pub fields: Fields,
+    pub is_dev: bool,
+}
+
+impl View {
+    pub async fn render_page(&self, parts: &[&'static Part]) -> String {
+        let rendered = join_all(parts.iter().map(|part| async {
+            let html = tokio::time::timeout(FIRST_PAINT, self.render_part(part, false)).await.ok();
+            (part.name, Value::from(html.map(Value::from_safe_string)))
+        }));
+        let parts = Value::from_pairs(rendered.await);
+        let mut context = self.context();
+        context.insert("parts", parts);
+        self.templates.render(format!("pages/{}.html", self.page), context, Vec::new()).await
+    }
+
+    pub async fn render_part(&self, part: &Part, is_refresh: bool) -> String {
+        match (part.calls)(&self.fields) {
+            Ok(calls) => self.show(part, join_all(calls.iter().map(|call| self.read(call, is_refresh))).await).await,
+            Err(reason) => templates::failure(&Status::invalid_argument(reason)),
+        }
+    }
+
+    pub async fn show(&self, part: &Part, replies: Vec<Reply>) -> String {
+        self.templates.render(format!("parts/{}.html", part.name), self.context(), replies).await
+    }
+
+    /// Makes a call for a page. A refresh that would be denied is not made, because it would fill the audit log.
+    pub async fn read(&self, call: &Call, is_refresh: bool) -> Reply {
+        if is_refresh && let Err(denied) = self.visitor.check(call.method) {
+            return call.reply(Err(denied));
+        }
+        let reply = tokio::time::timeout(CALL_TIMEOUT, call.perform(&self.visitor, is_refresh)).await;
+        reply.unwrap_or_else(|_| call.reply(Err(Status::deadline_exceeded("the cluster did not answer in time"))))
+    }
+
+    /// Returns the names that every template can use.
+    pub fn context(&self) -> Context {
+        let (caller, visitor) = (self.visitor.caller(), self.visitor.clone());
+        let visitor_facts = context! {
+            name => caller.name,
+            role => caller.role.map(Role::name),
+            has_token => self.visitor.has_token(),
+            takes_tokens => self.visitor.takes_tokens(),
+        };
+        Context::from([
+            ("page", Value::from(self.page.as_str())),
+            ("fields", Value::from(Serde(&self.fields))),
+            ("visitor", visitor_facts),
+            ("may", Value::from_function(move |method: String| visitor.check(&method).is_ok())),
+            ("dev", Value::from(self.is_dev && caller.role == Some(Role::Admin))),
+            ("now_ms", Value::from(clock::wall_ms())),
+            ("rows", Value::from(pages::ROWS)),
+            ("version", Value::from(env!("CARGO_PKG_VERSION"))),
+        ])
+    }
+}
