@@ -8,6 +8,7 @@ mod clients;
 mod commands;
 mod compaction;
 mod compose;
+mod console;
 mod damage;
 mod dev;
 mod disk;

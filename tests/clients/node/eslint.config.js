@@ -1,5 +1,10 @@
 const { recommended } = require("@eslint/js").configs;
+const { browser, node } = require("globals");
 
-const globals = { clearTimeout: "readonly", console: "readonly", process: "readonly", setTimeout: "readonly" };
-
-module.exports = [recommended, { languageOptions: { sourceType: "commonjs", globals } }];
+module.exports = [
+  recommended,
+  { files: ["tests/**"], languageOptions: { sourceType: "commonjs", globals: node } },
+  // These tests hand functions to the browser.
+  { files: ["tests/clients/browser/**"], languageOptions: { globals: browser } },
+  { files: ["src/**"], languageOptions: { sourceType: "module", globals: browser } },
+];
