@@ -3,8 +3,10 @@
 pub mod escape;
 pub mod former_names;
 pub mod health;
+pub mod histogram;
 pub mod limits;
 pub mod log_levels;
 pub mod metrics;
 pub mod metrics_page;
 pub mod recent_log;
+pub mod traffic;

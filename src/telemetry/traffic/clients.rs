@@ -1,0 +1,149 @@
+//! The traffic of clients. Each connection counts for itself, and a reader moves these counts into the table.
+
+use super::client_table::{ClientCounts, ClientKey, ClientTable, ClientTopic, ClientTraffic};
+use super::flow::Flow;
+use super::{topics, totals};
+use crate::ids::TopicId;
+use crate::platform::clock;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Weak};
+
+/// Longer principals and client ids are cut.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Bound: the open connections.
+static CONNECTIONS: Mutex<BTreeMap<u64, Weak<ConnectionTraffic>>> = Mutex::new(BTreeMap::new());
+/// Invariant: a connection's own lock is taken before this one.
+static TABLE: LazyLock<Mutex<ClientTable>> = LazyLock::new(Mutex::default);
+
+/// Returns the clients of the table, in no order. Visits every open connection, so call it about once a second at most.
+/// [`topics::name_of`] has the names of their topics; deleted topics are left out.
+pub fn read() -> Vec<ClientTraffic> {
+    let connections: Vec<_> = CONNECTIONS.lock().values().filter_map(Weak::upgrade).collect();
+    for connection in connections {
+        connection.move_to_table(&mut connection.pending.lock());
+    }
+    let mut table = TABLE.lock();
+    let current = |client: &mut ClientTraffic| {
+        client.counts.topics.retain(|topic| topics::name_of(topic.id).is_some());
+        client.clone()
+    };
+    table.clients().map(current).collect()
+}
+
+/// The counts of one connection that are not in the table yet.
+#[derive(Debug)]
+pub struct ConnectionTraffic {
+    /// `None` for a connection of another broker, which stays out of the table.
+    number: Option<u64>,
+    host: IpAddr,
+    pending: Mutex<Pending>,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    key: ClientKey,
+    counts: ClientCounts,
+}
+
+impl ConnectionTraffic {
+    pub fn new(host: IpAddr, is_client: bool) -> Arc<ConnectionTraffic> {
+        static NUMBERS: AtomicU64 = AtomicU64::new(0);
+        let number = is_client.then(|| NUMBERS.fetch_add(1, Relaxed));
+        let new = Arc::new(ConnectionTraffic { number, host: host.to_canonical(), pending: Mutex::default() });
+        if let Some(number) = number {
+            CONNECTIONS.lock().insert(number, Arc::downgrade(&new));
+        }
+        new
+    }
+
+    /// Names the connection's principal, once it is known.
+    pub fn set_principal(&self, principal: &str) {
+        self.pending.lock().key.principal = cut(principal).into();
+    }
+
+    /// Counts a request. The connection's traffic belongs to this client id from now on.
+    pub fn add_request(&self, client_id: &str) {
+        let mut pending = self.pending.lock();
+        if *pending.key.client_id != *cut(client_id) {
+            self.move_to_table(&mut pending);
+            pending.key.client_id = cut(client_id).into();
+        }
+        pending.counts.requests += 1;
+    }
+
+    /// Counts records that the client wrote or read, also in the node's totals.
+    pub fn add_records(&self, topic: TopicId, flow: Flow) {
+        totals::add_of_client(flow);
+        let counts = &mut self.pending.lock().counts;
+        counts.flow += flow;
+        // The list is emptied by each reader, and the busiest topics are the likeliest to get in first.
+        counts.add_topic(ClientTopic { id: topic, bytes_in: flow.bytes_in, bytes_out: flow.bytes_out });
+    }
+
+    pub fn add_throttle(&self, time_ms: u64) {
+        self.pending.lock().counts.throttle_ms += time_ms;
+    }
+
+    pub fn client(&self) -> ClientKey {
+        self.pending.lock().key.clone()
+    }
+
+    fn move_to_table(&self, pending: &mut Pending) {
+        if self.number.is_some() && !pending.counts.is_empty() {
+            TABLE.lock().add(&pending.key, self.host, &pending.counts, clock::wall_ms());
+        }
+        // The list keeps its memory, so that the next request allocates none.
+        let mut topics = std::mem::take(&mut pending.counts).topics;
+        topics.clear();
+        pending.counts.topics = topics;
+    }
+}
+
+impl Drop for ConnectionTraffic {
+    fn drop(&mut self) {
+        if let Some(number) = self.number {
+            CONNECTIONS.lock().remove(&number);
+            self.move_to_table(&mut self.pending.lock());
+        }
+    }
+}
+
+fn cut(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::platform::random;
+    use crate::telemetry::traffic::topics::TopicCounters;
+    use std::net::Ipv4Addr;
+
+    #[test]
+    fn open_and_closed_connections_add_up_by_client_id() {
+        let id = TopicId(random::uuid());
+        let topic = TopicCounters::of(id, &"orders".into());
+        let produce = |client_id: &str| {
+            let connection = ConnectionTraffic::new(Ipv4Addr::LOCALHOST.into(), true);
+            connection.set_principal("User:adds-up");
+            connection.add_request(client_id);
+            connection.add_records(id, Flow::produced(100, 1));
+            connection
+        };
+        let counts_of = |client_id: &str| {
+            let key = ClientKey { principal: "User:adds-up".into(), client_id: client_id.into() };
+            read().into_iter().find(|client| client.key == key).expect("in the table").counts
+        };
+        drop(produce("app"));
+        let open = produce("app");
+        assert_eq!(counts_of("app").topics, [ClientTopic { id, bytes_in: 200, bytes_out: 0 }]);
+        open.add_request(&"中".repeat(1_000));
+        assert_eq!((counts_of("app").requests, counts_of(&"中".repeat(85)).requests), (2, 1));
+        drop(topic);
+        assert_eq!((counts_of("app").flow, counts_of("app").topics), (Flow::produced(200, 2), Vec::new()));
+    }
+}
