@@ -1,5 +1,10 @@
 //! The `/metrics` page, computed at each request.
 
+mod replicas;
+mod requests;
+mod top;
+
+use self::top::TopTraffic;
 use super::brokers::liveness;
 use super::counts::{ByReason, Counts, Totals};
 use super::parts::{AdminParts, LocalGroups, LocalTransactions, TransactionParts};
@@ -34,6 +39,7 @@ pub struct Metrics {
     transactions: LocalTransactions,
     /// The most lines for the lag of partitions, and for the lag of groups.
     lag_lines_max: usize,
+    top: TopTraffic,
     /// Admits one page at a time, because each visits all partitions and anybody may ask.
     turn: Semaphore,
 }
@@ -50,6 +56,7 @@ impl Metrics {
             groups: parts.groups.clone(),
             transactions: parts.transactions.clone(),
             lag_lines_max,
+            top: TopTraffic::new(&parts.config.kafka),
             turn: Semaphore::new(1),
         }
     }
@@ -71,6 +78,9 @@ impl Metrics {
         let (moving, left) = self.moves_led(&image, in_cluster.moving);
         page.set(&names::PARTITIONS_MOVING, moving);
         page.set(&names::MOVES_LEFT_RECORDS, left);
+        requests::write(&page);
+        replicas::write(&page, &self.local_partitions, self.top.topics_max);
+        self.top.write(&page, &image);
         write_logins(&page);
         write_totals(&page, &self.counts.totals());
         let lags = self.groups.get().map(Coordinator::lags).unwrap_or_default();

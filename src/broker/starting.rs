@@ -144,6 +144,8 @@ impl StartedParts {
             logins,
             state: KafkaState::new(&self.config),
         });
+        let slow_log = services.state.slow_log.clone();
+        tokio::spawn(slow_log.follow_config(node.quorum.clone(), self.config.clone(), self.ports_stop.subscribe()));
         self.start_local_partitions(local_partitions.clone());
         // Serve the fetches of followers before this broker can be elected leader of any partition.
         self.serve_kafka(&services, &self.config.replica_listener.clone(), true).await?;

@@ -1,13 +1,15 @@
-//! The node's log: lines on standard error, filtered by `HIGHWATER_LOG`.
+//! The node's log: lines on standard error, as text or JSON, filtered by `HIGHWATER_LOG`.
 
 use crate::telemetry::escape::escaped;
 use crate::telemetry::former_names::with_present_names;
 use crate::telemetry::log_levels::{self, LogLevels};
 use crate::telemetry::recent_log::RememberedStderr;
 use std::io::IsTerminal;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, reload};
 
 /// The variable with the filter, such as `info` or `info,highwater::replica=debug`.
 pub const VARIABLE: &str = "HIGHWATER_LOG";
@@ -15,25 +17,29 @@ pub const VARIABLE: &str = "HIGHWATER_LOG";
 /// an election as an error; its important news (the leader, a stopped core) is logged by the metadata module.
 const DEFAULT: &str = "info,sled=warn,h2=warn,hyper=warn,tower=warn,openraft=off";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum LogFormat {
+    Text,
+    Json,
+}
+
 /// Starts the log of this process. Call it once, before anything is logged.
-pub fn start() {
+pub fn start(format: LogFormat) {
     let given = std::env::var(VARIABLE).ok().filter(|filter| !filter.is_empty());
     let wanted = given.as_deref().unwrap_or(DEFAULT);
     let (start, filter, refused) = match EnvFilter::try_new(with_present_names(wanted)) {
         Ok(parsed) => (wanted, parsed, None),
         Err(error) => (DEFAULT, EnvFilter::new(DEFAULT), Some(error)),
     };
-    let log = tracing_subscriber::fmt()
-        .fmt_fields(EscapedFields)
-        .with_env_filter(filter)
-        .with_writer(|| RememberedStderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        // Without this, a line that cannot be written, because the disk is full or the pipe closed, is reported by
-        // `eprintln!`. That panics for the same reason and ends the node.
-        .log_internal_errors(false)
-        .with_filter_reloading();
-    let handle = log.reload_handle();
-    log.init();
+    // Without `log_internal_errors(false)`, a line that cannot be written, because the disk is full or the pipe closed,
+    // is reported by `eprintln!`. That panics for the same reason and ends the node.
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| RememberedStderr).log_internal_errors(false);
+    let lines = match format {
+        LogFormat::Text => lines.fmt_fields(EscapedFields).with_ansi(std::io::stderr().is_terminal()).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed(),
+    };
+    let (filter, handle) = reload::Layer::new(filter);
+    tracing_subscriber::registry().with(filter).with(lines).init();
     let apply = move |filter: &str| {
         let filter = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
         handle.reload(filter).map_err(|error| error.to_string())

@@ -46,6 +46,9 @@ pub struct Serve {
     /// Set a key of the file or a Kafka broker config; wins over the file and environment variables; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = name_and_value)]
     set: Vec<(String, String)>,
+    /// The form of the node's log: lines for people, or one JSON object on each line
+    #[arg(long, env = "HIGHWATER_LOG_FORMAT", value_name = "FORMAT", default_value = "text", ignore_case = true)]
+    log_format: logging::LogFormat,
     /// End when this process ends, which must be the parent. `highwater dev` uses this in the foreground
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<i32>,
@@ -56,7 +59,7 @@ pub struct Serve {
 }
 
 pub fn run(serve: Serve) -> ExitCode {
-    logging::start();
+    logging::start(serve.log_format);
     #[cfg(feature = "chaos-bugs")]
     if let Err(message) = crate::platform::bugs::start(serve.i_want_chaos_bugs) {
         tracing::error!("{message}");

@@ -45,9 +45,10 @@ pub fn defined(name: &str) -> &'static Definition {
 pub const CLUSTER_WIDE: [&str; 3] = ["highwater.durability", "min.insync.replicas", "unclean.leader.election.enable"];
 
 /// Broker configs that can be changed while brokers run, in addition to the defaults of topic configs.
-pub const DYNAMIC: [&str; 11] = [
+pub const DYNAMIC: [&str; 12] = [
     "follower.replication.throttled.rate",
     "highwater.disk.reserve.bytes",
+    "highwater.slow.request.ms",
     "leader.replication.throttled.rate",
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",

@@ -3,7 +3,7 @@
 use super::listener::{FIELDS, MECHANISMS_FIELD};
 
 /// Variables that belong to the command line and the log, and not to the node's configuration.
-const OTHER_VARIABLES: [&str; 6] = ["ADMIN", "BOOTSTRAP", "LOG", "CONFIG", "CLIENT_CONFIG", "PROFILE"];
+const OTHER_VARIABLES: [&str; 7] = ["ADMIN", "BOOTSTRAP", "LOG", "LOG_FORMAT", "CONFIG", "CLIENT_CONFIG", "PROFILE"];
 /// Without the feature this name is unknown and so an error. Otherwise a test of the deliberate bugs could run a binary
 /// without them and not notice.
 const CHAOS_VARIABLE: Option<&str> = if cfg!(feature = "chaos-bugs") { Some("CHAOS_BUG") } else { None };

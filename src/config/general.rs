@@ -230,6 +230,20 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "The rate that each consumer of old records keeps when it is slowed for the sake of producers.",
     ),
     int(
+        "highwater.metrics.clients.max",
+        "20",
+        0,
+        1_000,
+        "Clients that /metrics lists: those with the most recent traffic; the rest is counted together.",
+    ),
+    int(
+        "highwater.metrics.topics.max",
+        "100",
+        0,
+        10_000,
+        "Topics that /metrics lists: the busiest for traffic, the largest for size; the rest is counted together.",
+    ),
+    int(
         "highwater.scrub.bytes.per.second",
         "4194304",
         0,
@@ -242,6 +256,13 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         1_000,
         i64::MAX,
         "From the beginning of one search for damaged records to the beginning of the next.",
+    ),
+    int(
+        "highwater.slow.request.ms",
+        "1000",
+        -1,
+        I32,
+        "A request that takes this long is logged; waits for new records or group members do not count. -1 logs none.",
     ),
     int(
         "highwater.stray.retention.ms",

@@ -18,7 +18,9 @@ use super::login;
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::Outbox;
 use super::throttle_state::ThrottleState;
+use super::timers::RequestTimers;
 use super::{throttle, versions};
+use crate::platform::clock;
 use crate::platform::stop::stopped;
 use crate::wire::codec::{self, Header};
 use crate::wire::frame::{FrameLimits, FrameReader};
@@ -75,9 +77,12 @@ where
         Some(started) => Ok(started),
         None => dispatch::start(&context, header, body, &mut progress),
     });
-    let throttle = charged.throttle.clone();
+    let slow_log = charged.services.state.slow_log.clone();
+    charged.traffic.set_principal(&charged.identity.principal.to_string());
+    let timers = RequestTimers::new(charged.traffic.clone(), slow_log, charged.peer, charged.is_replica_listener);
+    let shared = Shared { throttle: charged.throttle.clone(), reply_bytes, timers };
     let frames = FrameReader::new(reader, limits);
-    serve(frames, writer, with_quotas(charged, start), throttle, reply_bytes, WRITE_DEADLINE, stop).await
+    serve(frames, writer, with_quotas(charged, start), shared, WRITE_DEADLINE, stop).await
 }
 
 fn with_quotas(context: RequestContext, mut start: Starter) -> Starter {
@@ -87,12 +92,18 @@ fn with_quotas(context: RequestContext, mut start: Starter) -> Starter {
 /// Starts one request: [`dispatch::start`], or in tests a stand-in that shows the order of events.
 type Starter = Box<dyn FnMut(&Header, Bytes) -> Result<Started, CloseReason> + Send>;
 
+/// The ways in which a connection reports to the rest of the node.
+struct Shared {
+    throttle: Arc<ThrottleState>,
+    reply_bytes: Arc<Budget>,
+    timers: RequestTimers,
+}
+
 async fn serve<R, W>(
     frames: FrameReader<CountedReader<R>>,
     mut writer: W,
     start: Starter,
-    throttle: Arc<ThrottleState>,
-    reply_bytes: Arc<Budget>,
+    Shared { throttle, reply_bytes, timers }: Shared,
     unread_max: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), CloseReason>
@@ -112,6 +123,7 @@ where
         throttle,
         muted_until: None,
         ending: None,
+        timers,
     };
     let mut write_deadline = Instant::now() + unread_max;
     let mut stop_deadline = None;
@@ -126,17 +138,16 @@ where
             write_deadline = Instant::now() + unread_max;
         }
         let (may_read, muted_until) = (state.may_read(), state.muted_until);
-        let Connection { frames, in_flight, outbox, serial, held_back, is_unflushed, .. } = &mut state;
+        let Connection { frames, in_flight, outbox, held_back, is_unflushed, .. } = &mut state;
         tokio::select! {
             biased;
-            Some((is_serial, outcome)) = in_flight.next(), if !in_flight.is_empty() => {
-                *serial -= usize::from(is_serial);
-                state.finish_request(outcome);
-            }
+            Some(ended) = in_flight.next(), if !in_flight.is_empty() => state.finish_in_flight(ended),
             () = wait_until_ready(held_back) => {}
             written = write_some(&mut writer, outbox, is_unflushed), if had_bytes => {
                 outbox.advance(written.map_err(CloseReason::Write)?);
-                write_deadline = Instant::now() + unread_max;
+                let now = Instant::now();
+                state.timers.written(state.outbox.count(), now.into_std());
+                write_deadline = now + unread_max;
             }
             () = wait_until(muted_until) => state.unmute(),
             frame = frames.next(), if may_read => match frame {
@@ -174,6 +185,7 @@ struct Connection<R> {
     /// Set once no more requests are taken. The connection closes with this result after the replies before it are
     /// written.
     ending: Option<Result<(), CloseReason>>,
+    timers: RequestTimers,
 }
 
 /// A request that is to begin later.
@@ -221,12 +233,14 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     /// Does all work that needs no waiting, so that small replies share one write.
     fn advance(&mut self) {
         loop {
-            while let Some(Some((is_serial, outcome))) = self.in_flight.next().now_or_never() {
-                self.serial -= usize::from(is_serial);
-                self.finish_request(outcome);
+            while let Some(Some(ended)) = self.in_flight.next().now_or_never() {
+                self.finish_in_flight(ended);
             }
             if let Some(wait) = self.throttle.mute.take() {
-                self.muted_until = self.muted_until.max(Some(Instant::now() + wait));
+                let now = Instant::now();
+                let muted_from = self.muted_until.map_or(now, |until| until.max(now));
+                self.timers.muted((now + wait).saturating_duration_since(muted_from));
+                self.muted_until = self.muted_until.max(Some(now + wait));
             }
             let is_due = |held: &mut HeldBack| match held.until {
                 Until::OthersEnd => self.serial == 0 && self.muted_until.is_none(),
@@ -237,6 +251,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             if self.ending.is_none()
                 && let Some(HeldBack { header, body, lease, .. }) = self.held_back.take_if(is_due)
             {
+                self.timers.resumed(clock::now());
                 self.begin(header, body, lease);
                 continue;
             }
@@ -280,7 +295,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 
     fn accept(&mut self, mut frame: Bytes) {
         let lease = self.frames.get_mut().frame_done(4 + frame.len());
-        match codec::decode_header(&mut frame) {
+        match codec::decode_header(&mut frame).inspect(|header| self.timers.arrived(header, clock::now())) {
             // The pause before a handshake's answer must begin after the earlier answers; see `login/session.rs`.
             Ok(header) if header.api_key == versions::SASL_HANDSHAKE && !self.in_flight.is_empty() => {
                 self.held_back = Some(HeldBack { header, body: frame, lease, until: Until::AllEnd });
@@ -294,13 +309,17 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     fn begin(&mut self, header: Header, body: Bytes, lease: Lease) {
-        match (self.start)(&header, body.clone()) {
+        let started = (self.start)(&header, body.clone());
+        if matches!(started, Ok(Started::Ready(_) | Started::Later(_))) {
+            self.timers.started(self.serial > 0, clock::now());
+        }
+        match started {
             Ok(Started::NotYet(wait)) => {
                 self.held_back = Some(HeldBack { header, body, lease, until: Until::Ready(wait) });
             }
             // A produce that waits for nobody usually ends here, without a future.
             Ok(Started::Ready(outcome)) if self.in_flight.is_empty() => {
-                self.finish_request(outcome);
+                self.finish_request(outcome, None);
             }
             Ok(started) => {
                 let is_serial = header.api_key != versions::PRODUCE;
@@ -320,7 +339,17 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
     }
 
-    fn finish_request(&mut self, outcome: Outcome) {
+    fn finish_in_flight(&mut self, ended: Ended) {
+        self.serial -= usize::from(ended.is_serial);
+        self.finish_request(ended.outcome, ended.at);
+    }
+
+    fn finish_request(&mut self, outcome: Outcome, ended_at: Option<std::time::Instant>) {
+        let timing = match &outcome {
+            Outcome::Reply(reply) | Outcome::LastReply(reply, _) => Some(reply.timing),
+            Outcome::Silence | Outcome::Close(_) => None,
+        };
+        self.timers.ended(timing, ended_at);
         match outcome {
             _ if self.is_cut_short() => {}
             Outcome::Reply(mut reply) => {
@@ -358,15 +387,22 @@ struct InFlight {
     _held: Option<Lease>,
 }
 
-impl Future for InFlight {
-    type Output = (bool, Outcome);
+struct Ended {
+    is_serial: bool,
+    outcome: Outcome,
+    /// `None` if the request had its outcome when it began.
+    at: Option<std::time::Instant>,
+}
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<(bool, Outcome)> {
-        let outcome = match &mut self.work {
-            Work::Ready(outcome) => outcome.take().expect("a future is not polled after it was ready"),
-            Work::Later(future) => ready!(future.as_mut().poll(cx)),
+impl Future for InFlight {
+    type Output = Ended;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
+        let (outcome, at) = match &mut self.work {
+            Work::Ready(outcome) => (outcome.take().expect("a future is not polled after it was ready"), None),
+            Work::Later(future) => (ready!(future.as_mut().poll(cx)), Some(clock::now())),
         };
-        Poll::Ready((self.is_serial, outcome))
+        Poll::Ready(Ended { is_serial: self.is_serial, outcome, at })
     }
 }
 

@@ -10,6 +10,8 @@ use crate::replica::local_partitions::LocalPartitions;
 use crate::security::audit::log::AuditLog;
 use crate::security::identity::Identity;
 use crate::security::sasl::logins::Logins;
+use crate::telemetry::traffic::clients::ConnectionTraffic;
+use crate::telemetry::traffic::requests::Api;
 use crate::transaction::hanging::Hanging;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,4 +54,12 @@ pub struct RequestContext {
     /// Shared by all requests of the connection. True once a request has come that only producers send.
     pub is_producers: Arc<AtomicBool>,
     pub throttle: Arc<ThrottleState>,
+    pub traffic: Arc<ConnectionTraffic>,
+}
+
+impl RequestContext {
+    /// Returns the API under which the metrics count this request.
+    pub fn api(&self) -> Api {
+        Api { key: self.api_key, is_from_broker: self.is_replica_listener }
+    }
 }

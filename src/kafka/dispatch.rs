@@ -4,11 +4,14 @@ use super::audit::pending::audited;
 use super::authorize::produce::AuthorizedProduce;
 use super::authorize::verdict;
 use super::context::RequestContext;
+use super::error_counts::{count_code, count_errors};
+use super::errors::Code;
 use super::handlers::{acls, cluster, configs, credentials, fetch, groups, produce, quotas, topics, transactions};
 use super::login::without_sasl;
 use super::outcome::{CloseReason, Outcome, Started};
-use super::reply::Reply;
+use super::reply::{HandlerTiming, Reply};
 use super::versions::{self, *};
+use crate::telemetry::traffic::requests::Api as CountedApi;
 use crate::wire::codec::{Header, decode_request as decode};
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -25,6 +28,7 @@ pub fn start(
     let (key, version) = (header.api_key, header.version);
     let api = versions::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
     if !api.serves(version) {
+        count_code(CountedApi { key, is_from_broker: context.is_replica_listener }, Code::UnsupportedVersion);
         return unserved_version(context.is_replica_listener, header, &body);
     }
     let mut context = context.clone();
@@ -61,6 +65,7 @@ pub fn start(
             let request = $request;
             Started::Later(Box::pin(async move {
                 let response = verdict::answer(&context, request, $handler).await;
+                count_errors(context.api(), &response);
                 Outcome::reply(&header, &response)
             }))
         }};
@@ -74,9 +79,11 @@ pub fn start(
         FETCH => {
             let request = decode::<FetchRequest>(key, version, body)?;
             Started::Later(Box::pin(async move {
-                let (response, held) = fetch::handler::handle(&context, request).await;
+                let mut timing = HandlerTiming::default();
+                let (response, held) = fetch::handler::handle(&context, request, &mut timing).await;
+                count_errors(context.api(), &response);
                 match fetch::frame::encode(header.correlation_id, version, &response) {
-                    Ok(segments) => Outcome::Reply(Reply::counted(segments, held)),
+                    Ok(segments) => Outcome::Reply(Reply::counted(segments, held)).with_timing(timing),
                     Err(error) => Outcome::Close(error.into()),
                 }
             }))
@@ -110,7 +117,8 @@ pub fn start(
             Started::Later(Box::pin(async move {
                 let ended =
                     verdict::try_answer(&context, request, |request| transactions::end::handle(&context, request));
-                ended.await.map_or_else(Outcome::Close, |response| Outcome::reply(&header, &response))
+                let ended = ended.await.inspect(|response| count_errors(context.api(), response));
+                ended.map_or_else(Outcome::Close, |response| Outcome::reply(&header, &response))
             }))
         }
         OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
@@ -125,6 +133,7 @@ pub fn start(
             Started::Later(Box::pin(async move {
                 let response =
                     verdict::answer(&context, request, |request| cluster::log_dirs::describe(&context, request)).await;
+                count_errors(context.api(), &response);
                 match cluster::log_dirs::encode_with_cordoned(header.correlation_id, &response) {
                     Ok(frame) => Outcome::Reply(Reply::of(frame)),
                     Err(error) => Outcome::Close(error.into()),
@@ -169,6 +178,7 @@ pub fn start(
             Started::Later(Box::pin(async move {
                 let response =
                     verdict::answer(&context, request, |request| cluster::quorum::add(&context, request)).await;
+                count_errors(context.api(), &response);
                 Outcome::reply(&header, &response)
             }))
         }

@@ -14,6 +14,8 @@ use crate::quota::connections::{Admission, ConnectionRules, Refusal};
 use crate::quota::counts;
 use crate::security::identity::Identity;
 use crate::security::tls::node::NodeTls;
+use crate::telemetry::traffic::clients::ConnectionTraffic;
+use crate::telemetry::traffic::totals::ListenerConnections;
 use crate::wire::frame::FrameLimits;
 use std::io;
 use std::net::SocketAddr;
@@ -47,7 +49,8 @@ pub async fn serve(
         idle: (!is_replica).then_some(idle),
     };
     let handshake = Handshake::new(tls, &services, &listener, is_replica)?;
-    let acceptor = Acceptor { handshake, frames, listener: Arc::from(listener.name), is_replica, services, stop };
+    let (counted, listener) = (ListenerConnections::register(&listener.name, is_replica), Arc::from(listener.name));
+    let acceptor = Acceptor { handshake, frames, listener, is_replica, counted, services, stop };
     tracing::debug!(listener = %acceptor.listener, %address, "bound");
     Ok((address, tokio::spawn(acceptor.accept(socket))))
 }
@@ -63,6 +66,7 @@ struct Acceptor {
     frames: FrameLimits,
     listener: Arc<str>,
     is_replica: bool,
+    counted: Arc<ListenerConnections>,
     services: Arc<Services>,
     stop: watch::Receiver<bool>,
 }
@@ -139,10 +143,12 @@ impl Acceptor {
             version: 0,
             is_producers: Arc::default(),
             throttle: Arc::default(),
+            traffic: ConnectionTraffic::new(peer.ip(), !self.is_replica),
         };
         let (frames, stop) = (self.frames, self.stop.clone());
-        let handshake = self.handshake.clone();
+        let (handshake, open) = (self.handshake.clone(), self.counted.accept());
         connections.spawn(async move {
+            let _open = open;
             // The task owns the admission, so the connection counts for its address until it ends.
             pause(admission.as_ref().map(|admission| admission.delay)).await;
             let Some(stream) = handshake.run(stream, &mut context, stop.clone()).await else { return };

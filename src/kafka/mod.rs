@@ -12,6 +12,8 @@
 //! - `context` gives a handler the lower rooms, and the facts about its request.
 //! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
 //! - `throttle` charges requests to their client's quotas.
+//! - `timers` measures the stages of each request, and `slow_log` names those that took too long.
+//! - `error_counts` counts the error codes in responses.
 //! - `catch_up` slows consumers of old records while they make producers wait.
 //! - `errors` translates the errors of all rooms into Kafka's codes.
 
@@ -25,6 +27,7 @@ pub mod context;
 mod disk_reads;
 mod dispatch;
 mod endpoints;
+mod error_counts;
 mod errors;
 mod handlers;
 mod handshake;
@@ -35,9 +38,11 @@ mod outcome;
 mod producer_owners;
 mod repeated;
 mod reply;
+pub mod slow_log;
 pub mod state;
 mod throttle;
 mod throttle_state;
+mod timers;
 pub mod versions;
 
 // For the fuzz targets.

@@ -2,7 +2,7 @@
 
 use super::body_reader::BodyError;
 use super::login::error::LoginFailure;
-use super::reply::Reply;
+use super::reply::{HandlerTiming, Reply};
 use crate::wire::codec::{self, CodecError, Header};
 use crate::wire::frame::FrameError;
 use futures::future::BoxFuture;
@@ -28,6 +28,13 @@ impl Outcome {
             Ok(frame) => Outcome::Reply(Reply::of(frame)),
             Err(error) => Outcome::Close(error.into()),
         }
+    }
+
+    pub fn with_timing(mut self, timing: HandlerTiming) -> Outcome {
+        if let Outcome::Reply(reply) = &mut self {
+            reply.timing = timing;
+        }
+        self
     }
 }
 

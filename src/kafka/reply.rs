@@ -1,11 +1,13 @@
 //! Responses on their way to the socket.
 
 use super::budget::{Budget, Lease};
+use crate::ids::TopicPartition;
 use crate::wire::codec;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Bytes of a reply that need no room in the node's budget.
 const REPLY_BYTES_FREE: usize = 1 << 20;
@@ -16,16 +18,28 @@ const REPLY_BYTES_FREE: usize = 1 << 20;
 pub struct Reply {
     pub segments: VecDeque<Bytes>,
     held: Option<Lease>,
+    pub timing: HandlerTiming,
+}
+
+/// The facts about a request's time that only its handler knows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HandlerTiming {
+    /// The partition that a produce waited for longest, or that gave a fetch the most bytes.
+    pub partition: Option<TopicPartition>,
+    /// When a produce stopped waiting for the leader's disk.
+    pub synced_at: Option<Instant>,
+    /// The time that a fetch waited for new records.
+    pub waited: Duration,
 }
 
 impl Reply {
     pub fn of(frame: Bytes) -> Reply {
-        Reply { segments: VecDeque::from([frame]), held: None }
+        Reply { segments: VecDeque::from([frame]), ..Reply::default() }
     }
 
     /// Returns a reply whose bytes count in the node's budget until the kernel has taken the last one.
     pub fn counted(segments: VecDeque<Bytes>, lease: Lease) -> Reply {
-        Reply { segments, held: Some(lease) }
+        Reply { segments, held: Some(lease), ..Reply::default() }
     }
 
     /// Counts a large reply in `budget`. Returns false if the budget has no room for it.

@@ -6,6 +6,7 @@ use super::catch_up::CatchUpPace;
 use super::disk_reads::DiskReads;
 use super::handlers::fetch::session_cache::SessionCache;
 use super::producer_owners::ProducerOwners;
+use super::slow_log::SlowLog;
 use crate::config::node::NodeConfig;
 use crate::platform::clock;
 use crate::platform::log_limit::LogLimit;
@@ -54,6 +55,7 @@ pub struct KafkaState {
     /// One permit for each thread that may decompress producers' batches at a time.
     pub record_threads: Arc<Semaphore>,
     pub log_limit: LogLimit,
+    pub slow_log: Arc<SlowLog>,
 }
 
 impl KafkaState {
@@ -77,6 +79,7 @@ impl KafkaState {
             producer_owners: ProducerOwners::default(),
             record_threads: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, usize::from))),
             log_limit: LogLimit::default(),
+            slow_log: Arc::default(),
         }
     }
 }

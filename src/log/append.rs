@@ -33,6 +33,12 @@ pub struct Appended {
     pub duplicate: bool,
 }
 
+impl Appended {
+    pub fn record_count(&self) -> u64 {
+        self.end_offset.0.abs_diff(self.base_offset.0)
+    }
+}
+
 impl PartitionLog {
     /// Appends a client's batches as the leader: checks producer sequences, assigns offsets, stamps `epoch`, and writes
     /// to the page cache. `records` is one or more v2 batches that `records::validate` has checked.

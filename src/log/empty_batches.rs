@@ -16,15 +16,21 @@ use std::io;
 /// Empty batches that a read from the page cache skips at most, because its thread serves all clients.
 const CACHED_SKIPS_MAX: usize = 1_000;
 
-/// Returns the batches that have records. Copies only if there are others.
-pub fn strip(bytes: &Bytes) -> Bytes {
+/// Returns the batches that have records, and the number of their records without markers. Copies only if there are
+/// other batches.
+pub fn strip(bytes: &Bytes) -> (Bytes, u64) {
     let batches = || batch::batches(bytes).map_while(Result::ok);
-    if !batches().any(|batch| batch.header.is_empty()) {
-        return bytes.clone();
+    let (mut has_empty, mut records) = (false, 0);
+    for batch in batches() {
+        has_empty |= batch.header.is_empty();
+        records += if batch.header.is_control() { 0 } else { u64::try_from(batch.header.record_count).unwrap_or(0) };
+    }
+    if !has_empty {
+        return (bytes.clone(), records);
     }
     let mut rest = BytesMut::with_capacity(bytes.len());
     batches().filter(|batch| !batch.header.is_empty()).for_each(|batch| rest.extend_from_slice(batch.of(bytes)));
-    rest.freeze()
+    (rest.freeze(), records)
 }
 
 /// Returns the offset of the first batch with records between `from` and `upper`. If there is none, returns that of

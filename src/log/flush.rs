@@ -10,6 +10,7 @@ use super::unsynced::NewestRecords;
 use crate::ids::{Offset, TopicPartition};
 use crate::platform::bugs::{self, Bug};
 use crate::platform::disk::{self, File};
+use crate::telemetry::timings;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,7 +59,7 @@ impl FlushTask {
             return staged.commit();
         }
         for file in &self.files {
-            file.sync_data()?;
+            timings::SEGMENT_SYNC.time(|| file.sync_data())?;
         }
         for folder in &self.folders {
             unless_gone(disk::sync_dir(folder))?;

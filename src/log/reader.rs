@@ -25,6 +25,8 @@ const CACHED_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone, Debug, Default)]
 pub struct Chunk {
     pub bytes: Bytes,
+    /// The records in `bytes`, without markers. Counted only for consumers.
+    pub records: u64,
     pub rest: Remaining,
     /// Below this offset, compaction may have removed records. Elsewhere a batch begins where the one before it ends.
     pub gaps_end: Offset,
@@ -101,9 +103,9 @@ impl LogReader {
     ) -> Result<Chunk, ReadError> {
         loop {
             let chunk = self.read_within(reach, from, max_bytes, upper, at_least_one)?;
-            let bytes = empty_batches::strip(&chunk.bytes);
+            let (bytes, records) = empty_batches::strip(&chunk.bytes);
             if !bytes.is_empty() || chunk.bytes.is_empty() {
-                return Ok(Chunk { bytes, ..chunk });
+                return Ok(Chunk { bytes, records, ..chunk });
             }
             let skip = |view: &View, log_end| empty_batches::skip(view, reach, from, upper.min(log_end));
             match self.published.read_consistently(skip) {

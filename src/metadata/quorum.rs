@@ -36,6 +36,7 @@ use crate::ids::*;
 use crate::platform::clock;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::tls::connector::Connector;
+use crate::telemetry::timings;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, Fatal, RaftError};
 use std::fs::File;
@@ -214,11 +215,15 @@ impl Quorum {
                     drop(metrics.wait_for(|now| !leads(now)).await);
                     tokio::time::sleep(timeout).await;
                 };
+                let begun = clock::now();
                 let written = tokio::select! {
                     written = raft.client_write(command) => Some(written),
                     () = deposed => None,
                 };
                 drop(permits);
+                if matches!(written, Some(Ok(_))) {
+                    timings::RAFT_COMMIT.record(clock::now() - begun);
+                }
                 written
             });
             match writing.await.map_err(|_| Fatal::Stopped)? {

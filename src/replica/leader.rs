@@ -137,6 +137,18 @@ impl LeaderState {
         self.others.iter()
     }
 
+    /// Returns how many records a follower lacks. Before its first fetch only those of this epoch are known.
+    pub fn lag_records(&self, follower: &Progress, log_end: Offset) -> u64 {
+        u64::try_from(log_end.0 - follower.end.unwrap_or(self.epoch_start).0).unwrap_or(0)
+    }
+
+    /// Returns the age of the oldest record that a follower lacks. It is zero outside the ISR, because the backlog
+    /// forgets the records of such followers.
+    pub fn lag_time(&self, follower: &Progress, now: Instant) -> Duration {
+        let is_known = follower.end.is_some() && self.is_in_isr(follower.broker);
+        if is_known { follower.slowness(&self.backlog, None, now).lag } else { Duration::ZERO }
+    }
+
     pub fn is_under_replicated(&self) -> bool {
         self.isr.len() <= self.others.len()
     }

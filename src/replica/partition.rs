@@ -19,6 +19,7 @@ use crate::ids::*;
 use crate::log::flusher::Flusher;
 use crate::log::partition_log::PartitionLog;
 use crate::metadata::command::IsrProposal;
+use crate::telemetry::traffic::topics::TopicCounters;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -31,6 +32,7 @@ mod deletion;
 pub(super) mod flush;
 mod folder_move;
 mod follow;
+pub mod measure;
 mod nearby;
 mod offsets;
 pub mod pacing;
@@ -55,6 +57,7 @@ const TOPICS_IN_RESERVE: [&str; 2] = ["__consumer_offsets", "__transaction_state
 pub struct Partition {
     pub id: TopicPartition,
     pub topic: Arc<str>,
+    pub topic_counters: Arc<TopicCounters>,
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
     me: Weak<Partition>,
@@ -96,6 +99,7 @@ impl Partition {
         }
         Arc::new_cyclic(|me| Partition {
             flusher_number: AtomicUsize::new(node.flusher.number_for(&log)),
+            topic_counters: TopicCounters::of(id.topic, &topic),
             id,
             topic,
             node,
@@ -136,9 +140,9 @@ impl Partition {
         if let Some(range) = actions.suspect {
             self.tell_integrity_task(|me| IntegrityEvent::Suspect(me, SuspectRange::through(range)));
         }
-        for reply in actions.released {
+        for (reply, acknowledged) in actions.released {
             // The caller may be gone; then nobody needs the answer.
-            let _ = reply.send(Ok(()));
+            let _ = reply.send(Ok(acknowledged));
         }
         for (reply, error) in actions.failed {
             let _ = reply.send(Err(error));
@@ -149,6 +153,9 @@ impl Partition {
         }
         if actions.high_watermark {
             self.node.note_high_watermark();
+        }
+        if let Some(appended) = actions.appended {
+            self.topic_counters.add_appended(appended.bytes, appended.records, appended.at_ms);
         }
         if actions.flush {
             self.queue_for_flush();

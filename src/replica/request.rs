@@ -21,7 +21,14 @@ pub struct AppendOutcome {
 /// The wait of an acks=all reply. Resolves when the high watermark passes the append, or with the reason why that will
 /// never happen on this broker.
 #[derive(Debug)]
-pub struct HighWatermarkWait(pub oneshot::Receiver<Result<(), PartitionError>>);
+pub struct HighWatermarkWait(pub oneshot::Receiver<Result<Acknowledged, PartitionError>>);
+
+/// The news that all in-sync replicas have an append.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Acknowledged {
+    /// When the append was on the leader's own disk. `None` if it did not wait for that.
+    pub synced_at: Option<Instant>,
+}
 
 /// The moment before a transaction is verified. With it an append finds out whether the verification still holds.
 #[derive(Clone, Copy, Debug)]

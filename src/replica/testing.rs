@@ -299,7 +299,7 @@ pub(super) fn three(durability: Durability) -> [Replica; 3] {
 
 pub(super) async fn answer(wait: Option<HighWatermarkWait>) -> Result<(), PartitionError> {
     let wait = wait.expect("it waits").0;
-    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("an answer").expect("not dropped")
+    tokio::time::timeout(Duration::from_secs(10), wait).await.expect("an answer").expect("not dropped").map(drop)
 }
 
 /// Returns a marker for a producer that stays in epoch 0.

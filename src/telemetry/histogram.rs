@@ -1,5 +1,6 @@
 //! Histograms of durations. All have the same buckets, so they can be added and subtracted.
 
+use crate::platform::clock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -29,6 +30,14 @@ impl Histogram {
         if us > 0 {
             self.sum_us.fetch_add(us, Relaxed);
         }
+    }
+
+    /// Runs `work`, and records its time.
+    pub fn time<T>(&self, work: impl FnOnce() -> T) -> T {
+        let begun = clock::now();
+        let result = work();
+        self.record(clock::now() - begun);
+        result
     }
 
     pub fn read(&self) -> Buckets {

@@ -123,7 +123,7 @@ impl State {
 pub fn write(page: &Page) {
     for limit in ALL.iter().chain(FIXED) {
         let mut state = limit.state.lock();
-        page.set_ratio(&LIMIT_USAGE, [limit.config], state.note(0.0, clock::now()));
+        page.set_fraction(&LIMIT_USAGE, [limit.config], state.note(0.0, clock::now()));
         page.set_with_labels(&LIMIT_REFUSALS, [limit.config], state.refusals);
     }
 }

@@ -1,53 +1,14 @@
 //! The names of all metrics, with their units, labels and descriptions.
 //!
-//! A name is `highwater_`, the thing that is counted, and the unit; counters end in `_total`. Only the lag of consumer
-//! groups has labels with names of groups, topics and partitions, and its lines have a limit. Otherwise the page is as
-//! long on a node with 100,000 replicas as on an empty one.
+//! A name is `highwater_`, the thing that is counted, and the unit; counters end in `_total`. Metrics with names of
+//! topics, clients or groups in their labels list only the top ones, so the page has a bound whatever the node holds.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Gauge,
-    /// Counted since the process started; never decreases.
-    Counter,
-}
+mod definition;
+mod traffic;
 
-#[derive(Debug, PartialEq, Eq)]
-pub struct Metric {
-    pub name: &'static str,
-    pub kind: Kind,
-    /// The unit of the value.
-    pub unit: &'static str,
-    pub help: &'static str,
-    pub label: Option<FixedLabel>,
-    /// Names of labels whose values are data, such as topics. Invariant: the code that sets the metric limits its
-    /// number of lines.
-    pub open: &'static [&'static str],
-}
-
-/// A label with one line for each value. Invariant: `values` lists all possible ones.
-#[derive(Debug, PartialEq, Eq)]
-pub struct FixedLabel {
-    pub name: &'static str,
-    pub values: &'static [&'static str],
-}
-
-const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: Kind::Gauge, unit, help, label: None, open: &[] }
-}
-
-const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: Kind::Counter, unit, help, label: None, open: &[] }
-}
-
-impl Metric {
-    const fn by(self, name: &'static str, values: &'static [&'static str]) -> Metric {
-        Metric { label: Some(FixedLabel { name, values }), ..self }
-    }
-
-    const fn of(self, open: &'static [&'static str]) -> Metric {
-        Metric { open, ..self }
-    }
-}
+pub use definition::{FixedLabel, Kind, Metric};
+use definition::{counter, gauge};
+pub use traffic::*;
 
 // This node's partitions and replicas.
 
@@ -356,6 +317,35 @@ pub static TLS_HANDSHAKE_FAILURES: Metric = counter(
 
 /// All metrics, in the order of `docs/metrics.md`.
 pub static ALL: &[&Metric] = &[
+    &BYTES_IN,
+    &RECORDS_IN,
+    &BYTES_OUT,
+    &RECORDS_OUT,
+    &CONNECTIONS,
+    &CONNECTIONS_ACCEPTED,
+    &REQUESTS,
+    &REQUEST_ERRORS,
+    &FAILED_REQUESTS,
+    &REQUEST_DURATION,
+    &REQUEST_STAGES,
+    &SLOW_REQUESTS,
+    &TOPIC_BYTES_IN,
+    &TOPIC_RECORDS_IN,
+    &TOPIC_BYTES_OUT,
+    &TOPIC_RECORDS_OUT,
+    &TOPIC_SIZE,
+    &CLIENT_BYTES_IN,
+    &CLIENT_RECORDS_IN,
+    &CLIENT_BYTES_OUT,
+    &CLIENT_RECORDS_OUT,
+    &CLIENT_REQUESTS,
+    &CLIENT_THROTTLE_TIME,
+    &REPLICATION_BYTES_IN,
+    &REPLICATION_BYTES_OUT,
+    &REPLICATION_LAG_RECORDS,
+    &REPLICATION_LAG_SECONDS,
+    &DISK_SYNC,
+    &RAFT_COMMIT_TIME,
     &PARTITIONS_LED,
     &PARTITIONS_UNDER_REPLICATED,
     &PARTITIONS_UNDER_MIN_ISR,
@@ -468,8 +458,7 @@ mod tests {
                 false => format!("`{}{{{}}}`", metric.name, labels.join(",")),
                 true => format!("`{}`", metric.name),
             };
-            let kind = if metric.kind == Kind::Counter { "counter" } else { "gauge" };
-            assert_eq!(row[..3], [name.as_str(), kind, metric.unit]);
+            assert_eq!(row[..3], [name.as_str(), metric.kind.name(), metric.unit]);
             for value in metric.label.iter().flat_map(|label| label.values) {
                 assert!(row[3].contains(&format!("`{value}`")), "{name} does not tell of {value}");
             }

@@ -1,96 +1,121 @@
 //! The page that shows the metrics in Prometheus' text format.
 //!
-//! Nothing is counted for the page alone. Each scrape creates a [`Page`], fills it with numbers that other parts of the
-//! node keep anyway, and renders it. So a node that is never scraped pays nothing.
+//! Each scrape creates a [`Page`], fills it with numbers that other parts of the node keep, and renders it.
 
-use super::metrics::{Kind, Metric};
-use metrics::{Key, KeyName, Label, Level, Metadata, Recorder};
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use super::histogram::{BOUNDS_US, Buckets};
+use super::metrics::Metric;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fmt::Display;
 
-/// The page of one scrape. Creating the first one in a process takes some milliseconds, because the exporter calibrates
-/// its clock. So do not do it on a thread that serves requests.
+/// The page of one scrape.
+#[derive(Default)]
 pub struct Page {
-    recorder: PrometheusRecorder,
+    families: Mutex<BTreeMap<&'static str, Family>>,
 }
 
-impl Default for Page {
-    fn default() -> Self {
-        Page { recorder: PrometheusBuilder::new().build_recorder() }
-    }
+struct Family {
+    metric: &'static Metric,
+    /// The lines for each set of labels. A set that is given twice appears once, because Prometheus refuses repeats.
+    series: BTreeMap<String, String>,
 }
 
 impl Page {
     pub fn set(&self, metric: &'static Metric, value: u64) {
-        self.put(metric, Key::from_static_name(metric.name), value);
+        self.put_value(metric, &[], value);
     }
 
     /// Sets the metric for one value of its label. Invariant: the metric lists that value.
     pub fn set_labeled(&self, metric: &'static Metric, value_of_label: &'static str, value: u64) {
-        let label = metric.label.as_ref().expect("this metric has a label");
-        debug_assert!(
-            label.values.contains(&value_of_label),
-            "{value_of_label} is not a {} of {}",
-            label.name,
-            metric.name
-        );
-        let labels = vec![Label::from_static_parts(label.name, value_of_label)];
-        self.put(metric, Key::from_parts(metric.name, labels), value);
+        self.put_value(metric, &[value_of_label], value);
     }
 
     /// Sets the metric for one value of each open label, in the order of its labels.
     pub fn set_with_labels<const N: usize>(&self, metric: &'static Metric, values: [&str; N], value: u64) {
-        self.put(metric, key_with_labels(metric, values), value);
+        self.put_value(metric, &values, value);
     }
 
-    /// As [`Page::set_with_labels`], for a gauge that is no whole number.
-    pub fn set_ratio<const N: usize>(&self, metric: &'static Metric, values: [&str; N], ratio: f64) {
-        let metadata = Metadata::new(module_path!(), Level::INFO, None);
-        self.recorder.describe_gauge(KeyName::from_const_str(metric.name), None, metric.help.into());
-        self.recorder.register_gauge(&key_with_labels(metric, values), &metadata).set(ratio);
+    /// As [`Page::set_with_labels`], for a value that is no whole number.
+    pub fn set_fraction<const N: usize>(&self, metric: &'static Metric, values: [&str; N], value: f64) {
+        self.put_value(metric, &values, value);
     }
 
-    fn put(&self, metric: &'static Metric, key: Key, value: u64) {
-        let (name, help) = (KeyName::from_const_str(metric.name), metric.help.into());
-        let metadata = Metadata::new(module_path!(), Level::INFO, None);
-        match metric.kind {
-            Kind::Gauge => {
-                self.recorder.describe_gauge(name, None, help);
-                // A float holds whole numbers exactly up to 2^53.
-                self.recorder.register_gauge(&key, &metadata).set(value as f64);
-            }
-            Kind::Counter => {
-                self.recorder.describe_counter(name, None, help);
-                self.recorder.register_counter(&key, &metadata).absolute(value);
-            }
+    pub fn set_histogram<const N: usize>(&self, metric: &'static Metric, values: [&str; N], buckets: &Buckets) {
+        let (name, labels) = (metric.name, labels(metric, &values));
+        let (comma, mut lines, mut count) = (if labels.is_empty() { "" } else { "," }, String::new(), 0);
+        let bounds = BOUNDS_US.iter().map(|us| (*us as f64 / 1e6).to_string()).chain(["+Inf".to_string()]);
+        for (bound, in_bucket) in bounds.zip(buckets.counts) {
+            count += in_bucket;
+            lines += &line(name, "_bucket", &format!("{labels}{comma}le=\"{bound}\""), count);
         }
+        lines += &line(name, "_sum", &labels, buckets.sum_us as f64 / 1e6);
+        lines += &line(name, "_count", &labels, count);
+        self.put(metric, labels, lines);
+    }
+
+    fn put_value(&self, metric: &'static Metric, values: &[&str], value: impl Display) {
+        let labels = labels(metric, values);
+        let line = line(metric.name, "", &labels, value);
+        self.put(metric, labels, line);
+    }
+
+    fn put(&self, metric: &'static Metric, labels: String, lines: String) {
+        let mut families = self.families.lock();
+        let family = families.entry(metric.name).or_insert_with(|| Family { metric, series: BTreeMap::new() });
+        family.series.insert(labels, lines);
     }
 
     /// Renders the page, sorted by name, so that two scrapes can be compared line by line.
     pub fn render(self) -> String {
-        let text = self.recorder.handle().render();
-        let mut blocks: Vec<Vec<&str>> = text.split("\n\n").map(|block| block.lines().collect()).collect();
-        // HELP, TYPE and the samples keep this order, because their first characters sort that way.
-        blocks.iter_mut().for_each(|lines| lines.sort_unstable());
-        blocks.sort_unstable();
-        let mut page = String::with_capacity(text.len());
-        for line in blocks.into_iter().flatten() {
-            page.push_str(line);
-            page.push('\n');
+        let mut page = String::new();
+        for (name, Family { metric, series }) in self.families.into_inner() {
+            page += &format!("# HELP {name} {}\n# TYPE {name} {}\n", metric.help, metric.kind.name());
+            page.extend(series.into_values());
         }
         page
     }
 }
 
-fn key_with_labels<const N: usize>(metric: &'static Metric, values: [&str; N]) -> Key {
-    assert_eq!(metric.open.len(), N, "a value for each label of {}", metric.name);
-    let labels = metric.open.iter().zip(values).map(|(name, value)| Label::new(*name, value.to_string()));
-    Key::from_parts(metric.name, labels.collect::<Vec<_>>())
+fn line(name: &str, suffix: &str, labels: &str, value: impl Display) -> String {
+    if labels.is_empty() {
+        format!("{name}{suffix} {value}\n")
+    } else {
+        format!("{name}{suffix}{{{labels}}} {value}\n")
+    }
+}
+
+/// Returns the text between the braces of a sample.
+fn labels(metric: &Metric, values: &[&str]) -> String {
+    let names: Vec<&str> = metric.label.iter().map(|label| label.name).chain(metric.open.iter().copied()).collect();
+    assert_eq!(names.len(), values.len(), "a value for each label of {}", metric.name);
+    debug_assert!(metric.label.iter().all(|label| label.values.contains(&values[0])), "{values:?} in {}", metric.name);
+    let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+    let pairs = names.iter().zip(values).map(|(name, value)| format!("{name}=\"{}\"", escaped(value)));
+    pairs.collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::metrics::{CLUSTER_BROKERS, ISR_SHRINKS, RAFT_TERM};
+    use crate::telemetry::metrics::{CLUSTER_BROKERS, ISR_SHRINKS, RAFT_COMMIT_TIME, RAFT_TERM, TOPIC_SIZE};
+
+    #[test]
+    fn buckets_include_the_lower_ones() {
+        let (page, mut buckets) = (Page::default(), Buckets { sum_us: 1_500, ..Buckets::default() });
+        (buckets.counts[0], buckets.counts[4]) = (1, 2);
+        page.set_histogram(&RAFT_COMMIT_TIME, [], &buckets);
+        let told = page.render();
+        for end in [r#"{le="0.001"} 1"#, r#"{le="0.0025"} 3"#, r#"{le="+Inf"} 3"#, "_sum 0.0015", "_count 3"] {
+            assert!(told.lines().any(|line| line.ends_with(end)), "{end} in {told}");
+        }
+    }
+
+    #[test]
+    fn a_label_cannot_end_its_line_or_its_quotes() {
+        let page = Page::default();
+        page.set_with_labels(&TOPIC_SIZE, ["a\\\"} 1\nb"], 2);
+        assert_eq!(page.render().lines().nth(2), Some(r#"highwater_topic_size_bytes{topic="a\\\"} 1\nb"} 2"#));
+    }
 
     #[test]
     fn a_page_is_sorted_text_with_help_and_type() {

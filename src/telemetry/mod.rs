@@ -9,4 +9,6 @@ pub mod log_levels;
 pub mod metrics;
 pub mod metrics_page;
 pub mod recent_log;
+pub mod timings;
+pub mod top_list;
 pub mod traffic;

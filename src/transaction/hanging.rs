@@ -254,7 +254,7 @@ impl Hanging {
         );
         let Some(wait) = outcome.wait else { return Ok(()) };
         match tokio::time::timeout(REPLICATION_WAIT, wait.0).await {
-            Ok(Ok(replicated)) => Ok(replicated?),
+            Ok(Ok(replicated)) => Ok(replicated.map(drop)?),
             _ => Err(HangingError::NotReplicated),
         }
     }

@@ -257,7 +257,7 @@ pub fn grpc() -> Lines {
 pub fn metrics() -> Lines {
     let mut lines = Lines::new();
     for metric in telemetry::metrics::ALL {
-        let kind = if metric.kind == telemetry::metrics::Kind::Counter { "counter" } else { "gauge" };
+        let kind = metric.kind.name();
         lines.insert(format!("{} = {kind} of {}", metric.name, metric.unit));
         if let Some(label) = &metric.label {
             lines.extend(label.values.iter().map(|value| format!("{} {}={value}", metric.name, label.name)));

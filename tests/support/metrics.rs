@@ -16,7 +16,7 @@ pub fn get(cluster: &Cluster, node: u16, path: &str) -> Option<(String, String)>
     get_at(&cluster.admin(node), path)
 }
 
-fn get_at(address: &str, path: &str) -> Option<(String, String)> {
+pub fn get_at(address: &str, path: &str) -> Option<(String, String)> {
     let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(ANSWER_WITHIN)).ok()?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").ok()?;
@@ -37,7 +37,9 @@ fn parse(page: &str) -> Samples {
             current = (name.to_string(), String::new());
         } else if let Some(told) = line.strip_prefix("# TYPE ") {
             let (name, kind) = told.split_once(' ').expect("a type");
-            assert!(name == current.0 && ["gauge", "counter"].contains(&kind), "{line}");
+            let suffixes: &[&str] = if current.1 == "histogram" { &["_bucket", "_sum", "_count"] } else { &[""] };
+            let is_current = name.strip_prefix(&current.0).is_some_and(|suffix| suffixes.contains(&suffix));
+            assert!(is_current && ["gauge", "counter", "histogram"].contains(&kind), "{line}");
             current.1 = kind.to_string();
         } else {
             let (sample, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("not a sample: {line:?}"));

@@ -60,7 +60,7 @@ pub async fn append(hosted: &LocalPartitions, id: TopicPartition, batch: &ValidB
     let offset = outcome.appended.base_offset.0;
     let Some(HighWatermarkWait(wait)) = outcome.wait else { return Ok(offset) };
     let reason = match timeout(REPLICATION_TIMEOUT, wait).await {
-        Ok(Ok(Ok(()))) => return Ok(offset),
+        Ok(Ok(Ok(_))) => return Ok(offset),
         Ok(Ok(Err(error))) => error.to_string(),
         Ok(Err(_)) => "the partition was closed".to_string(),
         Err(_) => "the in-sync replicas did not acknowledge it in time".to_string(),

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 /// Variables with this prefix configure a node. Those of the caller's shell are removed, because they are not meant for
 /// these nodes.
 const VARIABLES: &str = "HIGHWATER_";
-const LOG_VARIABLE: &str = "HIGHWATER_LOG";
+const LOG_VARIABLES: [&str; 2] = ["HIGHWATER_LOG", "HIGHWATER_LOG_FORMAT"];
 /// Number of attempts, one each millisecond.
 const COMMAND_LINE_LOOKS: u32 = 500;
 
@@ -140,7 +140,7 @@ pub fn spawn(folder: &Folder, node: u16, parent: Option<u32>) -> anyhow::Result<
         command.arg("--parent").arg(parent.to_string());
     }
     for (name, _) in std::env::vars_os() {
-        let ours = name.as_bytes().starts_with(VARIABLES.as_bytes()) && name != LOG_VARIABLE;
+        let ours = name.as_bytes().starts_with(VARIABLES.as_bytes()) && LOG_VARIABLES.iter().all(|kept| name != *kept);
         if ours {
             command.env_remove(&name);
         }

@@ -76,7 +76,7 @@ impl OffsetsLog for Partition {
             None => Box::pin(std::future::ready(Ok(()))),
             Some(HighWatermarkWait(wait)) => Box::pin(async move {
                 match wait.await {
-                    Ok(outcome) => outcome.map_err(GroupError::from),
+                    Ok(outcome) => outcome.map(drop).map_err(GroupError::from),
                     Err(_dropped) => Err(GroupError::NotCoordinator),
                 }
             }),

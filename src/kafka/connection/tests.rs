@@ -1,5 +1,6 @@
 use super::*;
 use crate::kafka::reply::Reply;
+use crate::telemetry::traffic::clients::ConnectionTraffic;
 use bytes::{BufMut, BytesMut};
 use std::collections::HashMap;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -21,6 +22,12 @@ fn request(key: i16, correlation_id: i32) -> Vec<u8> {
 
 fn answer(correlation_id: i32) -> Outcome {
     Outcome::Reply(Reply::of(Bytes::copy_from_slice(&correlation_id.to_be_bytes())))
+}
+
+fn with_timers(throttle: Arc<ThrottleState>, reply_bytes: Arc<Budget>) -> Shared {
+    let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
+    let timers = RequestTimers::new(ConnectionTraffic::new(peer.ip(), true), Arc::default(), peer, false);
+    Shared { throttle, reply_bytes, timers }
 }
 
 /// A served connection whose requests wait until the test lets them go on.
@@ -59,8 +66,14 @@ impl Harness {
             Ok(Started::Later(Box::pin(async move { wait.await.unwrap_or_else(|_| answer(id)) })))
         });
         let frames = FrameReader::new(CountedReader::new(reader, budget.clone()), LIMITS);
-        let task =
-            tokio::spawn(serve(frames, writer, start, Arc::default(), Budget::new(1 << 30), unread_max, stopped));
+        let task = tokio::spawn(serve(
+            frames,
+            writer,
+            start,
+            with_timers(Arc::default(), Budget::new(1 << 30)),
+            unread_max,
+            stopped,
+        ));
         Harness { near, started, waiting: HashMap::new(), stop, task, budget }
     }
 
@@ -244,8 +257,7 @@ fn serve_buffered(mute: Duration, limits: FrameLimits) -> (DuplexStream, watch::
         frames,
         tokio::io::BufWriter::new(writer),
         start,
-        throttle,
-        Budget::new(0),
+        with_timers(throttle, Budget::new(0)),
         WRITE_DEADLINE,
         stopped,
     ));

@@ -12,6 +12,7 @@ use crate::log::parallel;
 use crate::platform::disk::free_space::FreeSpace;
 use crate::platform::disk::{self, File};
 use crate::platform::random;
+use crate::telemetry::timings;
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -140,7 +141,7 @@ impl Journal {
             staging.fit_into(file.free_bytes().saturating_sub(entries.len() as u64));
             (entries, staging.newest)
         };
-        match file.commit(&entries) {
+        match timings::JOURNAL_SYNC.time(|| file.commit(&entries)) {
             Err(error) if disk::is_full(&error) => {
                 self.staging.lock().entries.splice(..0, entries);
                 return Ok(false);

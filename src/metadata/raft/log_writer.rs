@@ -21,6 +21,7 @@ use super::log_error::LogStoreError;
 use super::log_reader::{COMMITTED, key};
 use super::reserve::Reserve;
 use crate::platform::{clock, disk};
+use crate::telemetry::timings;
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io;
@@ -123,7 +124,7 @@ impl DiskWriter {
             self.reserve.make_room((batch.bytes as u64).saturating_mul(WRITES_PER_BYTE) + SMALL_WRITE_BYTES);
             if let Err(error) = self.db.apply_batch(batch.changes).and_then(|()| self.db.flush()) {
                 self.fail(error);
-            } else if let Err(error) = (self.sync)(&self.file) {
+            } else if let Err(error) = timings::METADATA_SYNC.time(|| (self.sync)(&self.file)) {
                 folder::note_loss(&self.dir, &error.to_string());
                 self.failed = Some(error.to_string());
             }

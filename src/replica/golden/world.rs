@@ -402,7 +402,7 @@ impl World {
     pub fn replies(&mut self) -> Vec<String> {
         let mut said = Vec::new();
         self.waiting.retain_mut(|(_, what, wait)| match wait.0.try_recv() {
-            Ok(Ok(())) => {
+            Ok(Ok(_)) => {
                 said.push(format!("{what} is acknowledged"));
                 false
             }

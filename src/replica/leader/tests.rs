@@ -160,7 +160,7 @@ impl Scene {
             said.push(format!("hw {high_watermark}"));
             let mut released = Vec::new();
             self.parked.release(high_watermark, &mut released);
-            released.into_iter().for_each(|reply| reply.send(Ok(())).unwrap());
+            released.into_iter().for_each(|(reply, acknowledged)| reply.send(Ok(acknowledged)).unwrap());
         }
         if effects.fail_parked {
             said.push("below-min".into());

@@ -4,7 +4,7 @@
 //! watermark, which releases the waiting reply (`PartitionState::apply_effects`).
 
 use super::Partition;
-use super::state::{PartitionState, PendingActions, Role, ends_of};
+use super::state::{AppendedRecords, PartitionState, PendingActions, Role, ends_of};
 use crate::config::topic::Durability;
 use crate::ids::*;
 use crate::log::error::AppendError;
@@ -104,6 +104,11 @@ impl PartitionState {
         if !appended.duplicate {
             let effects = leader.on_append(ends_of(log, self.durability), records.bytes.len(), now);
             actions.data = true;
+            actions.appended = (!matches!(origin, Origin::Marker)).then(|| AppendedRecords {
+                bytes: records.bytes.len() as u64,
+                records: appended.record_count(),
+                at_ms: now_ms,
+            });
             actions.needs_tick = leader.needs_tick();
             self.apply_effects(effects, actions);
         }

@@ -72,6 +72,9 @@ impl Flushable for Partition {
         if let Some(log) = state.log.as_mut() {
             log.end_flush(&task, &result);
             let ends = ends_of(log, state.durability);
+            if state.durability == Durability::Sync {
+                state.parked.note_synced(ends.counted);
+            }
             if let Role::Leader(leader) = &mut state.role {
                 let effects = leader.on_own_ends(ends);
                 state.apply_effects(effects, &mut actions);

@@ -15,6 +15,7 @@ use crate::records::validate::ValidBatches;
 use crate::replica::error::FollowError;
 use crate::replica::request::{Fetched, Position};
 use crate::replica::truncation::{self, Truncation};
+use crate::telemetry::traffic::totals;
 use crate::wire::compaction::FollowerCompaction;
 use std::sync::atomic::Ordering;
 
@@ -62,6 +63,7 @@ impl Partition {
 
     /// Appends the records that the leader sent. Returns true if the next fetch begins elsewhere.
     pub(in crate::replica) fn on_fetched(&self, epoch: LeaderEpoch, fetched: Fetched) -> Result<bool, FollowError> {
+        totals::add_replication_in(fetched.records.len() as u64);
         let outcome = self.append_fetched(epoch, fetched);
         let refused = outcome.as_ref().is_err_and(FollowError::is_suspicious);
         // The next fetch reports the refusal, and the leader then checks its own log.

@@ -13,7 +13,7 @@ use crate::platform::bugs::{self, Bug};
 use crate::replica::error::{LeaderHint, PartitionError};
 use crate::replica::gauges::GaugeFlags;
 use crate::replica::leader::{Effects, Ends, LeaderState};
-use crate::replica::request::ReadOutcome;
+use crate::replica::request::{Acknowledged, ReadOutcome};
 use crate::replica::status::RoleSnapshot;
 use crate::replica::watcher::Change;
 use crate::wire::compaction::LeaderCompaction;
@@ -73,16 +73,25 @@ pub struct PendingActions {
     /// The integrity task must check this range for damage.
     pub suspect: Option<Range<Offset>>,
     /// Replies whose records are committed.
-    pub released: Vec<ReplySender>,
+    pub released: Vec<(ReplySender, Acknowledged)>,
     pub failed: Vec<(ReplySender, PartitionError)>,
     /// Watchers are told of this change and of the next three.
     pub epoch: bool,
     pub data: bool,
     pub high_watermark: bool,
     pub follower_start: bool,
+    /// Records were appended as the leader, and count for the topic.
+    pub appended: Option<AppendedRecords>,
     pub flush: bool,
     pub needs_tick: bool,
     pub propose: Option<IsrProposal>,
+}
+
+#[derive(Clone, Copy)]
+pub struct AppendedRecords {
+    pub bytes: u64,
+    pub records: u64,
+    pub at_ms: i64,
 }
 
 impl PendingActions {

@@ -3,7 +3,7 @@
 use super::client_table::{ClientCounts, ClientKey, ClientTable, ClientTopic, ClientTraffic};
 use super::flow::Flow;
 use super::{topics, totals};
-use crate::ids::TopicId;
+use crate::ids::TopicPartition;
 use crate::platform::clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -47,6 +47,7 @@ pub struct ConnectionTraffic {
 struct Pending {
     key: ClientKey,
     counts: ClientCounts,
+    last_partition: Option<TopicPartition>,
 }
 
 impl ConnectionTraffic {
@@ -76,12 +77,14 @@ impl ConnectionTraffic {
     }
 
     /// Counts records that the client wrote or read, also in the node's totals.
-    pub fn add_records(&self, topic: TopicId, flow: Flow) {
+    pub fn add_records(&self, partition: TopicPartition, flow: Flow) {
         totals::add_of_client(flow);
-        let counts = &mut self.pending.lock().counts;
+        let mut pending = self.pending.lock();
+        pending.last_partition = Some(partition);
+        let counts = &mut pending.counts;
         counts.flow += flow;
         // The list is emptied by each reader, and the busiest topics are the likeliest to get in first.
-        counts.add_topic(ClientTopic { id: topic, bytes_in: flow.bytes_in, bytes_out: flow.bytes_out });
+        counts.add_topic(ClientTopic { id: partition.topic, bytes_in: flow.bytes_in, bytes_out: flow.bytes_out });
     }
 
     pub fn add_throttle(&self, time_ms: u64) {
@@ -90,6 +93,11 @@ impl ConnectionTraffic {
 
     pub fn client(&self) -> ClientKey {
         self.pending.lock().key.clone()
+    }
+
+    /// Returns the partition whose records were counted last.
+    pub fn last_partition(&self) -> Option<TopicPartition> {
+        self.pending.lock().last_partition
     }
 
     fn move_to_table(&self, pending: &mut Pending) {
@@ -119,6 +127,7 @@ fn cut(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::TopicId;
     use crate::platform::random;
     use crate::telemetry::traffic::topics::TopicCounters;
     use std::net::Ipv4Addr;
@@ -131,7 +140,7 @@ mod tests {
             let connection = ConnectionTraffic::new(Ipv4Addr::LOCALHOST.into(), true);
             connection.set_principal("User:adds-up");
             connection.add_request(client_id);
-            connection.add_records(id, Flow::produced(100, 1));
+            connection.add_records(TopicPartition::new(id, 0), Flow::produced(100, 1));
             connection
         };
         let counts_of = |client_id: &str| {

@@ -2,10 +2,11 @@
 
 use super::shards::{self, Padded, SHARDS};
 use crate::telemetry::histogram::{Buckets, Histogram};
+use kafka_protocol::messages::ApiKey;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// API keys are below this number. The last one stands for all keys that are not.
+/// API keys are below this number. Requests with other keys are not served, and not counted.
 const KEYS: usize = 96;
 /// Error codes from −1 on have a counter each. The first, UNKNOWN_SERVER_ERROR, also counts codes beyond the last.
 const CODES: usize = 160;
@@ -25,7 +26,18 @@ impl Api {
     pub const STAGED: [Api; 3] = [Api::PRODUCE, Api::FETCH, Api::REPLICA_FETCH];
 
     pub fn all() -> impl Iterator<Item = Api> {
-        [false, true].into_iter().flat_map(|is_from_broker| (0..).take(KEYS).map(move |key| Api { key, is_from_broker }))
+        [false, true]
+            .into_iter()
+            .flat_map(|is_from_broker| (0..).take(KEYS).map(move |key| Api { key, is_from_broker }))
+    }
+
+    /// Returns Kafka's name of the API. Requests of other brokers have `Replica` in front of it.
+    pub fn name(self) -> String {
+        let origin = if self.is_from_broker { "Replica" } else { "" };
+        match ApiKey::try_from(self.key) {
+            Ok(key) => format!("{origin}{key:?}"),
+            Err(()) => format!("{origin}Unknown"),
+        }
     }
 
     fn index(self) -> usize {
@@ -50,7 +62,7 @@ pub enum Stage {
     Replicas,
     /// The work of any request other than a produce.
     Handle,
-    /// A wait that the client asked for or caused: for new records, for other members, or for its quota.
+    /// A wait that the client asked for or caused: for new records, for other members, or behind such a request.
     Wait,
     /// The response is ready, and the socket has not taken all of it.
     Send,
@@ -105,6 +117,7 @@ static TIMES: [Padded<Shard>; SHARDS] = [const {
     })
 }; SHARDS];
 static ERRORS: [[AtomicU64; CODES]; 2 * KEYS] = [const { [const { AtomicU64::new(0) }; CODES] }; 2 * KEYS];
+static SLOW: [AtomicU64; Stage::ALL.len()] = [const { AtomicU64::new(0) }; _];
 static FAILED_FOR_CLIENTS: AtomicU64 = AtomicU64::new(0);
 
 /// Counts a request that has ended, and returns its latency.
@@ -115,6 +128,15 @@ pub fn record(api: Api, times: &StageTimes) -> Duration {
     let latency = times.involuntary().map(|(_, time)| time).sum();
     shard.latencies[api.index()].record(latency);
     latency
+}
+
+/// Counts a request that took too long, by its longest stage.
+pub fn add_slow(stage: Stage) {
+    SLOW[stage as usize].fetch_add(1, Relaxed);
+}
+
+pub fn slow(stage: Stage) -> u64 {
+    SLOW[stage as usize].load(Relaxed)
 }
 
 /// Counts the error codes of one response. A code counts once, however many partitions have it.

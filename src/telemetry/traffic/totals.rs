@@ -55,7 +55,9 @@ pub(super) fn add_of_client(flow: Flow) {
 }
 
 pub fn add_replication_in(bytes: u64) {
-    shards::own(&COUNTERS).replication_bytes_in.fetch_add(bytes, Relaxed);
+    if bytes > 0 {
+        shards::own(&COUNTERS).replication_bytes_in.fetch_add(bytes, Relaxed);
+    }
 }
 
 pub fn add_replication_out(bytes: u64) {

@@ -82,8 +82,9 @@ pub(super) struct Gathering<'a> {
 }
 
 impl Gathering<'_> {
-    /// Returns the records, and a lease of the reply budget for their bytes.
-    pub async fn run(&self, session: &mut Session) -> (FetchRound, Lease) {
+    /// Returns the records, and a lease of the reply budget for their bytes. Adds to `waited` the time in which the
+    /// fetch waited on purpose, and not for the disk.
+    pub async fn run(&self, session: &mut Session, waited: &mut Duration) -> (FetchRound, Lease) {
         let mut round = FetchRound::new(self.rules);
         let mut held = self.context.services.state.reply_bytes.lease(0);
         let mut watcher = session.watcher.clone();
@@ -102,8 +103,10 @@ impl Gathering<'_> {
             && round.has_only_high_watermarks(session)
             && (round.is_enough(session) || (!tokens.is_empty() && round.held_until().is_none()))
         {
-            let until = (Instant::now() + HIGH_WATERMARK_LINGER).min(self.deadline);
+            let parked_at = Instant::now();
+            let until = (parked_at + HIGH_WATERMARK_LINGER).min(self.deadline);
             let _records_or_time_up = timeout_at(until, watcher.marked_hard()).await;
+            *waited += parked_at.elapsed();
             self.read_marked(&mut round, session, watcher).await;
         }
         drop_needless_read(&round, session);
@@ -119,7 +122,11 @@ impl Gathering<'_> {
                     AfterDiskWait::AnswerNow => break,
                 }
             }
-            if round.is_enough(session) || Instant::now() >= self.deadline {
+            if round.is_enough(session) {
+                break;
+            }
+            let parked_at = Instant::now();
+            if parked_at >= self.deadline {
                 break;
             }
             let Some(watcher) = &watcher else {
@@ -133,11 +140,13 @@ impl Gathering<'_> {
             // that time, so that the follower asks again.
             let held_back = round.held_until().map(Instant::from_std);
             let until = held_back.map_or(self.deadline, |held| held.min(self.deadline));
-            if timeout_at(until, self.changed(watcher)).await.is_err() {
-                break;
-            }
-            if self.rules.min_bytes > 1 && looks > 0 {
+            let has_changed = timeout_at(until, self.changed(watcher)).await.is_ok();
+            if has_changed && self.rules.min_bytes > 1 && looks > 0 {
                 sleep_until((Instant::now() + GATHER_PAUSE).min(self.deadline)).await;
+            }
+            *waited += parked_at.elapsed();
+            if !has_changed {
+                break;
             }
             looks += 1;
             self.read_marked(&mut round, session, watcher).await;
@@ -146,6 +155,7 @@ impl Gathering<'_> {
         if behind > 0
             && let Some(pause) = self.context.services.state.catch_up.pause(behind, clock::now())
         {
+            *waited += pause.saturating_sub(begun.elapsed());
             sleep_until(begun + pause).await;
         }
         (round, held)
@@ -224,11 +234,14 @@ impl Gathering<'_> {
             return Ok(elsewhere);
         }
         let outcome = partition.read_for_fetch(&request).map_err(|error| failure(partition.id, &error))?;
-        Ok(self.adapt(outcome, entry))
+        Ok(self.adapt(outcome, partition, entry))
     }
 
-    /// Gives the records the form that the client can read.
-    fn adapt(&self, mut outcome: ReadOutcome, entry: &Entry) -> ReadOutcome {
+    /// Gives the records the form that the client can read, and notes their partition in the entry.
+    fn adapt(&self, mut outcome: ReadOutcome, partition: &Arc<Partition>, entry: &mut Entry) -> ReadOutcome {
+        if !outcome.chunk.bytes.is_empty() && !std::ptr::eq(entry.source.as_ptr(), Arc::as_ptr(partition)) {
+            entry.source = Arc::downgrade(partition);
+        }
         if self.fetcher == Fetcher::Consumer
             && let Some(bytes) =
                 emptied_end::stand_in(self.context.version, entry.position.offset, &outcome.chunk.bytes)
@@ -384,7 +397,7 @@ impl Gathering<'_> {
             let failed = |error: PartitionError| failure(partition.id, &error);
             // The node is stopping, so its clients must find the next leader.
             let (outcome, _held) = read.map_err(|_| failed(PartitionError::NotHosted))?;
-            let outcome = self.adapt(outcome.map_err(failed)?, entry);
+            let outcome = self.adapt(outcome.map_err(failed)?, &partition, entry);
             if outcome.chunk.bytes.is_empty() {
                 return Ok(outcome);
             }

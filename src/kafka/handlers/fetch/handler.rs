@@ -4,6 +4,7 @@
 //! request ─→ session: its hot partitions may have news ─→ gathering: their records ─→ answer
 //! ```
 
+use super::counts;
 use super::gathering::{Fetcher, Gathering, WITH_RACK, allowance, missing_partition};
 use super::round::{Failure, FetchRules, PartitionAnswer};
 use super::session::{FetchPosition, Session, TopicKey};
@@ -17,6 +18,7 @@ use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
 use crate::kafka::errors::{self, Code};
 use crate::kafka::names::{is_valid_topic, text};
+use crate::kafka::reply::HandlerTiming;
 use crate::kafka::throttle::Meter;
 use crate::metadata::image::Image;
 use crate::platform::{clock, random};
@@ -77,7 +79,11 @@ impl Held {
 }
 
 /// Answers a fetch. The lease holds the answer's bytes until it is written.
-pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> (FetchResponse, Lease) {
+pub async fn handle(
+    context: &RequestContext,
+    mut request: FetchRequest,
+    timing: &mut HandlerTiming,
+) -> (FetchResponse, Lease) {
     let state = &context.services.state;
     let nothing = || state.reply_bytes.lease(0);
     let fetcher = fetcher(context.version, &request);
@@ -130,7 +136,9 @@ pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> (Fet
     let wait_ms = if refused.is_empty() { u64::try_from(request.max_wait_ms).unwrap_or(0) } else { 0 };
     let deadline = Instant::now() + Duration::from_millis(wait_ms).min(WAIT_MAX);
     let is_session_kept = is_kept || (wants_session && cache.has_room(session.len(), owner, clock::now()));
-    let (round, lease) = Gathering { context, fetcher, rules, rack, deadline, is_session_kept }.run(session).await;
+    let gathering = Gathering { context, fetcher, rules, rack, deadline, is_session_kept };
+    let (round, lease) = gathering.run(session, &mut timing.waited).await;
+    timing.partition = counts::add(context, &round, session);
     let mut answered = round.finish(session, |entry| entry.watched.strong_count() > 0);
     answered.extend(refused);
 

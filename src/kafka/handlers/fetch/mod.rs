@@ -5,6 +5,7 @@
 //!                  └──→ gathering: read, and wait while there is not enough ─→ round: the records so far ─→ frame
 //! ```
 
+mod counts;
 mod emptied_end;
 pub mod epochs;
 pub mod frame;

@@ -4,7 +4,7 @@
 use super::session::{Entry, SentOffsets, Session, TopicKey};
 use crate::ids::*;
 use crate::kafka::errors::Code;
-use crate::log::reader::Remaining;
+use crate::log::reader::{Chunk, Remaining};
 use crate::replica::error::LeaderHint;
 use crate::replica::request::ReadOutcome;
 use std::collections::HashMap;
@@ -62,6 +62,13 @@ impl FetchRound {
 
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Returns the chunks that have records, by the session's tokens.
+    pub fn chunks(&self) -> impl Iterator<Item = (u32, &Chunk)> {
+        let chunks =
+            self.results.iter().filter_map(|(token, (outcome, _))| Some((*token, &outcome.as_ref().ok()?.chunk)));
+        chunks.filter(|(_, chunk)| !chunk.bytes.is_empty())
     }
 
     /// Reads partitions in order. New results replace earlier ones of the same partition.

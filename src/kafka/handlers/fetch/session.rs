@@ -74,6 +74,8 @@ pub struct Entry {
     pub sent: Option<SentOffsets>,
     /// The partition that marks this entry's token. The reference dangles while no partition does.
     pub watched: Weak<Partition>,
+    /// The partition that last gave records for this entry.
+    pub source: Weak<Partition>,
     /// The entry's place in the order of reading.
     place: u64,
 }
@@ -119,7 +121,15 @@ impl Session {
             return token;
         }
         let place = self.new_place();
-        let entry = Entry { topic: topic.clone(), partition, position, sent: None, watched: Weak::new(), place };
+        let entry = Entry {
+            topic: topic.clone(),
+            partition,
+            position,
+            sent: None,
+            watched: Weak::new(),
+            source: Weak::new(),
+            place,
+        };
         let token = match self.free.pop() {
             Some(token) => token,
             None => {

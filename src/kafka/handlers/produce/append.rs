@@ -8,9 +8,11 @@ use crate::ids::*;
 use crate::kafka::authorize::produce::{AuthorizedProduce, BY_ID, Denied};
 use crate::kafka::context::RequestContext;
 use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
+use crate::kafka::error_counts::count_errors;
 use crate::kafka::errors::{self, Code};
 use crate::kafka::names::text;
 use crate::kafka::outcome::{CloseReason, Outcome, Started};
+use crate::kafka::reply::HandlerTiming;
 use crate::metadata::image::Image;
 use crate::metadata::image::topics::Topic;
 use crate::platform::clock;
@@ -20,6 +22,8 @@ use crate::replica::error::{LeaderHint, PartitionError};
 use crate::replica::partition::Partition;
 use crate::replica::produce::checks::{Prepared, Refusal, UncheckedRecords};
 use crate::replica::request::{AppendOutcome, HighWatermarkWait};
+use crate::telemetry::traffic::flow::Flow;
+use crate::telemetry::traffic::requests::{Api, ResponseErrors};
 use crate::wire::codec::Header;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -187,8 +191,13 @@ pub fn start(
             let (prepared, place) = (prepared.next().flatten(), places.next().unwrap_or_default());
             let outcome = match (refused(denied), known) {
                 (Some(failure), _) => Err(failure),
-                (None, Some(known)) => appendable(context, &image, known, data, prepared)
-                    .and_then(|(partition, batches)| Ok(verifications.append(place, &partition, &batches, acks)?)),
+                (None, Some(known)) => {
+                    appendable(context, &image, known, data, prepared).and_then(|(partition, batches)| {
+                        let outcome = verifications.append(place, &partition, &batches, acks)?;
+                        count_records(context, partition.id, &batches, &outcome);
+                        Ok(outcome)
+                    })
+                }
                 (None, None) if context.version >= BY_ID => Err(Failure::UnknownTopicId),
                 (None, None) => Err(Failure::UnknownTopic),
             };
@@ -203,19 +212,31 @@ pub fn start(
     }
     let header = Header { client_id: None, ..*header };
     let unproven = rows.unproven_refusals(context);
+    let first = rows.topics.iter().flat_map(|(_, rows)| rows).find_map(|row| row.id);
+    let mut timing = HandlerTiming { partition: first, ..HandlerTiming::default() };
     if !rows.is_waiting() && unproven.is_empty() {
-        return Started::Ready(rows.answer(context, &image, &header));
+        return Started::Ready(rows.answer(context, &image, &header).with_timing(timing));
     }
     let context = context.clone();
     Started::Later(Box::pin(async move {
         let mut rows = rows;
-        rows.wait(deadline).await;
+        let is_synced = |id, end| {
+            let partition = context.services.local_partitions.get(id);
+            partition.is_none_or(|partition| partition.has_synced(end))
+        };
+        rows.wait(deadline, &mut timing, is_synced).await;
         let now = Instant::now();
         context.services.state.catch_up.note_ack(bytes, now - begun, now.into_std());
         rows.withdraw_if_deposed(&context, unproven).await;
         // The leader may have moved meanwhile, so hints come from the newest image.
-        rows.answer(&context, &context.services.quorum.image(), &header)
+        rows.answer(&context, &context.services.quorum.image(), &header).with_timing(timing)
     }))
+}
+
+fn count_records(context: &RequestContext, id: TopicPartition, batches: &ValidBatches, outcome: &AppendOutcome) {
+    if !outcome.appended.duplicate {
+        context.traffic.add_records(id, Flow::produced(batches.bytes.len() as u64, outcome.appended.record_count()));
+    }
 }
 
 pub(super) fn find<'a>(image: &'a Image, version: i16, topic: &TopicProduceData) -> Option<&'a Arc<Topic>> {
@@ -317,26 +338,47 @@ impl ProduceResults {
     /// Returns the outcome for a producer that wants no answers. After a failure the connection is closed, because
     /// only that tells the producer to look for the leader anew.
     fn unacknowledged(mut self) -> Outcome {
+        let mut errors = ResponseErrors::of(Api::PRODUCE);
+        self.all().filter_map(|row| row.outcome.as_ref().err()).for_each(|failure| errors.add(failure.code().code()));
         let failure = self.all().find_map(|row| row.outcome.as_ref().err().map(ToString::to_string));
         failure.map_or(Outcome::Silence, |reason| Outcome::Close(CloseReason::Unacknowledged(reason)))
     }
 
-    async fn wait(&mut self, deadline: Instant) {
+    /// Waits for the replicas of all partitions. `is_synced` tells whether the leader's own disk has a log up to an
+    /// offset, and so which stage is to blame for a wait that failed.
+    async fn wait(
+        &mut self,
+        deadline: Instant,
+        timing: &mut HandlerTiming,
+        is_synced: impl Fn(TopicPartition, Offset) -> bool,
+    ) {
         for row in self.all() {
             let Ok(outcome) = &mut row.outcome else { continue };
             let Some(HighWatermarkWait(wait)) = outcome.wait.take() else { continue };
+            let end = outcome.appended.end_offset;
+            if wait.is_empty() {
+                timing.partition = row.id;
+            }
             match timeout_at(deadline, wait).await {
-                Ok(Ok(Ok(()))) => {}
+                Ok(Ok(Ok(acknowledged))) => {
+                    timing.synced_at = timing.synced_at.max(acknowledged.synced_at);
+                    continue;
+                }
                 Ok(Ok(Err(error))) => row.outcome = Err(error.into()),
                 // The partition has left this broker, so nothing here can answer any more.
                 Ok(Err(_)) => row.outcome = Err(PartitionError::NotHosted.into()),
                 Err(_) => row.outcome = Err(Failure::TimedOut),
             }
+            if row.id.is_some_and(|id| !is_synced(id, end)) {
+                timing.synced_at = Some(clock::now());
+            }
         }
     }
 
     fn answer(self, context: &RequestContext, image: &Image, header: &Header) -> Outcome {
-        Outcome::reply(header, &self.response(context.version, image, ListenerRef::of(context)))
+        let response = self.response(context.version, image, ListenerRef::of(context));
+        count_errors(context.api(), &response);
+        Outcome::reply(header, &response)
     }
 
     fn response(self, version: i16, image: &Image, listener: ListenerRef<'_>) -> ProduceResponse {
@@ -423,6 +465,7 @@ mod tests {
     use crate::log::append::Appended;
     use crate::log::error::AppendError;
     use crate::records::inspect::Rejection;
+    use crate::replica::request::Acknowledged;
     use tokio::sync::oneshot;
 
     const EXTERNAL: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };
@@ -525,11 +568,13 @@ mod tests {
         let (_kept, never) = oneshot::channel();
         let (gone, lost) = oneshot::channel();
         drop(gone);
-        passed.send(Ok(())).unwrap();
+        passed.send(Ok(Acknowledged::default())).unwrap();
         assert!(failed.send(Err(PartitionError::NotEnoughReplicasAfterAppend)).is_ok());
         let mut rows = rows([passes, fails, never, lost].map(|wait| stored(Some(HighWatermarkWait(wait)))).into());
         assert!(rows.is_waiting());
-        rows.wait(Instant::now()).await;
+        let mut timing = HandlerTiming::default();
+        rows.wait(Instant::now(), &mut timing, |_, _| true).await;
+        assert_eq!((timing.partition.map(|id| id.partition), timing.synced_at), (Some(2), None));
         assert!(!rows.is_waiting());
         let codes: Vec<i16> =
             rows.all().map(|row| row.outcome.as_ref().map_or_else(|e| e.code().code(), |_| 0)).collect();

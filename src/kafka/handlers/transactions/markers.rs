@@ -96,7 +96,7 @@ fn append(
 async fn replicated(written: Written, deadline: Instant) -> Result<(), Code> {
     let Some(HighWatermarkWait(wait)) = written? else { return Ok(()) };
     match timeout_at(deadline, wait).await {
-        Ok(Ok(result)) => result.map_err(|error| errors::partition(&error)),
+        Ok(Ok(result)) => result.map(drop).map_err(|error| errors::partition(&error)),
         // The partition has left this broker.
         Ok(Err(_)) => Err(Code::NotLeaderOrFollower),
         Err(_) => Err(Code::RequestTimedOut),

@@ -1,17 +1,20 @@
 //! Replies to acks=all requests that wait for the high watermark.
 
 use crate::ids::Offset;
+use crate::platform::clock;
 use crate::replica::error::PartitionError;
+use crate::replica::request::Acknowledged;
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
-pub type ReplySender = oneshot::Sender<Result<(), PartitionError>>;
-pub type ReplyReceiver = oneshot::Receiver<Result<(), PartitionError>>;
+pub type ReplySender = oneshot::Sender<Result<Acknowledged, PartitionError>>;
+pub type ReplyReceiver = oneshot::Receiver<Result<Acknowledged, PartitionError>>;
 
 struct Waiting {
     /// The high watermark must reach this.
     required: Offset,
     reply: ReplySender,
+    acknowledged: Acknowledged,
 }
 
 /// Invariant: ordered by `required`. Bound: the requests in flight that connections allow.
@@ -31,17 +34,26 @@ impl Parked {
             Some(last) if last.required > required => self.waiting.partition_point(|w| w.required <= required),
             _ => self.waiting.len(),
         };
-        self.waiting.insert(at, Waiting { required, reply });
+        self.waiting.insert(at, Waiting { required, reply, acknowledged: Acknowledged::default() });
         receiver
     }
 
+    /// Notes the time for the replies whose records have just reached the leader's disk.
+    pub fn note_synced(&mut self, durable_end: Offset) {
+        let synced = self.waiting.partition_point(|w| w.required <= durable_end);
+        let mut now = None;
+        for waiting in self.waiting.range_mut(..synced).rev().take_while(|w| w.acknowledged.synced_at.is_none()) {
+            waiting.acknowledged.synced_at = Some(*now.get_or_insert_with(clock::now));
+        }
+    }
+
     /// Moves the replies that the high watermark has reached to `released`. They must be sent outside the lock.
-    pub fn release(&mut self, high_watermark: Offset, released: &mut Vec<ReplySender>) {
+    pub fn release(&mut self, high_watermark: Offset, released: &mut Vec<(ReplySender, Acknowledged)>) {
         if self.waiting.front().is_none_or(|first| first.required > high_watermark) {
             return;
         }
         let reached = self.waiting.partition_point(|w| w.required <= high_watermark);
-        released.extend(self.waiting.drain(..reached).map(|w| w.reply));
+        released.extend(self.waiting.drain(..reached).map(|w| (w.reply, w.acknowledged)));
         if self.waiting.is_empty() && self.waiting.capacity() > KEPT_CAPACITY {
             self.waiting = VecDeque::new();
         }
@@ -58,6 +70,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_reply_keeps_the_time_of_the_first_sync_that_covered_it() {
+        let mut parked = Parked::default();
+        let _receivers = [10, 20, 30].map(|end| parked.park(Offset(end)));
+        parked.note_synced(Offset(10));
+        let first = parked.waiting[0].acknowledged.synced_at;
+        parked.note_synced(Offset(25));
+        let mut released = Vec::new();
+        parked.release(Offset(30), &mut released);
+        let times: Vec<_> = released.iter().map(|(_, acknowledged)| acknowledged.synced_at).collect();
+        assert!(first.is_some() && times[0] == first && times[1] >= first && times[2].is_none(), "{times:?}");
+    }
+
+    #[test]
     fn replies_leave_as_the_high_watermark_passes_them() {
         let mut parked = Parked::default();
         let mut ten = parked.park(Offset(10));
@@ -69,7 +94,7 @@ mod tests {
         assert!(released.is_empty());
         parked.release(Offset(19), &mut released);
         assert_eq!(released.len(), 2);
-        released.into_iter().for_each(|reply| reply.send(Ok(())).unwrap());
+        released.into_iter().for_each(|(reply, acknowledged)| reply.send(Ok(acknowledged)).unwrap());
         assert!(ten.try_recv().unwrap().is_ok());
         assert!(again.try_recv().unwrap().is_ok());
         assert!(twenty.try_recv().is_err(), "not yet");
