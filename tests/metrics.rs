@@ -1,7 +1,11 @@
 //! Scrapes `/metrics` from real nodes, as Prometheus does, while a node is killed and returns.
 
-use crate::support::metrics::{get, scrape, sum};
+mod alerts;
+mod traffic;
+
+use crate::support::metrics::{Samples, get, scrape, sum};
 use crate::support::{Cluster, wait_for};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -51,12 +55,12 @@ fn metrics_show_a_killed_node_and_its_return() {
         assert_eq!(fencings, 1.0);
         assert!(after["highwater_leader_elections_total{reason=\"fenced\"}"] >= 1.0);
         assert_eq!(after["highwater_isr_shrinks_total"], 6.0);
-        assert_eq!(
-            // The label of a log folder has the node's own path.
-            after.keys().map(|name| name.replace("/node-2/", "/node-1/")).collect::<Vec<_>>(),
-            before.keys().cloned().collect::<Vec<_>>(),
-            "the page always has the same metrics"
-        );
+        // Error codes appear when they first occur.
+        let names = |samples: &Samples| -> BTreeSet<String> {
+            let names = samples.keys().filter_map(|sample| sample.split('{').next());
+            names.filter(|name| *name != "highwater_request_errors_total").map(String::from).collect()
+        };
+        assert_eq!(names(&after), names(&before), "the page always has the same metrics");
     }
     let expands = scrape(&cluster, 1).expect("the node answers")["highwater_isr_expands_total"];
 
