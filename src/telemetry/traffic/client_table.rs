@@ -126,8 +126,8 @@ impl ClientTable {
         self.clients.extend(clients.into_iter().take(CLIENTS_KEPT).map(|(_, client)| (client.key.clone(), client)));
     }
 
-    pub fn clients(&mut self) -> impl Iterator<Item = &mut ClientTraffic> {
-        self.clients.values_mut()
+    pub fn clients(&self) -> impl Iterator<Item = &ClientTraffic> {
+        self.clients.values()
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
         table.add(&key, Ipv4Addr::LOCALHOST.into(), &counts, now_ms);
     }
 
-    fn bytes_of(table: &mut ClientTable, id: &str) -> Option<u64> {
+    fn bytes_of(table: &ClientTable, id: &str) -> Option<u64> {
         table.clients().find(|client| &*client.key.client_id == id).map(|client| client.counts.flow.bytes_in)
     }
 
@@ -153,7 +153,7 @@ mod tests {
         add(&mut table, "busy", 10_000, hours_later);
         (0..20_000).for_each(|n| add(&mut table, &n.to_string(), 100, hours_later + n));
         assert!(table.clients().count() <= CLIENTS_KEPT + CLIENTS_KEPT / 4);
-        assert_eq!((bytes_of(&mut table, "busy"), bytes_of(&mut table, "once busy")), (Some(10_000), None));
+        assert_eq!((bytes_of(&table, "busy"), bytes_of(&table, "once busy")), (Some(10_000), None));
     }
 
     #[test]

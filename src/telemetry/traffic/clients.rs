@@ -26,12 +26,12 @@ pub fn read() -> Vec<ClientTraffic> {
     for connection in connections {
         connection.move_to_table(&mut connection.pending.lock());
     }
-    let mut table = TABLE.lock();
-    let current = |client: &mut ClientTraffic| {
+    // Only the copy is made under the lock, because connections that close wait for it.
+    let mut clients: Vec<ClientTraffic> = TABLE.lock().clients().cloned().collect();
+    for client in &mut clients {
         client.counts.topics.retain(|topic| topics::name_of(topic.id).is_some());
-        client.clone()
-    };
-    table.clients().map(current).collect()
+    }
+    clients
 }
 
 /// The counts of one connection that are not in the table yet.
