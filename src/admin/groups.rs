@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 mod reset_offsets;
-mod views;
+pub(super) mod views;
 
 /// How long the other coordinators may take to list their groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);

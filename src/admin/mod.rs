@@ -12,6 +12,7 @@
 //!                                           ├→ configs, quotas: by the rules of Kafka's requests
 //!                                           ├→ doctor, audit ─→ nodes: the admin ports of all other nodes
 //!                                           ├→ events: the kept history, then updates, as fast as the watcher reads
+//!                                           ├→ traffic: history, rates, sizes, lags and elections of all nodes
 //!                                           ├→ health, reflection
 //!                                           ├→ /healthz, /readyz: also over HTTP/1
 //!                                           └→ /metrics ─→ metrics: numbers of the node's parts, and counted events
@@ -46,4 +47,5 @@ mod records;
 mod router;
 pub mod server;
 mod topics;
+mod traffic;
 mod transactions;

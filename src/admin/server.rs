@@ -32,6 +32,7 @@ use super::proto::quotas_server::QuotasServer;
 use super::proto::reassignments_server::ReassignmentsServer;
 use super::proto::records_server::RecordsServer;
 use super::proto::topics_server::TopicsServer;
+use super::proto::traffic_server::TrafficServer;
 use super::proto::transactions_server::TransactionsServer;
 use super::proto::users_server::UsersServer;
 use super::quorum::QuorumService;
@@ -41,6 +42,7 @@ use super::records::service::RecordsService;
 use super::router::{AdminRouter, Page, Routes};
 use super::topics::TopicsService;
 use super::topics::purge::Purger;
+use super::traffic::service::TrafficService;
 use super::transactions::TransactionsService;
 use crate::config::node::ListenerConfig;
 use crate::platform::network;
@@ -169,6 +171,7 @@ async fn services(
         enforces_acls: AclSettings::of(&parts.config).is_some(),
     };
     let records = RecordsService::new(&parts);
+    let traffic = TrafficService::start(&parts, stop.clone());
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
     let metrics = Arc::new(Metrics::new(&parts, counts));
@@ -212,6 +215,7 @@ async fn services(
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
         .with(RecordsServer::new(records))
+        .with(TrafficServer::new(traffic))
         .with(TransactionsServer::new(transactions))
         .with(EventsServer::new(EventsService::new(parts.quorum.clone(), stop.clone())))
         .with(UsersServer::new(access.clone()))

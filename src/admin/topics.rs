@@ -229,7 +229,7 @@ fn number(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
 }
 
-fn summary(topic: &Topic) -> TopicSummary {
+pub(super) fn summary(topic: &Topic) -> TopicSummary {
     let count = |wanted: fn(&Partition) -> bool| number(topic.partitions.iter().filter(|p| wanted(p)).count());
     TopicSummary {
         name: topic.name.clone(),

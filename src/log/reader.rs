@@ -150,6 +150,15 @@ impl LogReader {
         self.published.read_consistently(|view, log_end| timestamps::newest(view, upper.min(log_end)))
     }
 
+    /// Returns the largest timestamp in the newest segment that has records. Only the first call for a segment may read
+    /// from the disk.
+    pub fn recent_timestamp_ms(&self) -> Result<Option<i64>, ReadError> {
+        self.published.read_consistently(|view, _| {
+            let Some(segment) = view.segments.iter().rfind(|segment| segment.size() > 0) else { return Ok(None) };
+            Ok(segment.newest()?.map(|(timestamp_ms, _)| timestamp_ms))
+        })
+    }
+
     /// Reads the newest timestamp of each sealed segment that is not in memory yet, and the active segment's first
     /// header. Retention then finds them in memory. If one cannot be read now, retention reads it itself.
     pub fn load_segment_times(&self) {

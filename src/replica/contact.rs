@@ -38,6 +38,8 @@ const LISTED: Duration = Duration::from_secs(9);
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
     lost: Mutex<BTreeMap<BrokerId, Instant>>,
+    /// The last sign of life of each leader: a response, or the closing of its connection.
+    heard: Mutex<BTreeMap<BrokerId, Instant>>,
     seen: Mutex<Seen>,
 }
 
@@ -58,6 +60,14 @@ impl Contacts {
     /// Notes that an established connection to this leader broke.
     pub fn lost(&self, leader: BrokerId, now: Instant) {
         self.lost.lock().insert(leader, now);
+    }
+
+    pub fn heard(&self, leader: BrokerId, now: Instant) {
+        self.heard.lock().insert(leader, now);
+    }
+
+    pub fn last_heard(&self, leader: BrokerId) -> Option<Instant> {
+        self.heard.lock().get(&leader).copied()
     }
 
     pub fn regained(&self, leader: BrokerId) {

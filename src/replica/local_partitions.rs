@@ -156,6 +156,11 @@ impl LocalPartitions {
         self.registry.node.contacts.in_doubt(image, clock::now())
     }
 
+    /// Returns the last sign of life that this node's followers had of a leader.
+    pub fn last_heard(&self, leader: BrokerId) -> Option<Instant> {
+        self.registry.node.contacts.last_heard(leader)
+    }
+
     /// Returns brokers that are fenced in `image` but stay listed to clients, because they were fenced only a moment
     /// ago. Producers may get a shorter list.
     pub fn lately_fenced(&self, image: &Image, to_producer: bool) -> BTreeSet<BrokerId> {

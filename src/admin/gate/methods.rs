@@ -95,6 +95,13 @@ fn listed(path: &str) -> Option<Method> {
         | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => {
             Method { role: Viewer, effect: Effect::Routine, object: None }
         }
+        // Live views repeat these every second.
+        "Traffic/Describe"
+        | "Traffic/DescribeNode"
+        | "Traffic/ListTopics"
+        | "Traffic/ListClients"
+        | "Traffic/ListLags"
+        | "Traffic/ListElections" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),

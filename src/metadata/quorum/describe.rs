@@ -4,6 +4,7 @@ use super::Quorum;
 use super::status::{HalfWay, QuorumMember, QuorumStatus};
 use crate::ids::*;
 use crate::metadata::raft::contacts::CUT_OFF_AFTER;
+use crate::metadata::raft::leader_signs::LeaderSign;
 use crate::metadata::raft::types::RaftNodeId;
 use crate::platform::clock;
 use openraft::ServerState;
@@ -106,6 +107,11 @@ impl Quorum {
         let ages = [self.core.failover.followed_age(), self.core.contacts.quorum_age(now)];
         let age = ages.into_iter().flatten().min().unwrap_or(now.saturating_duration_since(self.core.started));
         Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the last sign of life that this node had of the present or the previous controller.
+    pub fn last_sign_of(&self, controller: BrokerId) -> Option<LeaderSign> {
+        self.core.failover.signs.of(controller)
     }
 
     /// Returns how long a message to this node takes, there and back, if that is known.

@@ -11,6 +11,7 @@
 
 use super::client::{PreVoteError, Transport};
 use super::election_state::*;
+use super::leader_signs::{LeaderSign, LeaderSigns};
 use super::log_store::{LogReader, LogStoreError};
 use super::types::*;
 use crate::platform::network;
@@ -49,14 +50,15 @@ pub struct Failover {
     changed: Arc<Notify>,
     /// When the Raft core last took a message of a leader that can commit.
     followed: Arc<Mutex<Option<Instant>>>,
+    pub signs: Arc<LeaderSigns>,
 }
 
 impl Failover {
     /// Spawns its tasks on the current runtime; they end with the Raft core.
     pub fn start(raft: Raft, me: RaftNodeId, transport: Transport, log: LogReader) -> Failover {
         let election_state = Arc::new(Mutex::new(ElectionState::new(me, clock::now())));
-        let failover =
-            Failover { raft, me, transport, log, election_state, changed: Arc::default(), followed: Arc::default() };
+        let (changed, followed, signs) = (Arc::default(), Arc::default(), Arc::default());
+        let failover = Failover { raft, me, transport, log, election_state, changed, followed, signs };
         tokio::spawn(failover.clone().watch_leader());
         tokio::spawn(failover.clone().campaign_when_due());
         tokio::spawn(failover.clone().measure_round_trips());
@@ -67,7 +69,11 @@ impl Failover {
     pub fn heard_leader(&self, vote: &Vote) {
         let current = self.raft.metrics().borrow().vote;
         if *vote >= current {
-            self.election_state.lock().heard_leader(clock::now());
+            let now = clock::now();
+            self.election_state.lock().heard_leader(now);
+            if let Some(leader) = vote.leader_id().voted_for() {
+                self.signs.note(leader.node, LeaderSign { at: now, is_closed: false });
+            }
         }
     }
 
@@ -309,6 +315,7 @@ impl Failover {
         };
         let target = probe::Target::Address(stream.peer().address);
         network::closed(&mut stream).await;
+        self.signs.note(leader.node, LeaderSign { at: clock::now(), is_closed: true });
         drop(stream);
         let outcome = probe::probe(&target, self.dial_timeout(leader)).await;
         // After the connection has broken, silence is proof as well: the host is gone, and its address with it.

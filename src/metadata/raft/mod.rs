@@ -30,6 +30,7 @@ mod flush_time;
 mod folder;
 mod gate;
 pub mod identity;
+pub mod leader_signs;
 mod log_error;
 mod log_reader;
 pub mod log_store;

@@ -163,7 +163,12 @@ impl Fetcher {
                     Ok(response) => response,
                     Err(error) => {
                         self.answer_bytes_max = (self.answer_bytes_max / 2).max(ANSWER_BYTES_MIN);
-                        self.node.contacts.lost(self.leader, clock::now());
+                        let now = clock::now();
+                        self.node.contacts.lost(self.leader, now);
+                        // Before the timeout, the leader's machine has closed the connection.
+                        if now.saturating_duration_since(asked_at) < wait + ANSWER_TIMEOUT {
+                            self.node.contacts.heard(self.leader, now);
+                        }
                         return Disconnect::Broken(error.to_string());
                     }
                 },
@@ -181,7 +186,9 @@ impl Fetcher {
                 Some(error) => return Disconnect::Broken(format!("the leader refused the fetch: {error:?}")),
             }
             session.answered(response.session_id);
-            self.raise_limit(&response, clock::now().saturating_duration_since(asked_at));
+            let answered_at = clock::now();
+            self.node.contacts.heard(self.leader, answered_at);
+            self.raise_limit(&response, answered_at.saturating_duration_since(asked_at));
             self.take_response(session, response);
         }
     }

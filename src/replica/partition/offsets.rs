@@ -8,6 +8,12 @@ use crate::replica::error::PartitionError;
 use crate::replica::request::{FoundOffset, OffsetSpec};
 
 impl Partition {
+    /// Returns the timestamp of the newest records, if it can be read. May read from the disk.
+    pub fn recent_timestamp_ms(&self) -> Option<i64> {
+        let reader = self.state.lock().log.as_ref()?.reader();
+        reader.recent_timestamp_ms().ok()?
+    }
+
     /// Answers ListOffsets. Only the leader answers. May read from the disk.
     pub fn find_offset(
         &self,
