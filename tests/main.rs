@@ -31,6 +31,7 @@ mod records;
 mod released;
 mod security;
 mod support;
+mod top;
 mod transaction_requests;
 mod transactions;
 

@@ -5,6 +5,7 @@ use super::cluster_access::ClusterAccess;
 use super::kubernetes;
 use super::options::GlobalOptions;
 use super::output;
+use super::top;
 use super::{
     acl, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
 };
@@ -23,6 +24,7 @@ Examples:
   highwater topic create orders --partitions 6
   echo 'a book' | highwater produce orders
   highwater consume orders --from-beginning
+  highwater top                              see throughput, lag, clients and elections, live
   highwater cluster watch                    print elections and other events as they happen
   highwater serve --config highwater.toml    run one node of a cluster";
 
@@ -57,6 +59,8 @@ pub enum Command {
     Dev(dev::Dev),
     /// Describe the cluster, and watch its events
     Cluster(cluster::Cluster),
+    /// Show nodes, throughput, topics, groups, clients and elections, live
+    Top(top::Top),
     /// Describe the metadata quorum; add, remove and replace its voters
     Quorum(quorum::Quorum),
     /// Create, list, describe, grow, reassign and delete topics; elect their leaders
@@ -130,6 +134,7 @@ pub fn main() -> ExitCode {
             Command::User(user) => user::run(user, &access, format).await,
             Command::Acl(acl) => acl::run(acl, &access, format).await,
             Command::Cluster(cluster) => cluster::run(cluster, &access, format).await,
+            Command::Top(top) => top::run(top, &access, format).await,
             Command::Quorum(quorum) => quorum::run(quorum, &access, format).await,
             Command::Topic(topic) => topic::run(topic, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,

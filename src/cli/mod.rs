@@ -5,6 +5,7 @@
 //!                  ├→ dev/args ─→ child processes of this executable
 //!                  ├→ cluster, quorum, topic, broker, group, txn, user, acl ─→ cluster_access ─→ admin port (gRPC)
 //!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
+//!                  ├→ top ─→ admin port, again and again
 //!                  ├→ produce, consume ─→ client ─→ Kafka port
 //!                  └→ log, security, profile ─→ files on this machine
 //! ```
@@ -15,6 +16,7 @@
 
 mod acl;
 mod addresses;
+mod amounts;
 mod broker;
 mod client;
 mod client_settings;
@@ -45,6 +47,7 @@ mod security;
 mod serve;
 mod staleness;
 mod times;
+mod top;
 mod topic;
 mod txn;
 mod user;

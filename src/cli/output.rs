@@ -70,11 +70,18 @@ pub fn escaped_json(json: String) -> String {
 pub struct Table {
     head: Vec<&'static str>,
     rows: Vec<Vec<String>>,
+    /// The heads of further columns that are aligned to the right.
+    right: Vec<&'static str>,
 }
 
 impl Table {
     pub fn new(head: &[&'static str]) -> Table {
-        Table { head: head.to_vec(), rows: Vec::new() }
+        Table { head: head.to_vec(), rows: Vec::new(), right: Vec::new() }
+    }
+
+    /// Aligns these columns to the right, although their numbers have units.
+    pub fn align_right(self, heads: &[&'static str]) -> Table {
+        Table { right: heads.to_vec(), ..self }
     }
 
     pub fn row(&mut self, cells: Vec<String>) {
@@ -91,8 +98,8 @@ impl Table {
             .map(|c| self.rows.iter().map(|row| width(&row[c])).chain([width(self.head[c])]).max().unwrap_or(0))
             .collect();
         let is_number = |text: &str| text == "-" || text.parse::<f64>().is_ok();
-        let right: Vec<bool> =
-            columns.map(|c| !self.rows.is_empty() && self.rows.iter().all(|row| is_number(&row[c]))).collect();
+        let has_numbers = |c: usize| !self.rows.is_empty() && self.rows.iter().all(|row| is_number(&row[c]));
+        let right: Vec<bool> = columns.map(|c| self.right.contains(&self.head[c]) || has_numbers(c)).collect();
         let render = |cells: Vec<&str>| {
             let padded: Vec<String> = cells
                 .iter()

@@ -5,13 +5,14 @@ use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash};
 use crate::admin::proto::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
-    ListTopicsRequest, Partition,
+    Partition,
 };
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 mod elect;
+mod list;
 mod reassign;
 
 /// Create, list, describe, grow, reassign and delete topics, and elect their leaders.
@@ -49,7 +50,7 @@ enum Command {
         #[arg(long)]
         validate_only: bool,
     },
-    /// List topics
+    /// List topics with their records and sizes
     List {
         /// Also list internal topics, whose names begin with two underscores
         #[arg(long)]
@@ -86,6 +87,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
     let topic = match topic.command {
         Command::Reassign(reassign) => return reassign::run(reassign, access, format).await,
         Command::Elect(elect) => return elect::run(elect, access, format).await,
+        Command::List { internal } => return list::run(internal, access, format).await,
         command => Topic { command },
     };
     let mut topics = access.topics().await?;
@@ -108,34 +110,6 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
                 )),
             }
         }
-        Command::List { internal } => {
-            let request = ListTopicsRequest { include_internal: internal };
-            let found = topics.list(request).await.map_err(call_error)?.into_inner().topics;
-            if format == Format::Json {
-                let topics: Vec<Value> = found
-                    .iter()
-                    .map(|topic| {
-                        json!({
-                            "name": topic.name, "id": topic.id, "internal": topic.internal,
-                            "partitions": topic.partitions, "replication_factor": topic.replication_factor,
-                            "without_leader": topic.without_leader, "under_replicated": topic.under_replicated,
-                        })
-                    })
-                    .collect();
-                return output::json(&json!({ "topics": topics }));
-            }
-            let mut table = Table::new(&["topic", "partitions", "replicas", "without leader", "under-replicated"]);
-            for topic in found {
-                table.row(vec![
-                    topic.name,
-                    topic.partitions.to_string(),
-                    topic.replication_factor.to_string(),
-                    topic.without_leader.to_string(),
-                    topic.under_replicated.to_string(),
-                ]);
-            }
-            table.print()
-        }
         Command::Describe { name } => {
             let request = DescribeTopicRequest { name, local_only: false };
             let topic = topics.describe(request).await.map_err(call_error)?.into_inner();
@@ -152,7 +126,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
                 Format::Table => output::line(format!("topic {name} has {partitions} partitions now")),
             }
         }
-        Command::Reassign(_) | Command::Elect(_) => unreachable!("handled above"),
+        Command::List { .. } | Command::Reassign(_) | Command::Elect(_) => unreachable!("handled above"),
         Command::Delete { name } => {
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
             match format {
