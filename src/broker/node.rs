@@ -18,10 +18,10 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs one node until `stop` resolves (on SIGTERM, for example), then stops it cleanly. An error means that the node
 /// did not start or must not go on, and that the process should end.
-pub async fn run(config: NodeConfig, stop: impl Future<Output = ()>) -> Result<(), BrokerError> {
+pub async fn run(config: NodeConfig, health: Health, stop: impl Future<Output = ()>) -> Result<(), BrokerError> {
     let config = Arc::new(config);
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
-    let mut parts = StartedParts::new(config, folder, Health::default())?;
+    let mut parts = StartedParts::new(config, folder, health)?;
     let mut stop = pin!(stop);
     let fatal = parts.fatal.subscribe();
     let result = {

@@ -56,10 +56,15 @@ impl ClientSettings {
             if !kafka_properties::is_properties(path, &text) {
                 return ClientSettings::of(path, &parse(&text)?, TlsMaterial::default());
             }
-            let (values, tls) = kafka_properties::read(path, &text)?;
-            ClientSettings::of(path, &values, tls)
+            ClientSettings::of_properties(path, &text)
         };
         read().with_context(|| format!("cannot use the client settings in {}", path.display()))
+    }
+
+    /// Reads the text of a Kafka client's properties. Relative paths in it may start at the directory of `file`.
+    pub fn of_properties(file: &Path, text: &str) -> anyhow::Result<ClientSettings> {
+        let (values, tls) = kafka_properties::read(file, text)?;
+        ClientSettings::of(file, &values, tls)
     }
 
     /// Returns advice for a connection that was made, but did not work.

@@ -2,7 +2,9 @@
 
 use super::addresses::Port;
 use super::cluster_access::ClusterAccess;
+use super::kafka_tools::program::Tool;
 use super::kubernetes;
+use super::man;
 use super::options::GlobalOptions;
 use super::output;
 use super::top;
@@ -89,11 +91,17 @@ pub enum Command {
     Profile(profile::Profile),
     /// Print the script with which a shell completes this command
     Completions(completions::Completions),
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Man(man::Man),
 }
 
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
 /// or configuration.
 pub fn main() -> ExitCode {
+    if let Some(tool) = Tool::from_program_name() {
+        return run_tool(tool);
+    }
     let Cli { global, command } = parse();
     let command = match command {
         Command::Serve(serve) => return serve::run(serve),
@@ -105,6 +113,7 @@ pub fn main() -> ExitCode {
         Command::Security(security) => return exit_code(security::args::run(security, global.output)),
         Command::Profile(profile) => return exit_code(profile::run(profile, &global)),
         Command::Completions(shell) => return exit_code(completions::run(&shell, Cli::command())),
+        Command::Man(man) => return exit_code(man::run(&man, Cli::command())),
         command => command,
     };
     // Use one thread, and make it the main one: nodes that `dev` starts ask the kernel to kill them when the thread
@@ -131,6 +140,7 @@ pub fn main() -> ExitCode {
                 unreachable!("handled above")
             }
             Command::Profile(_) | Command::Completions(_) => unreachable!("handled above"),
+            Command::Man(_) => unreachable!("handled above"),
             Command::User(user) => user::run(user, &access, format).await,
             Command::Acl(acl) => acl::run(acl, &access, format).await,
             Command::Cluster(cluster) => cluster::run(cluster, &access, format).await,
@@ -149,6 +159,18 @@ pub fn main() -> ExitCode {
     // Do not wait: a reader of standard input may still be blocked in the kernel.
     runtime.shutdown_background();
     exit_code(done)
+}
+
+/// Runs a stand-in for one of Kafka's scripts.
+fn run_tool(tool: Tool) -> ExitCode {
+    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => {
+            let done = runtime.block_on(tool.run());
+            runtime.shutdown_background();
+            exit_code(done)
+        }
+        Err(error) => failed(&anyhow::Error::new(error).context("cannot start the async runtime")),
+    }
 }
 
 /// Parses the command line, and ends the process if it is wrong. The addresses in the result come only from flags.

@@ -1,8 +1,8 @@
 //! `highwater consume`: prints records.
 
-mod in_group;
+pub mod in_group;
 mod last;
-mod printer;
+pub mod printer;
 
 use self::in_group::GroupConsumer;
 use self::printer::Printer;

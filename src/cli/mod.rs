@@ -1,7 +1,8 @@
 //! The command line: `serve` runs a node, `dev` a cluster on this machine; `log` reads files; the rest are clients.
 //!
 //! ```text
-//! main ─→ command ─┬→ serve ─→ logging, broker::run
+//! main ─→ command ─┬→ serve ─→ logging, readiness, broker::run
+//!                  ├→ kafka_tools, if the program has the name of one of Kafka's scripts
 //!                  ├→ dev/args ─→ child processes of this executable
 //!                  ├→ cluster, quorum, topic, broker, group, txn, user, acl ─→ cluster_access ─→ admin port (gRPC)
 //!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
@@ -30,9 +31,11 @@ mod dev;
 mod disks;
 pub mod events;
 mod group;
+mod kafka_tools;
 mod kubernetes;
 mod log;
 pub mod logging;
+mod man;
 mod options;
 mod output;
 mod produce;
@@ -40,6 +43,7 @@ mod profile;
 mod profile_file;
 mod progress;
 mod quorum;
+mod readiness;
 mod reassignments;
 mod record_bytes;
 mod record_json;

@@ -25,6 +25,11 @@ pub fn lines(text: impl AsRef<str>) -> anyhow::Result<()> {
     write_line(&escaped_lines(text.as_ref()))
 }
 
+/// Prints one line of cells with tabs between them.
+pub fn tab_separated(cells: &[String]) -> anyhow::Result<()> {
+    write_line(&cells.iter().map(|cell| escaped(cell)).collect::<Vec<_>>().join("\t"))
+}
+
 fn write_line(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;

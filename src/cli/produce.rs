@@ -14,9 +14,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
-const BATCH_DEADLINE: Duration = Duration::from_secs(120);
+pub const BATCH_DEADLINE: Duration = Duration::from_secs(120);
 /// Brokers refuse larger batches by default.
-const LINE_BYTES_MAX: usize = 1 << 20;
+pub const LINE_BYTES_MAX: usize = 1 << 20;
 /// JSON takes up to six bytes for each byte of a record, which may have been compressed in its topic.
 const JSON_LINE_BYTES_MAX: usize = 64 << 20;
 
@@ -91,7 +91,7 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
 }
 
 /// Reads lines on a thread of its own, because a read from a terminal cannot be cancelled.
-fn read_lines(bytes_max: usize) -> mpsc::Receiver<anyhow::Result<Vec<u8>>> {
+pub fn read_lines(bytes_max: usize) -> mpsc::Receiver<anyhow::Result<Vec<u8>>> {
     const AHEAD: usize = 16;
     let (sender, receiver) = mpsc::channel(AHEAD);
     std::thread::spawn(move || {
@@ -121,7 +121,7 @@ fn next_line(input: &mut impl BufRead, bytes_max: usize) -> anyhow::Result<Optio
 }
 
 /// Removes the bytes that editors on Windows put around the text of a line.
-fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
+pub fn text_line(mut line: Vec<u8>, is_first: bool) -> anyhow::Result<Vec<u8>> {
     if is_first {
         ensure!(
             !line.starts_with(b"\xff\xfe") && !line.starts_with(b"\xfe\xff"),

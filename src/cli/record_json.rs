@@ -98,7 +98,7 @@ mod tests {
             headers in collection::vec((field(), option::of(field())), 0..4),
             timestamp_ms in -1..i64::MAX,
         ) {
-            let record = ReceivedRecord { offset: 1, timestamp_ms, key, value, headers };
+            let record = ReceivedRecord { offset: 1, timestamp_ms, is_append_time: false, key, value, headers };
             let line = escaped_json(write(3, &record).to_string());
             let copy = read(line.as_bytes()).unwrap();
             prop_assert!(!line.contains('\n'));

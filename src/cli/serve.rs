@@ -6,6 +6,7 @@ use crate::broker;
 use crate::config::findings::Severity;
 use crate::config::node::NodeConfig;
 use crate::config::sources::Loaded;
+use crate::telemetry::health::Health;
 use clap::Args;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::path::PathBuf;
@@ -52,6 +53,9 @@ pub struct Serve {
     /// End when this process ends, which must be the parent. `highwater dev` uses this in the foreground
     #[arg(long, hide = true, value_name = "PID")]
     parent: Option<i32>,
+    /// Print this line on standard output once the node is ready. The image uses this for Testcontainers
+    #[arg(long, hide = true, value_name = "TEXT")]
+    ready_line: Option<String>,
     /// Run a binary that has deliberate bugs. HIGHWATER_CHAOS_BUG names the bug to turn on
     #[cfg(feature = "chaos-bugs")]
     #[arg(long, hide = true)]
@@ -87,8 +91,10 @@ pub fn run(serve: Serve) -> ExitCode {
     };
     let node = config.node_id;
     let served = runtime.block_on(async {
+        let health = Health::default();
+        tokio::spawn(super::readiness::report(health.watch(), serve.ready_line.clone()));
         match stop_signal() {
-            Ok(stop) => broker::run(config, stop).await.map_err(anyhow::Error::new),
+            Ok(stop) => broker::run(config, health, stop).await.map_err(anyhow::Error::new),
             Err(error) => Err(anyhow::Error::new(error).context("cannot install the signal handlers")),
         }
     });

@@ -17,6 +17,7 @@ pub mod network;
 pub mod probe;
 pub mod process;
 pub mod random;
+pub mod service_manager;
 pub mod stop;
 pub mod threads;
 pub mod tls;

@@ -4,6 +4,7 @@ use super::errors::{self, Reaction};
 use super::leader::Leader;
 use super::metadata::Metadata;
 use crate::platform::clock;
+use crate::records::batch::TimestampType;
 use crate::records::record::Records;
 use crate::records::validate::ValidBatches;
 use bytes::Bytes;
@@ -50,6 +51,8 @@ pub struct OutOfRange {
 pub struct ReceivedRecord {
     pub offset: i64,
     pub timestamp_ms: i64,
+    /// Whether the broker set the timestamp, and not the producer.
+    pub is_append_time: bool,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
     pub headers: Vec<(Bytes, Option<Bytes>)>,
@@ -237,6 +240,7 @@ fn read(
                 found.push(ReceivedRecord {
                     offset: record.offset.0,
                     timestamp_ms: record.timestamp_ms,
+                    is_append_time: batch.header.timestamp_type() == TimestampType::LogAppendTime,
                     key: owned(record.key),
                     value: owned(record.value),
                     headers: record

@@ -7,6 +7,7 @@
 //!                                        └─ Metadata: one task refreshes it, all others read it
 //! ```
 
+pub mod any_broker;
 pub mod consumer;
 mod dialer;
 mod errors;

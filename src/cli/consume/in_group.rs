@@ -35,14 +35,19 @@ struct Offsets {
 }
 
 impl GroupConsumer {
-    /// Consumes until the end or a signal. Then commits and leaves the group, also after a failure.
-    pub async fn run(mut self) -> anyhow::Result<()> {
+    pub async fn run(self) -> anyhow::Result<()> {
+        self.run_until(std::future::pending()).await
+    }
+
+    /// Consumes until the end, a signal or `stop`. Then commits and leaves the group, also after a failure.
+    pub async fn run_until(mut self, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
         let [interrupt, terminate, hangup] =
             [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
         let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
         let mut offsets = Offsets::default();
         let consumed = tokio::select! {
             consumed = self.consume(&mut offsets) => consumed,
+            () = stop => Ok(()),
             _ = interrupt.recv() => Ok(()),
             _ = terminate.recv() => Ok(()),
             _ = hangup.recv() => Ok(()),

@@ -4,8 +4,23 @@ use crate::cli::client::consumer::{Fetched, ReceivedRecord};
 use crate::cli::output::{self, Format};
 use crate::cli::{record_bytes, record_json};
 use std::io::{self, IsTerminal, Write};
+use tokio::sync::watch;
+
+/// Returns the line of a record, without its end. The arguments are the partition, the record, and whether the line
+/// goes to a terminal.
+pub type Layout = Box<dyn Fn(usize, &ReceivedRecord, bool) -> Vec<u8> + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    pub records: u64,
+    /// Whether the printer waits for the reader of its output.
+    pub is_writing: bool,
+}
 
 pub struct Printer {
+    /// Takes the place of `format` and `key_separator`.
+    layout: Option<Layout>,
+    progress: watch::Sender<Progress>,
     format: Format,
     key_separator: Option<String>,
     is_terminal: bool,
@@ -18,7 +33,16 @@ pub struct Printer {
 impl Printer {
     pub fn new(format: Format, key_separator: Option<String>, max: Option<u64>) -> Printer {
         let (is_terminal, left) = (io::stdout().is_terminal(), max.unwrap_or(u64::MAX));
-        Printer { format, key_separator, is_terminal, left, lines: Vec::new() }
+        let progress = watch::Sender::new(Progress::default());
+        Printer { layout: None, progress, format, key_separator, is_terminal, left, lines: Vec::new() }
+    }
+
+    pub fn with_layout(layout: Layout, max: Option<u64>) -> Printer {
+        Printer { layout: Some(layout), ..Printer::new(Format::Table, None, max) }
+    }
+
+    pub fn progress(&self) -> watch::Receiver<Progress> {
+        self.progress.subscribe()
     }
 
     pub fn is_done(&self) -> bool {
@@ -36,7 +60,10 @@ impl Printer {
     pub fn add(&mut self, partition: usize, record: &ReceivedRecord) -> bool {
         let Some(left) = self.left.checked_sub(1) else { return false };
         self.left = left;
-        if self.format == Format::Json {
+        self.progress.send_modify(|progress| progress.records += 1);
+        if let Some(layout) = &self.layout {
+            self.lines.extend(layout(partition, record, self.is_terminal));
+        } else if self.format == Format::Json {
             self.lines.extend(output::escaped_json(record_json::write(partition, record).to_string()).as_bytes());
         } else {
             let mut put = |bytes: Option<&[u8]>, end: &str| {
@@ -60,7 +87,9 @@ impl Printer {
         let lines = std::mem::take(&mut self.lines);
         if !lines.is_empty() {
             let write = move || io::stdout().write_all(&lines).and_then(|()| io::stdout().flush());
+            self.progress.send_modify(|progress| progress.is_writing = true);
             tokio::task::spawn_blocking(write).await??;
+            self.progress.send_modify(|progress| progress.is_writing = false);
         }
         Ok(())
     }
@@ -73,7 +102,8 @@ mod tests {
     #[test]
     fn a_terminal_gets_no_control_characters() {
         let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
-        let record = ReceivedRecord { offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
+        let record =
+            ReceivedRecord { offset: 0, timestamp_ms: 0, is_append_time: false, key, value, headers: Vec::new() };
         let mut printer = Printer { is_terminal: true, ..Printer::new(Format::Table, Some("\t".into()), Some(1)) };
         assert!(printer.add(0, &record) && !printer.add(0, &record));
         assert_eq!(String::from_utf8(printer.lines).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
