@@ -1,4 +1,5 @@
 # Highwater's image: the binary on a slim Debian, without root and without an init (the broker handles SIGTERM itself).
+# It also has the paths and scripts on which compose files and Testcontainers rely in Kafka's images.
 # BINARY_STAGE=prebuilt takes target/release/highwater as it is instead of building here (CI does; BuildKit skips the
 # unused stage, so the Rust image is not pulled then).
 ARG BINARY_STAGE=build
@@ -14,7 +15,9 @@ COPY tests/main.rs tests/
 # Members of the workspace: cargo wants to see them, and builds nothing of them.
 COPY chaos chaos
 COPY fuzz fuzz
-RUN cargo build --release --locked --bin highwater && cp target/release/highwater /highwater
+# jemalloc fixes the largest page size when it is built, and arm64 kernels have pages of up to 64 KiB.
+RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
+ && cargo build --release --locked --bin highwater && strip -o /highwater target/release/highwater
 
 FROM debian:bookworm-slim AS prebuilt
 COPY target/release/highwater /highwater
@@ -22,15 +25,19 @@ COPY target/release/highwater /highwater
 FROM ${BINARY_STAGE} AS binary
 
 FROM debian:bookworm-slim
-RUN groupadd --gid 10001 highwater \
- && useradd --uid 10001 --gid highwater --home-dir /var/lib/highwater --shell /usr/sbin/nologin highwater \
- && mkdir -p /var/lib/highwater && chown highwater:highwater /var/lib/highwater
+# Health checks use nc. The certificates are for the issuers of OAuth tokens.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb
+COPY deploy/image /usr/local/lib/highwater
+RUN /usr/local/lib/highwater/lay-out
 COPY --from=binary /highwater /usr/local/bin/highwater
-USER highwater
+# A number, so that Kubernetes can verify runAsNonRoot.
+USER 10001
+WORKDIR /home/appuser
 VOLUME /var/lib/highwater
 ENV HIGHWATER_DATA_DIR=/var/lib/highwater
-# Kafka clients, nodes among themselves, operators, follower fetches
+# Kafka clients, nodes among themselves, operators and the console, follower fetches
 EXPOSE 9092 9093 9094 9095
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["/usr/local/bin/highwater"]
+ENTRYPOINT ["/usr/local/lib/highwater/entrypoint"]
 CMD ["serve"]

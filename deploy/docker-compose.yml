@@ -2,7 +2,10 @@
 #
 #   docker compose -f deploy/docker-compose.yml up -d --build
 #
-# From the host: Kafka at localhost:19092,localhost:29092,localhost:39092; admin gRPC at localhost:19094 (29094, 39094).
+# The console is at http://localhost:19094 (29094, 39094). These admin ports also serve gRPC and /metrics. They ask for
+# no login, so they are published on loopback only; ADMIN_IP=0.0.0.0 opens them to the network.
+#
+# From the host: Kafka at localhost:19092,localhost:29092,localhost:39092.
 # From other containers on the network: highwater-1:9092,highwater-2:9092,highwater-3:9092.
 # Nodes find each other by name each time they connect, so addresses may change at every restart.
 #
@@ -47,7 +50,7 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-1:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-1:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-1:9095
-    ports: ["19092:19092", "19094:9094"]
+    ports: ["19092:19092", "${ADMIN_IP:-127.0.0.1}:19094:9094"]
     volumes: ["highwater-1:/var/lib/highwater"]
 
   highwater-2:
@@ -62,7 +65,7 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-2:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-2:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-2:9095
-    ports: ["29092:29092", "29094:9094"]
+    ports: ["29092:29092", "${ADMIN_IP:-127.0.0.1}:29094:9094"]
     volumes: ["highwater-2:/var/lib/highwater"]
 
   highwater-3:
@@ -77,7 +80,7 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-3:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-3:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-3:9095
-    ports: ["${NODE_3_KAFKA_PORT:-39092}:39092", "${NODE_3_ADMIN_PORT:-39094}:9094"]
+    ports: ["${NODE_3_KAFKA_PORT:-39092}:39092", "${ADMIN_IP:-127.0.0.1}:${NODE_3_ADMIN_PORT:-39094}:9094"]
     volumes: ["highwater-3:/var/lib/highwater"]
 
 networks:

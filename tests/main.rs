@@ -8,7 +8,7 @@ mod clients;
 mod commands;
 mod compaction;
 mod console;
-mod compose;
+mod containers;
 mod damage;
 mod dev;
 mod disk;

@@ -1,0 +1,98 @@
+# shellcheck shell=bash
+# Sourced by the scripts that test containers, whose first argument is the highwater binary. They need root.
+# Starts a docker engine if none answers, and builds the base image if it is missing, so no registry is needed.
+set -euo pipefail
+highwater=$(realpath "$1")
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+# One script at a time, because they share the engine, the image's tag and some ports.
+exec 9>/run/lock/highwater-test-containers
+flock 9
+work=$(mktemp -d)
+export PATH=$PATH:/usr/sbin DOCKER_BUILDKIT=1 COMPOSE_DOCKER_CLI_BUILD=1 BINARY_STAGE=prebuilt
+export HIGHWATER_TAG=test COMPOSE_PROJECT_NAME=highwater-test
+# An outgoing connection could take the default ports of node 3 whenever that node is down.
+export NODE_3_KAFKA_PORT=19192 NODE_3_ADMIN_PORT=19194
+# Another docker client may stand earlier on the PATH, and lack BuildKit.
+mkdir "$work/bin"
+ln -s /usr/bin/docker "$highwater" "$work/bin"
+PATH=$work/bin:$PATH
+engine=
+
+# Removes the containers, networks and volumes that have the project's name in theirs.
+remove_all() {
+  docker ps -aq --filter name=^highwater-test | xargs -r docker rm -fv >/dev/null
+  docker network ls -q --filter name=^highwater-test | xargs -r docker network rm >/dev/null
+  docker volume ls -q --filter name=^highwater-test | xargs -r docker volume rm >/dev/null
+}
+
+finish() {
+  local status=$? name
+  set +ex
+  if [ $status != 0 ]; then
+    for name in $(docker ps -a --filter name=^highwater-test --format '{{.Names}}'); do
+      echo "--- $name" && docker logs --tail 30 "$name"
+    done >&2
+  fi
+  remove_all
+  if [ -n "$engine" ]; then kill "$engine" && wait "$engine"; fi
+  rm -rf "$work"
+  exit $status
+}
+trap finish EXIT
+
+until_true() { # SECONDS WHAT COMMAND…
+  local deadline=$((SECONDS + $1)) what=$2
+  shift 2
+  until "$@"; do
+    [ $SECONDS -lt $deadline ] || { echo "not in time: $what" >&2; return 1; }
+    sleep 0.2
+  done
+}
+
+prints() { # PATTERN COMMAND…
+  local pattern=$1
+  shift
+  "$@" >"$work/printed" 2>&1 || true
+  grep -qE -- "$pattern" "$work/printed"
+}
+
+expect() { # PATTERN COMMAND…
+  prints "$@" || { echo "'${*:2}' does not print '$1':" && tail -n 40 "$work/printed" && return 1; } >&2
+}
+
+healthy() { # COUNT
+  [ "$(docker ps --filter name=^highwater-test --filter health=healthy -q | wc -l)" = "$1" ]
+}
+
+# Prints the commands below <!-- runs: NAME --> in a page of the manual.
+block() { # PAGE NAME
+  sed -n "/^<!-- runs: $2 -->/,/^\`\`\`\$/p" "$root/docs/$1" | grep -v -e '^<!--' -e '^```'
+}
+
+# Runs a block on this machine, with the test's names for the image and the container, and with free ports.
+run_block() { # PAGE NAME
+  local commands
+  commands=$(block "$@" | sed -E 's/docker compose/docker-compose/; s/highwater:latest/highwater:test/
+    s/docker build/& --quiet --build-arg BINARY_STAGE=prebuilt/; s/my-broker/highwater-test-broker/
+    s/-p 127.0.0.1:[0-9]+:/-p 127.0.0.1::/g')
+  (cd "$work/context" && bash -euo pipefail -c "$commands")
+}
+
+# The image is built from a copy, so that a debug binary never lies where a release is expected.
+build_image() {
+  mkdir -p "$work/context/target/release"
+  cp -r "$root/deploy" "$root/.dockerignore" "$work/context"
+  strip -o "$work/context/target/release/highwater" "$highwater"
+  run_block install.md 'build the image' >/dev/null
+}
+
+if ! docker info >/dev/null 2>&1; then
+  dockerd >"$work/dockerd.log" 2>&1 9>&- &
+  engine=$!
+  until_true 60 "the docker engine answers" prints 'Server Version' docker info || { tail -20 "$work/dockerd.log"; exit 1; }
+fi
+remove_all
+if ! docker image inspect debian:bookworm-slim >/dev/null 2>&1; then
+  debootstrap --variant=minbase bookworm "$work/base" >"$work/debootstrap.log" 2>&1 || { tail -20 "$work/debootstrap.log"; exit 1; }
+  tar -C "$work/base" -c . | docker import - debian:bookworm-slim >/dev/null
+fi

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Runs the image without any setting, and prints how long it takes to be ready.
+# shellcheck source=tests/containers/common.sh
+. "$(dirname "$0")/common.sh"
+node='highwater-test-broker'
+
+build_image
+expect 'a book' run_block deploy/compose.md 'one node'
+expect '^Uid:\s10001\s' docker exec $node cat /proc/1/status
+expect '^highwater$' docker exec $node cat /proc/1/comm
+ln -s "$highwater" "$work/bin/kafka-topics"
+expect '^orders$' kafka-topics --list --bootstrap-server "$(docker port $node 9092)"
+expect '^localhost:9092 \(id: 1 rack: null\) -> \($' docker exec $node kafka-broker-api-versions --bootstrap-server :9092
+expect '<title>.*Highwater' curl -fsSL "http://$(docker port $node 9094)/"
+
+milliseconds() { date -d "$1" +%s%3N; }
+began=$(milliseconds "$(docker inspect -f '{{.State.StartedAt}}' $node)")
+ready=$(milliseconds "$(docker logs -t $node 2>&1 | sed -n '/Kafka Server started/s/ .*//p')")
+echo "ready $((ready - began)) ms after the container started"
+
+docker stop $node >/dev/null
+test "$(docker inspect -f '{{.State.ExitCode}}' $node)" = 0
+docker start $node >/dev/null
+expect 'a book' docker exec $node highwater consume orders --from-beginning --until-end
+
+run() { docker run --rm --name highwater-test-run "$@"; }
+expect '^highwater [0-9]' run highwater:test --version
+expect 'Usage: highwater topic' run highwater:test topic --help
+expect '^words$' run highwater:test sh -c 'echo -e words'
+expect "unrecognized subcommand 'tpoic'" run highwater:test tpoic
+mkdir -m 755 "$work/foreign"
+chown 1000 "$work/foreign"
+expect 'user: "1000"' run -v "$work/foreign:/var/lib/kafka/data" highwater:test
+docker run -d --name highwater-test-user --user 1000 --read-only -v "$work/foreign:/var/lib/kafka/data" highwater:test >/dev/null
+until_true 60 "a node of another user is ready" prints 'is ready' docker exec highwater-test-user highwater cluster ready
+test -e "$work/foreign/meta.json"
