@@ -3,8 +3,8 @@
 use super::proto::brokers_server::Brokers;
 use super::proto::{
     BrokerSummary, ListBrokersRequest, ListBrokersResponse, ListLogFoldersRequest, ListLogFoldersResponse, Liveness,
-    MoveAwayRequest, MoveAwayResponse, SetDrainingRequest, SetDrainingResponse, UnregisterBrokerRequest,
-    UnregisterBrokerResponse,
+    MoveAwayRequest, MoveAwayResponse, SetDrainingRequest, SetDrainingResponse, StopBrokerRequest, StopBrokerResponse,
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use super::{errors, intents, log_folders};
 use crate::ids::BrokerId;
@@ -14,6 +14,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::brokers::Broker;
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
 use crate::metadata::quorum::Quorum;
+use crate::platform::process;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -65,6 +66,23 @@ impl Brokers for BrokersService {
         let refusals = self.submit(Intent::UnregisterBroker { broker: BrokerId(broker), force }).await?;
         refusals.first().map_or(Ok(Response::new(UnregisterBrokerResponse {})), |error| Err(errors::of_intent(error)))
     }
+
+    async fn stop(&self, request: Request<StopBrokerRequest>) -> Result<Response<StopBrokerResponse>, Status> {
+        let broker = BrokerId(request.into_inner().broker);
+        if broker != self.node {
+            return Err(Status::not_found(format!("this is node {}; send the call to broker {broker}", self.node)));
+        }
+        intents::catch_up(&*self.controller, &self.quorum).await?;
+        let image = self.quorum.image();
+        if !image.is_draining(broker) || image.partitions_on(broker).next().is_some() {
+            return Err(Status::failed_precondition(format!(
+                "broker {broker} is not drained and empty; `highwater broker remove {broker}` empties it"
+            )));
+        }
+        tracing::info!("an operator removes this broker, which is empty; the node stops");
+        process::request_stop();
+        Ok(Response::new(StopBrokerResponse {}))
+    }
 }
 
 impl BrokersService {
@@ -78,6 +96,7 @@ impl BrokersService {
             | IntentAnswer::ProducerIds { .. }
             | IntentAnswer::Quorum(_)
             | IntentAnswer::Voters(_)
+            | IntentAnswer::Balance(_)
             | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
         }
     }

@@ -22,6 +22,7 @@
 
 pub mod access;
 mod audit;
+mod balance;
 mod brokers;
 mod cluster;
 mod configs;

@@ -2,6 +2,7 @@
 
 use super::access::service::AccessService;
 use super::audit::AuditService;
+use super::balance::BalanceService;
 use super::brokers::BrokersService;
 use super::cluster::ClusterService;
 use super::configs::ConfigsService;
@@ -21,6 +22,7 @@ use super::parts::AdminParts;
 use super::proto::DESCRIPTORS;
 use super::proto::acls_server::AclsServer;
 use super::proto::audit_server::AuditServer;
+use super::proto::balance_server::BalanceServer;
 use super::proto::brokers_server::BrokersServer;
 use super::proto::cluster_server::ClusterServer;
 use super::proto::configs_server::ConfigsServer;
@@ -165,6 +167,7 @@ async fn services(
         controller: parts.controller.clone(),
         replicas: parts.replicas.clone(),
     };
+    let balance = BalanceService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
     let access = AccessService {
         quorum: parts.quorum.clone(),
         controller: parts.controller.clone(),
@@ -212,6 +215,7 @@ async fn services(
         .with(DoctorServer::new(doctor))
         .with(AuditServer::new(audit))
         .with(BrokersServer::new(brokers))
+        .with(BalanceServer::new(balance))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
         .with(RecordsServer::new(records))

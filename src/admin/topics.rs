@@ -156,6 +156,7 @@ impl TopicsService {
             | IntentAnswer::ProducerIds { .. }
             | IntentAnswer::Quorum(_)
             | IntentAnswer::Voters(_)
+            | IntentAnswer::Balance(_)
             | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
         }
     }

@@ -6,8 +6,8 @@ use super::peers::{self, Pool};
 use super::proto::{SubmitRequest, submit_answer::Outcome};
 use super::split;
 use super::states::LocalReplicas;
-use crate::controller::controller::{Controller, PROPOSE_TIMEOUT};
-use crate::controller::error::ControllerError;
+use crate::controller::controller::Controller;
+use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
 use crate::controller::releases;
 use crate::ids::RaftIndex;
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
@@ -84,6 +84,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::MoveAway { .. }
         | Intent::DescribeQuorum
         | Intent::Barrier
+        | Intent::Balance(_)
         | Intent::ReportLoss { .. }
         | Intent::ReportDamage { .. } => true,
         Intent::CreateTopics { validate_only, .. } | Intent::CreatePartitions { validate_only, .. } => *validate_only,

@@ -7,7 +7,7 @@
 //!                                                                      └→ agreement: the same metadata everywhere?
 //! any room ──────→ channel ─→ split ─→ Submit (or directly, on the controller itself) ─→ service ─→ controller
 //!                     └─→ confirmation ─→ AwaitApplied, at all brokers, after a change of users, tokens, ACLs or quotas
-//! any node ──────→ states ───→ PartitionStates, at the broker that hosts the replicas
+//! any node ──────→ states ───→ PartitionStates and DiskSpace, at the broker that hosts the replicas
 //! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
@@ -19,6 +19,7 @@ mod admission;
 mod agreement;
 pub mod channel;
 pub mod confirmation;
+mod disk_space;
 pub mod formation;
 mod handover;
 pub mod joining;

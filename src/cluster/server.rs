@@ -51,6 +51,8 @@ pub fn start(
     let elections = controller.clone();
     let elections_stop = stop.clone();
     tokio::spawn(async move { elections.run_elections(elections_stop).await });
+    let (balancing, balancing_stop) = (controller.clone(), stop.clone());
+    tokio::spawn(async move { balancing.balancer.run(balancing_stop).await });
     let cluster = ClusterServer::new(ClusterService::new(node, controller, sessions, replicas))
         .max_decoding_message_size(CALL_BYTES_MAX)
         .max_encoding_message_size(CALL_BYTES_MAX);

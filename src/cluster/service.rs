@@ -3,6 +3,7 @@
 use super::admission;
 use super::agreement::{Agreement, Finding};
 use super::confirmation::has_applied;
+use super::disk_space;
 use super::node::{ClusterMember, parse_uuid};
 use super::proto::*;
 use super::sessions::Sessions;
@@ -204,6 +205,12 @@ impl cluster_server::Cluster for ClusterService {
     async fn log_ends(&self, request: Request<LogEndsRequest>) -> Result<Response<LogEndsAnswer>, Status> {
         self.node.cluster.check(&request.get_ref().cluster_id)?;
         Ok(Response::new(self.replicas.answer_log_ends(&self.node, request.get_ref()).await?))
+    }
+
+    async fn disk_space(&self, request: Request<DiskSpaceRequest>) -> Result<Response<DiskSpaceAnswer>, Status> {
+        self.node.cluster.check(&request.get_ref().cluster_id)?;
+        let folders = disk_space::of_local(self.replicas.local_partitions())?;
+        Ok(Response::new(DiskSpaceAnswer { cluster_id: self.node.cluster.text(), folders }))
     }
 
     async fn await_applied(

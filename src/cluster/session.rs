@@ -4,7 +4,7 @@ use super::node::ClusterMember;
 use super::peers;
 use super::proto::cluster_client::ClusterClient;
 use super::proto::{Heartbeat, HeartbeatAnswer, RegisterRequest, heartbeat_answer, register_answer};
-use crate::controller::controller::PROPOSE_TIMEOUT;
+use crate::controller::error::PROPOSE_TIMEOUT;
 use crate::ids::*;
 use crate::metadata::command::BrokerRegistration;
 use crate::metadata::raft::types::{RaftNodeId, encode_message};

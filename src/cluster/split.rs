@@ -56,6 +56,7 @@ pub fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::UnregisterBroker { .. }
         | Intent::DescribeQuorum
         | Intent::Barrier
+        | Intent::Balance(_)
         | Intent::ChangeVoters(_)) => vec![whole],
     }
 }

@@ -1,10 +1,11 @@
 //! Exchanges the states of replicas: answers for those on this node, and asks other nodes for theirs.
 
+use super::disk_space;
 use super::node::{ClusterMember, parse_uuid};
 use super::peers::Pool;
 use super::proto;
 use super::proto::cluster_client::ClusterClient;
-use crate::controller::replica_states::{FollowerProgress, ReplicaState, ReplicaStates, StatesFuture};
+use crate::controller::replica_states::{FoldersFuture, FollowerProgress, ReplicaState, ReplicaStates, StatesFuture};
 use crate::ids::*;
 use crate::platform::address::host_and_port;
 use crate::replica::local_partitions::LocalPartitions;
@@ -213,6 +214,17 @@ impl ReplicaClient {
         }
         Ok(states)
     }
+
+    async fn ask_folders(&self, broker: BrokerId) -> Result<Vec<proto::FolderSpace>, Status> {
+        if self.is_here(broker) {
+            return disk_space::of_local(self.local.local_partitions());
+        }
+        let address = self.address(broker)?;
+        let (mut client, request) = (self.client(&address)?, proto::DiskSpaceRequest { cluster_id: self.cluster_id() });
+        let answer = tokio::time::timeout(ASK_TIMEOUT, client.disk_space(request)).await;
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
+        Ok(answer.inspect_err(|_| self.forget(&address))?.into_inner().folders)
+    }
 }
 
 impl ReplicaStates for ReplicaClient {
@@ -227,6 +239,15 @@ impl ReplicaStates for ReplicaClient {
                 Ok(answer) => answer.map_err(|status| grpc_error::reason(&status)),
                 Err(_) => Err("this node is stopping".to_string()),
             }
+        })
+    }
+
+    fn folders(&self, broker: BrokerId) -> FoldersFuture<'_> {
+        let replica_client = self.clone();
+        let work = self.runtime.spawn(async move { replica_client.ask_folders(broker).await });
+        Box::pin(async move {
+            let answer = work.await.map_err(|_| "this node is stopping".to_string())?;
+            Ok(answer.map_err(|status| grpc_error::reason(&status))?.into_iter().map(disk_space::decode).collect())
         })
     }
 }

@@ -11,6 +11,7 @@ static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     let mut all: Vec<Definition> = general::DEFINITIONS.iter().copied().chain(unused).chain(refused).collect();
     all.extend(super::acl::DEFINITIONS);
     all.extend(super::console::DEFINITIONS);
+    all.extend(super::balance::DEFINITIONS);
     all.extend(super::limits::DEFINITIONS);
     all.extend(super::tls::DEFINITIONS);
     all.extend(super::sasl::DEFINITIONS);

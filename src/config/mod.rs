@@ -11,6 +11,7 @@
 
 pub mod acl;
 pub mod admin;
+pub mod balance;
 pub mod broker;
 pub mod console;
 pub mod declared_topics;

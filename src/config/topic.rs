@@ -102,6 +102,13 @@ const DEFINITIONS: &[Definition] = &[
          those that a move adds do so in any case.",
     ),
     define(
+        super::balance::PINNED,
+        "false",
+        Kind::Boolean,
+        None,
+        "Keeps the balancer from moving the topic's replicas and preferred leaders.",
+    ),
+    define(
         "highwater.durability",
         "sync",
         Kind::OneOf(DURABILITIES),

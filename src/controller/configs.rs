@@ -1,6 +1,7 @@
 //! Checks changes of dynamic configs: which names may be set on which resource, and to which values.
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
+use crate::config::balance::is_balancer_config;
 use crate::config::broker::{BrokerConfigs, CLUSTER_WIDE};
 use crate::config::dynamic::PER_BROKER;
 use crate::config::{broker, dynamic, group, topic};
@@ -56,7 +57,8 @@ fn check(image: &Image, given: &BrokerConfigs, change: ConfigChange) -> Result<C
             if !image.brokers.contains_key(id) {
                 return Err(MetadataError::UnknownBroker(*id).into());
             }
-            let change = normalise_each(change, |name, value| match CLUSTER_WIDE.contains(&name) {
+            let is_cluster_wide = |name: &str| CLUSTER_WIDE.contains(&name) || is_balancer_config(name);
+            let change = normalise_each(change, |name, value| match is_cluster_wide(name) {
                 true => Err(format!("'{name}' applies to the whole cluster; set it on the default of all brokers")),
                 false => broker_config(name, value),
             })?;

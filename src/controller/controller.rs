@@ -1,8 +1,11 @@
 //! Runs the controller: takes intents, lets the planning files decide, commits their commands and answers each item.
 
 use super::assignments::TopicDefaults;
+use super::balance::balancer::Balancer;
+use super::balance::by_hand::PlacedByHand;
+use super::balance::notes;
 use super::election;
-use super::error::{ControllerError, check_leads};
+use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
@@ -22,8 +25,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A commit takes a few milliseconds. After this time its outcome is reported as unknown.
-pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Attempts for an item in all. An attempt fails if another change of the partition was committed in between.
 const ATTEMPTS_MAX: usize = 5;
 /// Age at which the loads of the brokers are counted again over the whole image. Until then new replicas are added as
@@ -46,17 +47,33 @@ pub struct Controller {
     replicas: Arc<dyn ReplicaStates>,
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,
+    pub balancer: Balancer,
 }
 
 impl Controller {
     pub fn new(quorum: Quorum, config: Arc<NodeConfig>, replicas: Arc<dyn ReplicaStates>) -> Controller {
-        Controller { quorum, config, replicas, loads: Mutex::new(None), voter_changes: VoterChanges::default() }
+        let balancer = Balancer::new(quorum.clone(), config.clone(), replicas.clone());
+        Controller {
+            quorum,
+            config,
+            replicas,
+            loads: Mutex::new(None),
+            voter_changes: VoterChanges::default(),
+            balancer,
+        }
     }
 
     /// Commits the commands that the intent asks for. Returns once they are applied on this node, with the Raft index
     /// at which the answer holds.
     pub async fn handle(&self, intent: Intent) -> Result<(RaftIndex, IntentAnswer), ControllerError> {
         self.check_controller()?;
+        let placed = PlacedByHand::of(&intent);
+        let (index, answer) = self.carry_out(intent).await?;
+        self.balancer.hold(placed.accepted_topics(&answer)).await;
+        Ok((index, answer))
+    }
+
+    async fn carry_out(&self, intent: Intent) -> Result<(RaftIndex, IntentAnswer), ControllerError> {
         let image = self.quorum.image();
         match intent {
             Intent::CreateTopics { topics, validate_only } => {
@@ -141,6 +158,10 @@ impl Controller {
                 let (index, _) = self.propose(Command::ChangeGroups { changes: Vec::new() }).await?;
                 Ok((index, IntentAnswer::Barrier(index)))
             }
+            Intent::Balance(request) => {
+                let report = self.balancer.answer(request).await?;
+                Ok((self.quorum.image().index, IntentAnswer::Balance(Box::new(report))))
+            }
             Intent::DescribeQuorum => {
                 let report = QuorumReport::of(self.quorum.me(), &self.quorum.status(), clock::wall_ms());
                 Ok((image.index, IntentAnswer::Quorum(report)))
@@ -163,6 +184,9 @@ impl Controller {
     /// Commits a registration. The answer carries the new broker epoch.
     pub async fn register(&self, registration: BrokerRegistration) -> Result<(RaftIndex, Answer), ControllerError> {
         releases::check(&self.quorum.image(), &registration)?;
+        if let Some(command) = notes::mark_new_cluster(&self.quorum.image()) {
+            self.propose(command).await?;
+        }
         self.propose(Command::RegisterBroker(registration)).await
     }
 

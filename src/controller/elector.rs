@@ -173,7 +173,7 @@ impl Watched {
 
 #[cfg(test)]
 mod tests {
-    use super::super::replica_states::StatesFuture;
+    use super::super::replica_states::{FoldersFuture, StatesFuture};
     use super::*;
     use crate::config::broker::BrokerConfigs;
     use crate::config::node::{ListenerConfig, NodeConfig};
@@ -190,6 +190,10 @@ mod tests {
 
     impl super::super::replica_states::ReplicaStates for Nobody {
         fn ask(&self, _: BrokerId, _: Vec<TopicPartition>) -> StatesFuture<'_> {
+            Box::pin(async { Err("nobody is there".to_string()) })
+        }
+
+        fn folders(&self, _: BrokerId) -> FoldersFuture<'_> {
             Box::pin(async { Err("nobody is there".to_string()) })
         }
     }

@@ -7,6 +7,9 @@ use crate::metadata::quorum::error::{ProposeError, not_controller};
 use crate::metadata::raft::types::RaftNodeId;
 use std::time::Duration;
 
+/// A commit takes a few milliseconds. After this time its outcome is reported as unknown.
+pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The reason why the controller gave no answer to a whole intent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {

@@ -28,9 +28,12 @@
 //!                           └→ unclean: no replica with all records is alive, if allowed ┘
 //!                                └→ replica_states: asks brokers how long their logs are
 //! ```
+//!
+//! `balance` evens out the brokers in the background, with the same moves as an operator's.
 
 mod access;
 mod assignments;
+pub mod balance;
 pub mod configs;
 #[allow(clippy::module_inception, reason = "the room's main noun")]
 pub mod controller;

@@ -58,7 +58,21 @@ pub struct FollowerProgress {
 /// The states of the replicas that are open on that broker, or the reason why it did not answer.
 pub type StatesFuture<'a> = Pin<Box<dyn Future<Output = Result<Vec<ReplicaState>, String>> + Send + 'a>>;
 
+/// The space on the disk of one working log folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FolderSpace {
+    pub total_bytes: u64,
+    /// The free bytes without the folder's reserve.
+    pub usable_bytes: u64,
+    pub is_full: bool,
+}
+
+/// The working log folders of that broker, or the reason why it did not answer.
+pub type FoldersFuture<'a> = Pin<Box<dyn Future<Output = Result<Vec<FolderSpace>, String>> + Send + 'a>>;
+
 /// Asks brokers for the states of their replicas. Implemented by `cluster/`. Answers or fails within about two seconds.
 pub trait ReplicaStates: Send + Sync + 'static {
     fn ask(&self, broker: BrokerId, partitions: Vec<TopicPartition>) -> StatesFuture<'_>;
+
+    fn folders(&self, broker: BrokerId) -> FoldersFuture<'_>;
 }

@@ -4,6 +4,7 @@ use super::command::ConfigResource;
 use super::image::Image;
 use super::image::config_layers::{ConfigLayer, ConfigLayers, ConfigValue};
 use super::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
+use crate::config::balance::is_balancer_config;
 use crate::config::broker::{self, CLUSTER_WIDE};
 use crate::config::definition::{Definition, Kind};
 use crate::config::dynamic::is_dynamic;
@@ -95,7 +96,7 @@ fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replic
             values[0].1 = replicas.to_string();
         }
         // Configs of the whole cluster can be set only on the default of all brokers.
-        let read_only = !is_dynamic(name) || CLUSTER_WIDE.contains(&name);
+        let read_only = !is_dynamic(name) || CLUSTER_WIDE.contains(&name) || is_balancer_config(name);
         DescribedConfig::new(
             definition,
             with_min_isr(name, values, |value, _| min_isr(Some(value), replicas)),

@@ -5,6 +5,7 @@
 //! So a client that created a topic sees the topic on the node that it asked.
 
 use super::access::change::AccessChange;
+use super::balance::{BalanceReport, BalanceRequest};
 use super::command::*;
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
@@ -106,6 +107,8 @@ pub enum Intent {
     ChangeAccess(Vec<AccessChange>),
     /// Commits a Raft entry that changes nothing. Everything that was committed before has a lower index.
     Barrier,
+    /// Known since 0.3.0.
+    Balance(BalanceRequest),
 }
 
 /// A requested move of one partition.
@@ -154,6 +157,7 @@ pub enum IntentAnswer {
     Voters(Result<VoterOutcome, VoterError>),
     /// The index of the barrier's entry.
     Barrier(RaftIndex),
+    Balance(Box<BalanceReport>),
 }
 
 /// A topic that was created or got more partitions. After a mere validation the id of a new topic is zero.

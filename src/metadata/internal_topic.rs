@@ -79,6 +79,7 @@ fn refusal(answer: IntentAnswer) -> Option<IntentError> {
         | IntentAnswer::ProducerIds { .. }
         | IntentAnswer::Quorum(_)
         | IntentAnswer::Voters(_)
+        | IntentAnswer::Balance(_)
         | IntentAnswer::Barrier(_) => None,
         IntentAnswer::Topics(results) => results.into_iter().find_map(Result::err),
         IntentAnswer::Isr(results) => results.into_iter().find_map(Result::err),

@@ -14,6 +14,7 @@
 //! change configs, for the Kafka APIs and the admin API alike.
 
 pub mod access;
+pub mod balance;
 pub mod command;
 pub mod config_edit;
 pub mod config_view;

@@ -1,8 +1,10 @@
-//! Memory and CPU time of this process, as the kernel counts them.
+//! Memory and CPU time of this process, as the kernel counts them, and its stop.
 
 use super::disk;
+use rustix::process::{Signal, getpid, kill_process};
 use std::io;
 use std::path::Path;
+use std::sync::Once;
 use std::time::Duration;
 
 /// Linux reports CPU time to user space in hundredths of a second (USER_HZ). The rate of the kernel's own clock does
@@ -39,6 +41,13 @@ pub fn open_files_limit() -> Option<u64> {
 /// Counts the open files and sockets of this process.
 pub fn count_open_files() -> io::Result<u64> {
     Ok(std::fs::read_dir("/dev/fd")?.count() as u64)
+}
+
+/// Sends SIGTERM to this process. Further calls do nothing, because a second signal would cut the clean stop short.
+pub fn request_stop() {
+    static REQUESTED: Once = Once::new();
+    // A process may always signal itself.
+    REQUESTED.call_once(|| kill_process(getpid(), Signal::TERM).unwrap_or_default());
 }
 
 /// `VmRSS:     1234 kB`

@@ -104,6 +104,7 @@ fn listed(path: &str) -> Option<Method> {
         | "Traffic/ListElections" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
+        "Balance/Describe" => read(Viewer, None),
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),
         "Topics/Describe" => read(Viewer, fields!(DescribeTopicRequest: name)),
         "Doctor/FindProblems" | "Doctor/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
@@ -129,10 +130,14 @@ fn listed(path: &str) -> Option<Method> {
         "Transactions/Abort" => change(Operator, fields!(AbortTransactionRequest: topic, partition, start_offset)),
         "Brokers/SetDraining" => change(Operator, fields!(SetDrainingRequest: broker, draining)),
         "Brokers/MoveAway" => change(Operator, fields!(MoveAwayRequest: broker)),
+        "Balance/Apply" => change(Operator, Some(|_| Some(json!({})))),
+        "Balance/SetEnabled" => change(Operator, fields!(SetBalancerEnabledRequest: enabled)),
+        "Balance/SetPinned" => change(Operator, fields!(SetTopicPinnedRequest: topic, pinned)),
         "Reassignments/Alter" => change(Operator, Some(reassignments)),
 
         // These decide which nodes and clients are trusted, so an operator could raise its own rights with them.
         "Brokers/Unregister" => change(Admin, fields!(UnregisterBrokerRequest: broker, force)),
+        "Brokers/Stop" => change(Admin, fields!(StopBrokerRequest: broker)),
         "Quorum/Add" => change(Admin, fields!(AddVoterRequest: node)),
         "Quorum/Remove" => change(Admin, fields!(RemoveVoterRequest: node, force)),
         "Quorum/ReplaceLost" => change(Admin, fields!(ReplaceLostRequest: node, force)),

@@ -42,6 +42,11 @@ impl BrokerRegistration {
         self.release() >= Some((0, 2))
     }
 
+    /// Whether the broker has a balancer, and reports its disks to one.
+    pub fn knows_balance(&self) -> bool {
+        self.release() >= Some((0, 3))
+    }
+
     /// Whether the broker writes markers and hides open transactions.
     pub fn knows_transactions(&self) -> bool {
         self.release() >= Some((0, 2))

@@ -2,6 +2,7 @@
 //! in force on a broker.
 
 use super::persistent;
+use crate::ids::BrokerId;
 use crate::metadata::command::ConfigResource;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,9 @@ use serde::{Deserialize, Serialize};
 pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 pub const DURABILITY: &str = "highwater.durability";
 pub const DURABILITY_PAGE_CACHE: &str = "page-cache";
+
+/// The place of the controller's own notes. No broker has this id, so no client sees or changes them.
+pub const CONTROLLER_NOTES: ConfigResource = ConfigResource::Broker(BrokerId(-1));
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Configs {

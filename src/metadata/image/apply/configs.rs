@@ -5,7 +5,7 @@ use super::transition::Decision;
 use crate::ids::*;
 use crate::metadata::command::*;
 use crate::metadata::event::Event;
-use crate::metadata::image::configs::{DURABILITY, MIN_INSYNC_REPLICAS};
+use crate::metadata::image::configs::{CONTROLLER_NOTES, DURABILITY, MIN_INSYNC_REPLICAS};
 use crate::metadata::image::topics::Topic;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Change<'_> {
         // A request that replaces all configs also names those that keep their values.
         let names: Vec<String> =
             change.set.keys().filter(|name| before.get(*name) != after.get(*name)).cloned().collect();
-        if !names.is_empty() {
+        if !names.is_empty() && change.resource != CONTROLLER_NOTES {
             self.events.push(Event::ConfigChanged { resource: change.resource.clone(), names });
         }
         if change.set.contains_key(MIN_INSYNC_REPLICAS) {

@@ -1,0 +1,140 @@
+//! The `Balance` service. The controller answers every call, because the balancer runs there.
+
+use super::proto::balance_server::Balance;
+use super::proto::{
+    self, ApplyBalanceRequest, ApplyBalanceResponse, DescribeBalanceRequest, DescribeBalanceResponse,
+    SetBalancerEnabledRequest, SetBalancerEnabledResponse, SetTopicPinnedRequest, SetTopicPinnedResponse,
+};
+use super::{errors, intents};
+use crate::config::balance::PINNED;
+use crate::ids::BrokerId;
+use crate::metadata::balance::{
+    BalanceMove, BalanceReport, BalanceRequest, BrokerBalance, LISTED_MOVES_MAX, LoadReport,
+};
+use crate::metadata::command::{ConfigChange, ConfigResource, MetadataError};
+use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use crate::metadata::quorum::Quorum;
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+const DEFAULT_LIMIT: u32 = 100;
+
+#[derive(Clone)]
+pub struct BalanceService {
+    pub quorum: Quorum,
+    pub controller: Arc<dyn ControllerChannel>,
+}
+
+#[tonic::async_trait]
+impl Balance for BalanceService {
+    async fn describe(
+        &self,
+        request: Request<DescribeBalanceRequest>,
+    ) -> Result<Response<DescribeBalanceResponse>, Status> {
+        let DescribeBalanceRequest { plan, limit } = request.into_inner();
+        let limit = if limit == 0 { DEFAULT_LIMIT } else { limit.min(LISTED_MOVES_MAX) };
+        let BalanceReport { enabled, applying, activity, plan } =
+            self.submit(BalanceRequest::Describe { plan, limit }).await?;
+        let plan = plan.unwrap_or_default();
+        Ok(Response::new(DescribeBalanceResponse {
+            enabled,
+            applying,
+            state: activity.state,
+            moves_left: count(activity.moves_left),
+            bytes_left: bytes(activity.bytes_left),
+            recent: activity.recent.into_iter().map(move_message).collect(),
+            planned: plan.listed.into_iter().map(move_message).collect(),
+            planned_moves: count(plan.moves),
+            planned_bytes: bytes(plan.bytes),
+            brokers: plan.brokers.into_iter().map(broker_message).collect(),
+            remarks: plan.remarks,
+        }))
+    }
+
+    async fn apply(&self, _request: Request<ApplyBalanceRequest>) -> Result<Response<ApplyBalanceResponse>, Status> {
+        let plan = self.submit(BalanceRequest::Apply).await?.plan.unwrap_or_default();
+        Ok(Response::new(ApplyBalanceResponse { moves: count(plan.moves), bytes: bytes(plan.bytes) }))
+    }
+
+    async fn set_enabled(
+        &self,
+        request: Request<SetBalancerEnabledRequest>,
+    ) -> Result<Response<SetBalancerEnabledResponse>, Status> {
+        self.submit(BalanceRequest::SetEnabled(request.into_inner().enabled)).await?;
+        Ok(Response::new(SetBalancerEnabledResponse {}))
+    }
+
+    async fn set_pinned(
+        &self,
+        request: Request<SetTopicPinnedRequest>,
+    ) -> Result<Response<SetTopicPinnedResponse>, Status> {
+        let SetTopicPinnedRequest { topic, pinned } = request.into_inner();
+        self.check_controller_release()?;
+        let set = [(PINNED.to_string(), pinned.then(|| "true".to_string()))].into();
+        let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.clone()), set }];
+        let intent = Intent::SetConfigs { changes, validate_only: false };
+        let IntentAnswer::Results(results) = intents::submit(&*self.controller, intent).await? else {
+            return Err(errors::of_mismatch());
+        };
+        match results.into_iter().find_map(Result::err) {
+            None => Ok(Response::new(SetTopicPinnedResponse {})),
+            Some(IntentError::Metadata(MetadataError::UnknownTopic)) => Err(errors::no_topic(&topic)),
+            Some(error) => Err(errors::of_intent(&error)),
+        }
+    }
+}
+
+impl BalanceService {
+    async fn submit(&self, request: BalanceRequest) -> Result<BalanceReport, Status> {
+        self.check_controller_release()?;
+        match intents::submit(&*self.controller, Intent::Balance(request)).await? {
+            IntentAnswer::Balance(report) => Ok(*report),
+            _ => Err(errors::of_mismatch()),
+        }
+    }
+
+    /// An older controller could only say that it cannot decode the intent.
+    fn check_controller_release(&self) -> Result<(), Status> {
+        let (image, leader) = (self.quorum.image(), self.quorum.leadership().borrow().leader);
+        let other = leader.filter(|leader| *leader != self.quorum.me());
+        match other.and_then(|leader| image.brokers.get(&leader.node)).map(|broker| &broker.registration) {
+            Some(old) if !old.knows_balance() => Err(Status::failed_precondition(format!(
+                "the controller, node {}, runs release {}, which has no balancer; upgrade all nodes first",
+                old.broker, old.version
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn count(count: u64) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+fn bytes(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+fn move_message(planned: BalanceMove) -> proto::BalanceMove {
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+    proto::BalanceMove {
+        partition: planned.partition.partition,
+        from: ids(&planned.from),
+        to: ids(&planned.to),
+        bytes: bytes(planned.bytes()),
+        began_ms: planned.began_ms,
+        ended_ms: planned.ended_ms,
+        cancelled: planned.cancelled,
+        topic: planned.topic,
+        reason: planned.reason,
+    }
+}
+
+fn broker_message(BrokerBalance { broker, now, planned }: BrokerBalance) -> proto::BrokerBalance {
+    let load = |load: LoadReport| proto::BrokerLoad {
+        replicas: count(load.replicas),
+        leaders: count(load.leaders),
+        bytes: bytes(load.bytes),
+    };
+    proto::BrokerBalance { broker: broker.0, now: Some(load(now)), planned: Some(load(planned)) }
+}

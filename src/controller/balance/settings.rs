@@ -1,0 +1,53 @@
+//! The balancer's configs in force: the default of all brokers, else the controller's own file.
+
+use super::notes;
+use super::planner::layout::Tolerance;
+use crate::config::balance::{
+    DISK_FREE_PERCENT, ENABLE, HOLD_MS, MOVES_MAX, PINNED, TOLERANCE_BYTES, TOLERANCE_PERCENT,
+};
+use crate::config::node::NodeConfig;
+use crate::metadata::image::Image;
+use crate::metadata::image::config_layers::ConfigLayers;
+use crate::metadata::image::topics::Topic;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub enabled: bool,
+    pub tolerance: Tolerance,
+    /// Copies to one broker at a time.
+    pub moves_max: usize,
+    pub disk_free_percent: u64,
+    pub hold_ms: i64,
+}
+
+impl Settings {
+    pub fn of(image: &Image, config: &NodeConfig) -> Settings {
+        let layers = ConfigLayers::new(&image.configs, &config.kafka, config.node_id);
+        let number = |name| layers.int(name).unsigned_abs();
+        Settings {
+            enabled: layers.text(ENABLE).parse().unwrap_or_else(|_| notes::is_on_by_default(image)),
+            tolerance: Tolerance { percent: number(TOLERANCE_PERCENT), bytes: number(TOLERANCE_BYTES) },
+            moves_max: usize::try_from(number(MOVES_MAX)).unwrap_or(1),
+            disk_free_percent: number(DISK_FREE_PERCENT),
+            hold_ms: layers.int(HOLD_MS),
+        }
+    }
+}
+
+/// The origin of a plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Initiative {
+    #[default]
+    Balancer,
+    /// An operator has asked for it. Such a plan uses the present sizes, and also moves held topics.
+    Operator,
+}
+
+pub fn is_pinned(image: &Image, topic: &Topic) -> bool {
+    image.configs.topic_value(&topic.name, PINNED) == Some("true")
+}
+
+/// Tells whether a plan must leave the topic as it is.
+pub fn stays(image: &Image, topic: &Topic, initiative: Initiative, now_ms: i64) -> bool {
+    is_pinned(image, topic) || (initiative == Initiative::Balancer && notes::is_held(image, topic.id, now_ms))
+}
