@@ -1,24 +1,17 @@
 //! `highwater broker`: list, disks, drain, undrain, remove.
 
 mod drain;
+mod remove;
+mod stop;
 mod vote;
 
-use super::cluster_access::{BrokersClient, ClusterAccess, ReassignmentsClient, call_error};
+use self::remove::{Remove, summaries};
+use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
-use super::reassignments::{self, RemainingData};
-use crate::admin::proto::{
-    BrokerSummary, ListBrokersRequest, ListReassignmentsRequest, Liveness, MoveAwayRequest, Reassignment,
-    SetDrainingRequest, UnregisterBrokerRequest,
-};
-use anyhow::Context;
+use super::reassignments;
+use crate::admin::proto::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
 use clap::{Args, Subcommand};
 use serde_json::json;
-use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval};
-
-const LINE_EVERY: Duration = Duration::from_secs(1);
-/// After this many failures to reach a node, one after the other, the command stops watching.
-const FAILURES_MAX: u32 = 10;
 
 /// List, drain and remove brokers.
 #[derive(Debug, Args)]
@@ -29,6 +22,7 @@ Examples:
   highwater broker drain 3        move leadership away; the broker keeps its replicas in sync
   highwater broker undrain 3
   highwater broker remove 3       move its replicas to other brokers, then remove it
+  highwater broker remove 3 --stop    also stop its process
   highwater broker remove 3 --cancel")]
 pub struct Broker {
     #[command(subcommand)]
@@ -56,19 +50,11 @@ enum Command {
     /// Run the command again to complete the removal, or with --cancel to undo it.
     ///
     /// A live broker cannot be removed, because its process would register again. When it has no replicas left, the
-    /// command tells you to stop the process, and waits for that.
+    /// command tells you to stop the process, and waits for that. With --stop it stops the process itself.
     ///
     /// At the end the node leaves the metadata quorum. If it is a voter, another node gets its vote. If there is no
     /// such node, the command warns; run it again when you have started one.
-    Remove {
-        broker: i32,
-        /// Remove a dead broker at once, and copy its replicas to other brokers afterwards
-        #[arg(long)]
-        force: bool,
-        /// Cancel the moves that are not complete, and let the broker lead and get replicas again
-        #[arg(long, conflicts_with = "force")]
-        cancel: bool,
-    },
+    Remove(Remove),
 }
 
 pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -83,14 +69,9 @@ pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyh
             set_draining(&mut brokers, broker, true, format).await
         }
         Command::Undrain { broker } => set_draining(&mut brokers, broker, false, format).await,
-        Command::Remove { broker, cancel: true, .. } => cancel(access, &mut brokers, broker, format).await,
-        Command::Remove { broker, force, .. } => remove(access, brokers, broker, force, format).await,
+        Command::Remove(Remove { broker, cancel: true, .. }) => cancel(access, &mut brokers, broker, format).await,
+        Command::Remove(removal) => remove::run(removal, access, format).await,
     }
-}
-
-async fn summaries(brokers: &mut BrokersClient) -> anyhow::Result<Vec<BrokerSummary>> {
-    let answer = brokers.list(ListBrokersRequest {}).await.map_err(call_error)?;
-    Ok(answer.into_inner().brokers)
 }
 
 fn liveness(summary: &BrokerSummary) -> &'static str {
@@ -144,20 +125,6 @@ async fn set_draining(brokers: &mut BrokersClient, broker: i32, draining: bool, 
     }
 }
 
-/// Tells a person to stop a live broker's process once the broker is empty.
-fn ask_to_stop_process(broker: i32) -> String {
-    format!(
-        "broker {broker} has no replicas any more, but its process still runs: stop it now. This command waits for \
-         that and then removes the broker. (After Ctrl-C, `highwater broker remove {broker}` continues; \
-         `highwater broker remove {broker} --cancel` undoes the removal.)"
-    )
-}
-
-async fn reassignments(client: &mut ReassignmentsClient, broker: i32) -> anyhow::Result<Vec<Reassignment>> {
-    let request = ListReassignmentsRequest { topic: None, broker: Some(broker) };
-    Ok(client.list(request).await.map_err(call_error)?.into_inner().reassignments)
-}
-
 async fn cancel(
     access: &ClusterAccess,
     brokers: &mut BrokersClient,
@@ -166,101 +133,11 @@ async fn cancel(
 ) -> anyhow::Result<()> {
     let mut client = access.reassignments().await?;
     let leaving: Vec<Reassignment> =
-        reassignments(&mut client, broker).await?.into_iter().filter(|r| r.removing.contains(&broker)).collect();
+        remove::reassignments(access, broker).await?.into_iter().filter(|r| r.removing.contains(&broker)).collect();
     let changes = leaving.iter().map(|r| reassignments::change(&r.topic, r.partition, Vec::new())).collect();
     reassignments::alter(&mut client, changes).await?;
     if format == Format::Table {
         output::line(format!("cancelled {} moves of replicas away from broker {broker}", leaving.len()))?;
     }
     set_draining(brokers, broker, false, format).await
-}
-
-async fn remove(
-    access: &ClusterAccess,
-    mut brokers: BrokersClient,
-    broker: i32,
-    force: bool,
-    format: Format,
-) -> anyhow::Result<()> {
-    // Move replicas first, so that a broker that cannot be removed is not drained for nothing.
-    match brokers.move_away(MoveAwayRequest { broker }).await {
-        Ok(_) => empty_and_unregister(access, brokers, broker, force, format).await?,
-        Err(status) if status.code() == tonic::Code::NotFound && vote::is_left_over(access, broker).await? => {}
-        Err(status) => return Err(call_error(status)),
-    }
-    let vote::VoteOutcome { successor, warning } = vote::hand_over(access, broker).await.with_context(|| {
-        format!("broker {broker} is unregistered, but still a member of the quorum; run the command again")
-    })?;
-    if let Some(warning) = &warning {
-        output::note(&format!("warning: {warning}"));
-    }
-    if format == Format::Json {
-        return output::json_line(
-            &json!({"broker": broker, "removed": true, "vote_to": successor, "warning": warning}),
-        );
-    }
-    if let Some(successor) = successor {
-        output::line(format!("node {successor} votes instead of node {broker}"))?;
-    }
-    output::line(format!("broker {broker} is removed from the cluster"))
-}
-
-async fn empty_and_unregister(
-    access: &ClusterAccess,
-    mut brokers: BrokersClient,
-    broker: i32,
-    force: bool,
-    format: Format,
-) -> anyhow::Result<()> {
-    brokers.set_draining(SetDrainingRequest { broker, draining: true }).await.map_err(call_error)?;
-    let mut ticks = interval(LINE_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut told_to_stop, mut failures) = (false, 0);
-    loop {
-        ticks.tick().await;
-        let found = match summaries(&mut brokers).await {
-            Ok(found) => found,
-            // The node that was asked may be the one that is being removed, so try another.
-            Err(error) if failures >= FAILURES_MAX => return Err(error),
-            Err(_) => {
-                failures += 1;
-                brokers = access.brokers().await?;
-                continue;
-            }
-        };
-        failures = 0;
-        let Some(summary) = found.iter().find(|b| b.id == broker) else { break };
-        let dead = summary.liveness() == Liveness::Fenced;
-        if summary.replicas == 0 || (force && dead) {
-            if dead {
-                brokers.unregister(UnregisterBrokerRequest { broker, force }).await.map_err(call_error)?;
-                break;
-            }
-            if !std::mem::replace(&mut told_to_stop, true) {
-                output::note(&ask_to_stop_process(broker));
-            }
-            continue;
-        }
-        let Ok(moving) = reassignments(&mut access.reassignments().await?, broker).await else { continue };
-        let left = RemainingData::of(&moving);
-        match format {
-            Format::Table => output::line(format!(
-                "{}  broker {broker}: {} partitions left, {left}",
-                output::time_of_day(),
-                summary.replicas
-            ))?,
-            Format::Json => output::json_line(&json!({
-                "broker": broker, "partitions_left": summary.replicas, "bytes_left": left.bytes_left,
-                "bytes_total": left.bytes_total, "records_left": left.records_left,
-            }))?,
-        }
-        // Ask again in each round. Moves under way continue, and partitions that changed or were created meanwhile
-        // begin to move.
-        match brokers.move_away(MoveAwayRequest { broker }).await {
-            Err(status) if status.code() == tonic::Code::FailedPrecondition => return Err(call_error(status)),
-            // Other errors pass, such as a missing controller. The next round asks again.
-            _ => {}
-        }
-    }
-    Ok(())
 }

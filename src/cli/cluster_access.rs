@@ -254,6 +254,7 @@ mod tests {
     fn the_credentials_of_a_dev_cluster_are_only_for_its_addresses() {
         let dev = ClusterFile {
             nodes: 2,
+            added: 0,
             port: 19_092,
             set: Default::default(),
             racks: Vec::new(),

@@ -9,7 +9,7 @@ use super::options::GlobalOptions;
 use super::output;
 use super::top;
 use super::{
-    acl, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
+    acl, balance, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
 };
 use super::{completions, profile};
 use clap::error::ErrorKind;
@@ -69,6 +69,8 @@ pub enum Command {
     Topic(topic::Topic),
     /// List, drain and remove brokers
     Broker(broker::Broker),
+    /// Even out replicas, bytes and leaders over the brokers
+    Balance(balance::Balance),
     /// List, describe and delete consumer groups, and reset their offsets
     Group(group::Group),
     /// List and describe transactions; find and abort hanging ones
@@ -148,6 +150,7 @@ pub fn main() -> ExitCode {
             Command::Quorum(quorum) => quorum::run(quorum, &access, format).await,
             Command::Topic(topic) => topic::run(topic, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,
+            Command::Balance(balance) => balance::run(balance, &access, format).await,
             Command::Group(group) => group::run(group, &access, format).await,
             Command::Txn(txn) => txn::run(txn, &access, format).await,
             Command::Produce(produce) => produce::run(produce, &access, format).await,

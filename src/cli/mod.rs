@@ -18,6 +18,7 @@
 mod acl;
 mod addresses;
 mod amounts;
+mod balance;
 mod broker;
 mod client;
 mod client_settings;

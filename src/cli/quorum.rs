@@ -3,7 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use crate::admin::proto::{
-    AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveVoterRequest, ReplaceLostRequest,
+    AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveVoterRequest, ReplaceLostRequest, Voter,
     VotersResponse,
 };
 use clap::{Args, Subcommand, value_parser};
@@ -49,6 +49,9 @@ enum Command {
         /// Remove the voter even if no majority of the remaining voters answers; until one does, metadata cannot change
         #[arg(long)]
         force: bool,
+        /// Succeed if the node has no vote any more, so that a script can repeat the command
+        #[arg(long)]
+        if_exists: bool,
     },
     /// Pass the vote of a lost data folder to the node's new folder
     Replace {
@@ -72,8 +75,18 @@ pub async fn run(quorum: Quorum, access: &ClusterAccess, format: Format) -> anyh
         Command::Add { node, directory, timeout } => {
             client.add(AddVoterRequest { node, directory_id: directory, timeout_ms: timeout * 1_000 }).await
         }
-        Command::Remove { node, directory, force } => {
-            client.remove(RemoveVoterRequest { node, directory_id: directory, force }).await
+        Command::Remove { node, directory, force, if_exists } => {
+            match client.remove(RemoveVoterRequest { node, directory_id: directory, force }).await {
+                Err(status) if if_exists && status.code() == tonic::Code::NotFound => {
+                    let members =
+                        client.describe(DescribeQuorumRequest {}).await.map_err(call_error)?.into_inner().members;
+                    let voters = members.into_iter().filter(|member| member.voter);
+                    let voters =
+                        voters.map(|voter| Voter { node: voter.node, directory_id: voter.directory_id }).collect();
+                    return tell(&VotersResponse { voters, warning: None }, format);
+                }
+                changed => changed,
+            }
         }
         Command::Replace { node, force, timeout } => {
             client.replace_lost(ReplaceLostRequest { node, force, timeout_ms: timeout * 1_000 }).await

@@ -1,7 +1,7 @@
 //! The arguments of `highwater dev`.
 
 use super::folder::DEFAULT_FOLDER;
-use super::{control, up};
+use super::{add, control, up};
 use crate::cli::options::name_and_value;
 use crate::cli::output::Format;
 use crate::config::broker;
@@ -31,6 +31,7 @@ Examples:
   highwater dev kill 2                       kill node 2 with SIGKILL; its data stays
   highwater dev start 2
   highwater dev pause 3                      suspend node 3 with SIGSTOP; `resume` continues it
+  highwater dev add                          start a fourth broker, which fills by itself
   highwater dev stop"
 )]
 pub struct Dev {
@@ -103,6 +104,8 @@ enum Command {
     Resume(OneNode),
     /// Start a node that was killed or stopped, on its old data
     Start(OneNode),
+    /// Add a broker to the running cluster; the balancer fills it
+    Add(FolderArgs),
 }
 
 fn checked_pair(text: &str) -> Result<(String, String), String> {
@@ -120,6 +123,7 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         }
         Some(Command::Status(folder)) => control::status(&folder.dir, format).await,
         Some(Command::Stop(folder)) => control::stop(&folder.dir).await,
+        Some(Command::Add(folder)) => add::add(&folder.dir).await,
         Some(Command::Kill(one)) => control::kill(&one.folder.dir, one.node).await,
         Some(Command::Pause(one)) => control::pause(&one.folder.dir, one.node).await,
         Some(Command::Resume(one)) => control::resume(&one.folder.dir, one.node),

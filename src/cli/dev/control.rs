@@ -259,6 +259,7 @@ mod tests {
         folder
             .write_nodes(&ClusterFile {
                 nodes: 3,
+                added: 0,
                 port: 9092,
                 set: BTreeMap::new(),
                 racks: Vec::new(),

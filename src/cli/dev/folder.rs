@@ -37,12 +37,15 @@ impl Ports {
     }
 }
 
-/// The settings of the folder's cluster. Once it has data, only the configs may change.
+/// The settings of the folder's cluster. Once it has data, only the configs may change, and nodes may be added.
 ///
 /// Invariant: the ports of all nodes are valid; this is checked when the settings are made or read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterFile {
     pub nodes: u16,
+    /// The number of nodes that `dev add` has added. They are the last ones, and never controllers.
+    #[serde(default)]
+    pub added: u16,
     pub port: u16,
     /// Broker configs from `--set`, of this and earlier starts.
     pub set: BTreeMap<String, String>,
@@ -75,7 +78,7 @@ impl ClusterFile {
     }
 
     pub fn check(&self) -> anyhow::Result<()> {
-        anyhow::ensure!(self.nodes > 0, "a cluster has at least one node");
+        anyhow::ensure!(self.nodes > self.added, "a cluster has at least one node");
         anyhow::ensure!(
             Ports::of(self.port, self.nodes).is_some(),
             "{} nodes need more ports than there are from {} to 65535; choose a lower --port",
@@ -99,7 +102,7 @@ impl ClusterFile {
 
     /// Returns the number of voters: the first nodes, an odd number, so that each voter counts.
     pub fn controllers(&self) -> u16 {
-        let most = self.nodes.min(CONTROLLERS_MAX);
+        let most = (self.nodes - self.added).min(CONTROLLERS_MAX);
         if most.is_multiple_of(2) { most - 1 } else { most }
     }
 
@@ -131,6 +134,8 @@ impl ClusterFile {
         ];
         // A person who starts one consumer should not wait for more members of its group.
         let mut defaults = BTreeMap::from([("group.initial.rebalance.delay.ms".to_string(), "0".to_string())]);
+        // All nodes share one disk, so a move takes no space from it.
+        defaults.insert(crate::config::balance::DISK_FREE_PERCENT.to_string(), "0".to_string());
         if let Some(secure) = secure {
             text += &secure.network_sections;
             defaults.extend(secure.broker_configs);
@@ -199,17 +204,24 @@ impl Folder {
 
     /// Writes each node's folder and configuration again; the data stays.
     pub fn write_nodes(&self, file: &ClusterFile) -> anyhow::Result<()> {
-        for node in file.ids() {
-            let path = self.config(node);
-            disk::create_dir_all(&self.node(node)).with_context(|| path.display().to_string())?;
-            let secure = file.secure.then(|| secure::config(&self.root, node)).transpose()?;
-            let text = file.node_config(node, &self.data(node), secure)?;
-            let write = if file.secure { disk::private::replace_file } else { disk::write_atomic };
-            write(&path, text.as_bytes()).with_context(|| path.display().to_string())?;
-            clear(&self.start_wanted(node))?;
-        }
+        file.ids().try_for_each(|node| self.write_node(file, node))?;
         clear(&self.stop_wanted())?;
         file.write(&self.root)
+    }
+
+    pub fn write_node(&self, file: &ClusterFile, node: u16) -> anyhow::Result<()> {
+        let path = self.config(node);
+        disk::create_dir_all(&self.node(node)).with_context(|| path.display().to_string())?;
+        let secure = file.secure.then(|| secure::config(&self.root, node)).transpose()?;
+        let text = file.node_config(node, &self.data(node), secure)?;
+        let write = if file.secure { disk::private::replace_file } else { disk::write_atomic };
+        write(&path, text.as_bytes()).with_context(|| path.display().to_string())?;
+        clear(&self.start_wanted(node))
+    }
+
+    /// Returns the cluster's settings with the nodes that were added since `known` was read.
+    pub fn latest(&self, known: &ClusterFile) -> ClusterFile {
+        ClusterFile::read(&self.root).ok().flatten().unwrap_or_else(|| known.clone())
     }
 
     /// Removes the nodes of an earlier cluster: only the folders that this command wrote.
@@ -253,7 +265,7 @@ mod tests {
     use crate::config::node::NodeConfig;
 
     fn cluster(nodes: u16) -> ClusterFile {
-        ClusterFile { nodes, port: 9092, set: BTreeMap::new(), racks: Vec::new(), disks: None, secure: false }
+        ClusterFile { nodes, added: 0, port: 9092, set: BTreeMap::new(), racks: Vec::new(), disks: None, secure: false }
     }
 
     #[test]
@@ -267,6 +279,7 @@ mod tests {
         assert!(
             ClusterFile {
                 nodes: 50,
+                added: 0,
                 port: 65_100,
                 set: BTreeMap::new(),
                 racks: Vec::new(),

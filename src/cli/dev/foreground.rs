@@ -77,14 +77,15 @@ pub async fn supervise(folder: &Folder, file: &ClusterFile, children: &mut Child
                 output::time_of_day()
             ));
         }
-        for node in file.ids() {
+        for node in folder.latest(file).ids() {
             let note = folder.start_wanted(node);
             if !disk::exists(&note) {
                 continue;
             }
             if process::find(folder, node)?.is_none() {
+                let again = if disk::exists(&folder.log(node)) { " again" } else { "" };
                 children.add(node, process::spawn(folder, node, Some(std::process::id()))?);
-                output::note(&format!("{} node {node} starts again", output::time_of_day()));
+                output::note(&format!("{} node {node} starts{again}", output::time_of_day()));
             }
             // Remove the note after the start, because the command that wrote it waits for its removal.
             folder::clear(&note)?;

@@ -48,8 +48,15 @@ mod tests {
         let port = taken.local_addr().unwrap().port();
         // The taken port is node 2's admin port.
         let Some(base) = port.checked_sub(12).filter(|base| *base > 1_024) else { return };
-        let file =
-            ClusterFile { nodes: 2, port: base, set: BTreeMap::new(), racks: Vec::new(), disks: None, secure: false };
+        let file = ClusterFile {
+            nodes: 2,
+            added: 0,
+            port: base,
+            set: BTreeMap::new(),
+            racks: Vec::new(),
+            disks: None,
+            secure: false,
+        };
         if file.check().is_err() {
             return;
         }

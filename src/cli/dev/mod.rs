@@ -5,8 +5,10 @@
 //!                              └─ --demo ─→ demo: a producer and a consumer
 //! dev kill 2, … ────→ args ─→ control ─→ process, found by pid file and checked by its command line
 //!     start 2, stop ─→ a note in the folder, if a foreground `dev` runs the nodes: they stay its children
+//! dev add ──────────→ args ─→ add ─→ folder: one more node ─→ control: start it
 //! ```
 
+mod add;
 mod args;
 mod control;
 mod demo;

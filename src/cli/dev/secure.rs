@@ -30,6 +30,17 @@ pub fn init(root: &Path, nodes: u16, port: u16) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Issues the certificate of an added node, unless an interrupted attempt has done so.
+pub fn add_node(root: &Path, node: u16) -> anyhow::Result<()> {
+    let mut security = SecurityFolder::open(&folder(root))?;
+    let out = security.node_folder(node.into());
+    if security.plan.node(node.into()).is_err() {
+        security.issue_node(node.into(), vec!["127.0.0.1".into(), "localhost".into()], &out, CERTIFICATE_DAYS)?;
+        crate::platform::disk::remove_file(&out.join("highwater.toml"))?;
+    }
+    Ok(())
+}
+
 /// The parts of a node's configuration that make it secure.
 pub struct SecureConfig {
     pub network_sections: String,

@@ -122,7 +122,7 @@ pub async fn run(wanted: StartOptions) -> anyhow::Result<()> {
         supervised = supervise(&folder, &file, &mut children, &hint) => supervised,
     };
     output::note("\nstopping all nodes; Ctrl-C again kills them");
-    stop_nodes(&folder, &file, output::note, stop.next()).await?;
+    stop_nodes(&folder, &folder.latest(&file), output::note, stop.next()).await?;
     folder::clear(&folder.stop_wanted())?;
     drop(lock);
     ended
@@ -145,6 +145,7 @@ fn combine_settings(wanted: &StartOptions, held: Option<ClusterFile>) -> anyhow:
     }
     let mut file = held.unwrap_or_else(|| ClusterFile {
         nodes: wanted.nodes.unwrap_or(DEFAULT_NODES),
+        added: 0,
         port: wanted.port.unwrap_or(DEFAULT_PORT),
         set: BTreeMap::new(),
         racks: Vec::new(),
@@ -267,7 +268,7 @@ mod tests {
     #[test]
     fn a_cluster_with_data_keeps_its_nodes_ports_and_configs() {
         let set = BTreeMap::from([("log.retention.ms".to_string(), "1000".to_string())]);
-        let held = ClusterFile { nodes: 5, port: 19_092, set, racks: Vec::new(), disks: None, secure: false };
+        let held = ClusterFile { nodes: 5, added: 0, port: 19_092, set, racks: Vec::new(), disks: None, secure: false };
         let settled = combine_settings(&wanted(None, false), Some(held.clone())).unwrap();
         assert_eq!((settled.nodes, settled.port, settled.set.len()), (5, 19_092, 2));
         let refused = combine_settings(&wanted(Some(3), false), Some(held.clone())).unwrap_err().to_string();

@@ -1,0 +1,113 @@
+//! Prints the balancer's status and plans.
+
+use crate::admin::proto::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
+use crate::cli::output::{self, Format, Table, list};
+use crate::cli::times;
+use indicatif::BinaryBytes;
+use serde_json::{Value, json};
+
+fn size(bytes: i64) -> String {
+    BinaryBytes(bytes.unsigned_abs()).to_string()
+}
+
+/// Returns a text such as "12 moves with 3.50 GiB to copy".
+pub fn work(moves: u32, bytes: i64) -> String {
+    let noun = if moves == 1 { "move" } else { "moves" };
+    format!("{} {noun} with {} to copy", output::thousands(moves.into()), size(bytes))
+}
+
+pub fn status(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
+    let DescribeBalanceResponse { enabled, applying, state, moves_left, bytes_left, recent, .. } = described;
+    if format == Format::Json {
+        return output::json(&json!({
+            "enabled": enabled, "applying": applying, "state": state, "moves_left": moves_left,
+            "bytes_left": bytes_left, "recent": Value::from_iter(recent.iter().map(move_json)),
+        }));
+    }
+    let request = if *applying { "; `balance apply` is at work" } else { "" };
+    output::line(format!("balancer  {}{request}", if *enabled { "on" } else { "off" }))?;
+    output::line(format!("state     {state}"))?;
+    if *moves_left > 0 {
+        output::line(format!("left      {}", work(*moves_left, *bytes_left)))?;
+    }
+    if recent.is_empty() {
+        return Ok(());
+    }
+    output::line("")?;
+    let mut table = Table::new(&["began (UTC)", "is", "partition", "from", "to", "copy", "reason"]);
+    for made in recent {
+        let began = output::or_dash(made.began_ms.map(times::shown));
+        table.row([vec![began, outcome(made).to_string()], cells(made)].concat());
+    }
+    table.print()
+}
+
+pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
+    let DescribeBalanceResponse { enabled, planned, planned_moves, planned_bytes, brokers, remarks, .. } = described;
+    if format == Format::Json {
+        return output::json(&json!({
+            "enabled": enabled, "planned_moves": planned_moves, "planned_bytes": planned_bytes, "remarks": remarks,
+            "brokers": Value::from_iter(brokers.iter().map(broker_json)),
+            "planned": Value::from_iter(planned.iter().map(move_json)),
+        }));
+    }
+    let mut table = Table::new(&["broker", "replicas", "leaders", "size"]);
+    for broker in brokers {
+        let change = |show: fn(BrokerLoad) -> String| {
+            let [now, then] = [broker.now, broker.planned].map(|load| show(load.unwrap_or_default()));
+            if now == then { now } else { format!("{now} → {then}") }
+        };
+        table.row(vec![
+            broker.broker.to_string(),
+            change(|load| load.replicas.to_string()),
+            change(|load| load.leaders.to_string()),
+            change(|load| size(load.bytes)),
+        ]);
+    }
+    table.print()?;
+    output::line("")?;
+    if !planned.is_empty() {
+        let mut table = Table::new(&["partition", "from", "to", "copy", "reason"]);
+        planned.iter().for_each(|next| table.row(cells(next)));
+        table.print()?;
+        let more = (*planned_moves as usize).saturating_sub(planned.len());
+        if more > 0 {
+            output::line(format!("… and {more} more; --limit lists them"))?;
+        }
+        output::line("")?;
+    }
+    remarks.iter().try_for_each(|remark| output::line(format!("note: {remark}")))?;
+    output::line(match *planned_moves {
+        0 => "nothing to move: the brokers are as even as the tolerance asks, or as racks and sizes allow".to_string(),
+        moves => format!("{}; `highwater balance apply` begins them", work(moves, *planned_bytes)),
+    })
+}
+
+fn cells(shown: &BalanceMove) -> Vec<String> {
+    let name = format!("{}-{}", shown.topic, shown.partition);
+    vec![name, list(&shown.from), list(&shown.to), size(shown.bytes), shown.reason.clone()]
+}
+
+fn outcome(shown: &BalanceMove) -> &'static str {
+    match (shown.began_ms, shown.ended_ms) {
+        (None, _) => "planned",
+        (Some(_), None) => "running",
+        (Some(_), Some(_)) if shown.cancelled => "cancelled",
+        (Some(_), Some(_)) => "complete",
+    }
+}
+
+fn move_json(shown: &BalanceMove) -> Value {
+    json!({
+        "topic": shown.topic, "partition": shown.partition, "from": shown.from, "to": shown.to, "bytes": shown.bytes,
+        "reason": shown.reason, "state": outcome(shown), "began_ms": shown.began_ms, "ended_ms": shown.ended_ms,
+    })
+}
+
+fn broker_json(broker: &BrokerBalance) -> Value {
+    let [now, planned] = [broker.now, broker.planned].map(|load| {
+        let BrokerLoad { replicas, leaders, bytes } = load.unwrap_or_default();
+        json!({ "replicas": replicas, "leaders": leaders, "bytes": bytes })
+    });
+    json!({ "broker": broker.broker, "now": now, "planned": planned })
+}
