@@ -1,6 +1,7 @@
 //! The integration tests. They are one binary, so that `support` is compiled once and all tests can run side by side.
 #![allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam")]
 
+mod balance;
 #[cfg(feature = "chaos-bugs")]
 mod bugs;
 mod chart;

@@ -142,6 +142,9 @@ pub fn run(args: &Args, seed: u64, layout: &Layout, interrupted: Arc<AtomicBool>
     let mut cluster =
         TestedCluster::new(nodes, admin, cli, places.clone(), power, Random::new(chance.next()), progress.clone());
     form_cluster(&mut cluster)?;
+    if abilities.balance {
+        cluster.cli.turn_balancer_off()?;
+    }
     if cuts_power {
         power::ensure_recording(layout)?;
     }

@@ -121,6 +121,20 @@ fn the_commands_of_the_operations_page_work_as_they_stand() {
     }
 }
 
+#[test]
+fn the_commands_of_the_balance_page_work_as_they_stand() {
+    let reader = Reader::new(3, serde_json::json!({ "broker.session.timeout.ms": LONG_SESSION_MS }));
+    reader.run("highwater dev --detach; highwater topic create orders --partitions 8");
+    for block in blocks(include_str!("../../docs/balance.md")) {
+        let output = reader.run(&block.commands);
+        for said in block.commands.lines().filter_map(|line| Some(line.split_once(" # ")?.1)) {
+            assert!(output.contains(said), "'{}' does not say '{said}':\n{output}", block.mark);
+        }
+    }
+    let brokers = reader.ask(&["broker", "list"]);
+    assert_eq!(rows(&brokers, 4)[0][5], "6", "broker 4 has a quarter of 24 replicas:\n{brokers}");
+}
+
 /// Counts the seconds in which the demo consumed records.
 fn busy_seconds(demo: &str) -> usize {
     demo.lines().filter(|line| line.contains("/s  out ") && !line.contains("/s  out     0/s")).count()

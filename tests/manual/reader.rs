@@ -94,7 +94,8 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        for node in 1..=self.nodes {
+        // A page may have added a node.
+        for node in 1..=self.nodes + 1 {
             if std::thread::panicking() {
                 let log = fs::read_to_string(self.cluster().join(format!("node-{node}/log"))).unwrap_or_default();
                 print_end(&format!("node {node}"), &log);

@@ -87,7 +87,8 @@ impl Cluster {
         let cluster = Cluster::reserve(name, nodes);
         let (count, port) = (nodes.to_string(), cluster.port.to_string());
         let mut arguments = vec!["dev", "--nodes", &count, "--port", &port, "--detach"];
-        for set in sets {
+        // Most tests rely on replicas staying where they are. A later value replaces this one.
+        for set in [&["highwater.balance.enable=false"], sets].concat() {
             arguments.extend(["--set", set]);
         }
         let racks = racks.join(",");

@@ -95,6 +95,7 @@ impl PowerCutCluster {
             text.push_str(&format!("[{name}]\nbind = \"127.0.0.1:{port}\"\nadvertised = \"127.0.0.1:{port}\"\n"));
         }
         text + &format!("[kafka]\n\"broker.session.timeout.ms\" = {LONG_SESSION_MS}\n")
+            + "\"highwater.balance.enable\" = \"false\"\n"
     }
 
     pub fn start(&mut self, node: u16, under: Under) {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 /// The commands that this binary knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Abilities {
+    pub balance: bool,
     pub drain: bool,
     pub reassign: bool,
     pub quorum: bool,
@@ -29,6 +30,7 @@ impl Abilities {
             lists(&all, noun) && help(&[noun, "--help"]).is_ok_and(|text| verbs.iter().all(|verb| lists(&text, verb)))
         };
         Ok(Abilities {
+            balance: known("balance", &["off"]),
             drain: known("broker", &["drain", "undrain"]),
             reassign: known("topic", &["reassign"]),
             quorum: known("quorum", &["add", "remove"]),
@@ -60,6 +62,11 @@ impl Cli {
         line.extend(words);
         line.extend(["--admin", &admin]);
         run_words(&line)
+    }
+
+    /// The faults place replicas themselves, and the checks expect them there.
+    pub fn turn_balancer_off(&self) -> anyhow::Result<String> {
+        self.run(&["balance", "off"])
     }
 
     pub fn drain(&self, broker: NodeId) -> anyhow::Result<String> {
