@@ -2,15 +2,14 @@
 
 use crate::admin::proto::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
 use crate::cli::output::{self, Format, Table, list};
-use crate::cli::times;
-use indicatif::BinaryBytes;
+use crate::cli::{amounts, times};
 use serde_json::{Value, json};
 
 fn size(bytes: i64) -> String {
-    BinaryBytes(bytes.unsigned_abs()).to_string()
+    amounts::bytes(bytes as f64)
 }
 
-/// Returns a text such as "12 moves with 3.50 GiB to copy".
+/// Returns a text such as "12 moves with 3.5 GiB to copy".
 pub fn work(moves: u32, bytes: i64) -> String {
     let noun = if moves == 1 { "move" } else { "moves" };
     format!("{} {noun} with {} to copy", output::thousands(moves.into()), size(bytes))
