@@ -10,10 +10,9 @@ metadata:
     {{- include "highwater.labels" . | nindent 4 }}
     {{- include "highwater.entries" $monitor.labels | trim | nindent 4 }}
 spec:
-  # The Service that also lists the pods that are not ready.
+  # This Service also lists the pods that are not ready. Its name becomes the job, by which the rules tell clusters apart.
   selector:
     matchLabels: {{- include "highwater.nodeLabels" . | nindent 6 }}
-  jobLabel: app.kubernetes.io/name
   endpoints:
     - port: admin
       interval: {{ $monitor.interval }}
