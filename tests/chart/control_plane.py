@@ -18,6 +18,7 @@ API_ADDRESS = "10.96.0.1"
 NAMESPACE = "streams"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 ZONES = ["zone-a", "zone-b", "zone-c", "zone-a"]
+VOLUMES = 5
 CONTROLLERS = ("statefulset,job,disruption,endpointslice,garbagecollector,serviceaccount,root-ca-cert-publisher,"
                "persistentvolume-binder,pvc-protection")
 
@@ -54,7 +55,7 @@ class ControlPlane:
         self.directory = directory
         self.token = secrets.token_hex(16)
         self.ca = directory / "apiserver.crt"
-        assert sh("ip -o link").count("\n") < 12 and "UP" not in sh("ip -o link"), "the network namespace is not new"
+        assert "UP" not in sh("ip -o link"), "the network namespace is not new"
         # The addresses of Services, nodes and load balancers all belong to the loopback device.
         sh(f"ip link set lo up; ip address add {API_ADDRESS}/16 dev lo")
         sh("openssl genrsa -out accounts.key 2048", cwd=directory)
@@ -79,6 +80,8 @@ class ControlPlane:
         self.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
         for number, zone in enumerate(ZONES):
             self.add_node(number, zone)
+        for number in range(VOLUMES):
+            self.add_volume(number)
         wait_for("the controllers run", lambda: self.items(f"{CORE}/serviceaccounts"))
 
     def start(self, program, *arguments):
@@ -100,6 +103,8 @@ class ControlPlane:
             "status": {"capacity": room, "allocatable": room, "conditions": [{"type": "Ready", "status": "True"}],
                        "addresses": [{"type": "InternalIP", "address": f"10.96.200.{number + 1}"}]},
         })
+
+    def add_volume(self, number):
         self.call("POST", "/api/v1/persistentvolumes", {
             "metadata": {"name": f"disk-{number}"},
             "spec": {"capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"],

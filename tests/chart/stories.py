@@ -157,6 +157,13 @@ def life():
     assert_members(nodes=3, voters=3)
     assert second == [pod(number) for number in range(3)], "scaling restarts no other pod"
 
+    step("a voter loses its volume")
+    sh("kubectl delete pvc data-highwater-1 --wait=false; kubectl delete pod highwater-1")
+    wait_for("the new pod is ready", lambda: pod(1) is not second[1] and pod(1).is_ready)
+    members = ask("quorum describe")["members"]
+    (voter,) = [member["directory_id"] for member in members if member["node"] == 1 and member["voter"]]
+    assert voter in pod(1).log() and voter not in second[1].log(), "the new volume votes"
+
     node_port = API.call("GET", f"{CORE}/services/highwater-external")["spec"]["ports"][0]["nodePort"]
     outside = {"bootstrap.servers": f"10.96.200.1:{node_port}"}
     advertised = AdminClient(outside).list_topics(timeout=60).brokers.values()

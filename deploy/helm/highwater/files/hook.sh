@@ -4,8 +4,6 @@
 #   before: empties the brokers from REPLICAS on, and takes their votes. If it fails, Helm changes nothing.
 #   after:  gives the votes to the first VOTERS nodes, forgets the nodes that left, and sets users and ACLs.
 set -euo pipefail
-# Process 1 ignores signals without a handler.
-trap 'exit 143' TERM
 
 host_of() { echo "$POD_PREFIX-$1.$POD_DOMAIN"; }
 
@@ -47,29 +45,6 @@ move_votes() {
   done <<<"$members"
 }
 
-# Fails if the cluster does not answer.
-is_empty() {
-  highwater broker list | awk -v id="$1" '
-    NR == 1 { for (i = 1; i <= NF; i++) if ($i == "replicas") from_end = NF - i }
-    NR > 1 && $1 == id { left = $(NF - from_end) }
-    END { exit NR == 0 || left != 0 }'
-}
-
-# The removal goes on to wait for the broker's end. Only Helm may end the pod, so stop the command there.
-empty_broker() {
-  highwater broker remove "$1" &
-  local removal=$!
-  until is_empty "$1"; do
-    if ! kill -0 "$removal" 2>/dev/null; then
-      wait "$removal"
-      return
-    fi
-    sleep 1
-  done
-  kill "$removal" 2>/dev/null || true
-  echo "broker $1 is empty"
-}
-
 refuse() {
   echo "refused to lower replicas to $REPLICAS: $1. No pod was removed." >&2
   for id in $leaving; do highwater broker remove "$id" --cancel || true; done
@@ -85,12 +60,10 @@ before() {
   fi
   leaving=$(leaving_nodes)
   [ -n "$leaving" ] || exit 0
-  # Drain all of them first, so that no replica moves to a broker that leaves too.
+  # Drain all of them first, so that no replica moves twice. An interrupted removal may have unregistered one.
+  for id in $leaving; do highwater broker drain "$id" || true; done
   for id in $leaving; do
-    highwater broker drain "$id" || is_empty "$id" || refuse "broker $id cannot be drained"
-  done
-  for id in $leaving; do
-    is_empty "$id" || empty_broker "$id" || refuse "broker $id cannot be emptied"
+    highwater broker remove "$id" --empty-only --if-exists || refuse "broker $id cannot be emptied"
   done
   retry 60 move_votes || refuse "the votes cannot be moved"
 }
@@ -101,7 +74,7 @@ add_acls() { highwater acl add - <<<"$ACLS"; }
 after() {
   retry 1800 move_votes
   for id in $(leaving_nodes); do
-    retry 120 highwater broker remove "$id"
+    retry 120 highwater broker remove "$id" --if-exists
   done
   for file in /etc/highwater/users/*; do
     [ ! -f "$file" ] || retry 60 set_password "$file"
@@ -109,7 +82,10 @@ after() {
   [ -z "$ACLS" ] || retry 60 add_acls
 }
 
+# As process 1 the shell needs a handler for SIGTERM, and it runs one only while it waits for a background job.
+trap 'exit 143' TERM
 case $1 in
-  before) before ;;
-  after) after ;;
+  before) before & ;;
+  after) after & ;;
 esac
+wait "$!"
