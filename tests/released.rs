@@ -184,6 +184,9 @@ fn the_data_of_each_release_opens() {
             "{}: the state has lines that the release did not have: {added:#?}",
             version.display()
         );
+        if ["0.1.0", "0.2.0"].iter().any(|before_balancer| version.ends_with(before_balancer)) {
+            assert_eq!(nodes.json(&["balance", "status"])["enabled"], false, "an upgraded cluster keeps its placement");
+        }
         story::check_writes(&nodes);
         if nodes.format >= Format::Two {
             format_two::check_writes(&nodes);
