@@ -21,6 +21,7 @@ mod groups;
 mod hanging;
 mod hostile;
 mod kafka_tools;
+mod kafka_settings;
 mod manual;
 mod metrics;
 mod moves;

@@ -3,6 +3,7 @@
 //! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of `docs/operations.md` that no test can
 //! run has the mark `<!-- cannot run: REASON -->`.
 
+mod from_kafka;
 mod reader;
 
 use crate::support::{LONG_SESSION_MS, have};

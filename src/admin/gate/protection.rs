@@ -44,6 +44,11 @@ impl Protection {
         Ok(Protection { callers: Arc::new(callers), audit })
     }
 
+    /// Checks the port's credentials as [`load`](Self::load) does, but opens no audit log.
+    pub fn check(config: &NodeConfig, tls: Arc<NodeTls>) -> Result<(), ProtectionError> {
+        Callers::new(config, tls).map(drop).map_err(ProtectionError)
+    }
+
     /// Returns the node's audit log, which the Kafka listeners share with this port.
     pub fn audit_log(&self) -> Option<AuditLog> {
         self.audit.clone()

@@ -23,7 +23,7 @@ enum Command {
     /// List all problems of a configuration, and the ports that the node would open
     ///
     /// It reads what `highwater serve` would read: the file, environment variables, and the certificates that they name.
-    /// It changes nothing. The exit code is 2 if the node would not start.
+    /// It changes nothing. The exit code is 2 if it finds an error.
     Check(Sources),
     /// Translate Kafka's server.properties or KAFKA_… variables into a TOML file
     Convert {

@@ -1,6 +1,7 @@
 //! `highwater config check` and `highwater config convert`.
 
 use super::load::load;
+use crate::admin::gate::protection::Protection;
 use crate::cli::options::name_and_value;
 use crate::cli::output::{self, Format, Table};
 use crate::config::findings::{Findings, Severity};
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
 const EXIT_CONFIGURATION: u8 = 2;
 const SEVERITIES: [(Severity, &str); 3] =
@@ -89,8 +91,10 @@ fn lines(findings: &Findings) -> impl Iterator<Item = String> {
 
 /// Adds the problems that a node finds only when it starts.
 fn check_start(config: &NodeConfig, findings: &mut Findings) {
-    if let Err(error) = NodeTls::load(config) {
-        findings.error(error);
+    match NodeTls::load(config).map(|tls| Protection::check(config, Arc::new(tls))) {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => findings.error(error),
+        Err(error) => findings.error(error),
     }
     findings.keep(logins::check(config));
     let bound: Vec<_> =

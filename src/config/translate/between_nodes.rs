@@ -7,7 +7,7 @@ use super::stores;
 use crate::config::tls::SecurityProtocol;
 use std::collections::BTreeSet;
 
-pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings) {
+pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings, is_secured: bool) {
     let inter_broker = endpoints.inter_broker.as_ref();
     let (of_controllers, of_brokers) =
         (endpoints.controller_protocol, inter_broker.map(|one| one.protocol).unwrap_or_default());
@@ -45,9 +45,10 @@ pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &Listene
         t.findings.error(format!("the controller listener speaks {}, but {advice}", of_controllers.name()));
     } else if of_brokers.has_tls() {
         t.findings.error(format!("brokers speak {} and controllers PLAINTEXT, but {advice}", of_brokers.name()));
-    } else if of_brokers.has_sasl() {
+    } else if is_secured {
         // Kafka's controller port is open with these settings, too.
-        t.findings.warn(format!("the replica port is as open as the controller listener: {advice}"));
+        t.findings
+            .warn(format!("clients are secured, but the replica port is as open as the controller listener. {advice}"));
     }
 }
 

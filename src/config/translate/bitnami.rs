@@ -58,8 +58,15 @@ pub fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, fin
             .map(|dir| dir.join(name))
             .find(|path| disk::exists(path))
     };
-    if protocols.iter().any(|protocol| protocol.ends_with("SSL")) {
+    let controllers = settings.get("controller.listener.names").and_then(|names| items(names).next());
+    let of_controllers = protocol_of(settings, controllers.unwrap_or("CONTROLLER"));
+    if protocols.iter().chain([&of_controllers]).any(|protocol| protocol.ends_with("SSL")) {
         read_tls(&given, find, settings, findings);
+    } else if let Some(variable) = given.keys().find(|name| name.contains("_TLS_") || name.contains("_CERTIFICATE_")) {
+        findings.warn(format!("{variable} protects nothing, because no listener speaks SSL or SASL_SSL"));
+    }
+    if value("KAFKA_CONTROLLER_PASSWORD").is_some() {
+        findings.warn("KAFKA_CONTROLLER_PASSWORD is not used, because nodes do not log in to each other");
     }
     if protocols.iter().any(|protocol| protocol.starts_with("SASL")) {
         settings.set_default("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", ORIGIN);
@@ -89,16 +96,18 @@ fn with_files(environment: &BTreeMap<String, String>, findings: &mut Findings) -
 
 /// Returns the protocols of the listeners for clients, in capitals.
 pub fn protocols_in_use(settings: &Settings) -> Vec<String> {
-    let upper = |name| settings.get(name).unwrap_or_default().to_uppercase();
-    let (map, controllers) = (upper("listener.security.protocol.map"), upper("controller.listener.names"));
+    let controllers = settings.get("controller.listener.names").unwrap_or("CONTROLLER");
     let listeners = settings.get("listeners").or(settings.get("advertised.listeners")).unwrap_or("PLAINTEXT://");
-    let listeners = listeners.to_uppercase();
-    let names = items(&listeners).filter_map(|url| Some(url.split_once("://")?.0));
-    let protocol = |name: &str| {
-        let mapped = items(&map).filter_map(|pair| pair.split_once(':')).find(|(known, _)| known.trim() == name);
-        mapped.map_or(name, |(_, protocol)| protocol.trim()).to_string()
-    };
-    names.filter(|name| !items(&controllers).any(|controller| controller == *name)).map(protocol).collect()
+    let names = items(listeners).filter_map(|url| Some(url.split_once("://")?.0));
+    let names = names.filter(|name| !items(controllers).any(|controller| controller.eq_ignore_ascii_case(name)));
+    names.map(|name| protocol_of(settings, name)).collect()
+}
+
+fn protocol_of(settings: &Settings, listener: &str) -> String {
+    let map = items(settings.get("listener.security.protocol.map").unwrap_or_default());
+    let mapped =
+        map.filter_map(|pair| pair.split_once(':')).find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
+    mapped.map_or(listener, |(_, protocol)| protocol.trim()).to_uppercase()
 }
 
 fn read_tls(

@@ -4,15 +4,12 @@ use super::settings::{FLAG, Setting, Translation, is_safeguard};
 use crate::config::broker;
 use crate::config::definition::{Effect, items};
 
-/// Settings that need no action, because Highwater always behaves as they ask or they concern only Kafka's start.
-const NEEDLESS: [&str; 4] =
-    ["early.start.listeners", "sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol", "port"];
-
 pub fn write(t: &mut Translation<'_>) {
     adapt(t);
     for (name, Setting { value, origin }) in std::mem::take(&mut t.settings.by_name) {
         match broker::normalise(&name, &value) {
-            _ if NEEDLESS.contains(&name.as_str()) => {}
+            // The cluster port always opens first.
+            _ if name == "early.start.listeners" => {}
             _ if name.ends_with("callback.handler.class") && is_standard_class(&value) => {}
             Ok(value) => t.put(format!("kafka.{name}"), value),
             Err(error) if origin == FLAG || broker::find(&name).is_some() || is_misspelt_safeguard(&name) => {

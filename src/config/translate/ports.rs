@@ -13,18 +13,15 @@ const ADMIN_DISTANCE: u16 = 1_111;
 const REPLICA_DISTANCE: u16 = 2_222;
 const CLUSTER_DISTANCE: u16 = 3_333;
 
-/// Writes the three listeners. `is_secured` tells whether clients must log in or are limited by ACLs.
+/// Writes the three listeners. `is_secured` tells whether clients need TLS, a login or ACLs.
 pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
     let has_own = |prefix: &str| t.own.keys().any(|key| key.starts_with(prefix));
     let is_closed =
         is_secured && endpoints.is_alone() && !has_own("tls.between_nodes") && !has_own("cluster_listener.");
     let is_admin_closed = is_secured && !has_own("admin_listener.");
-    let loopback = Address::new("127.0.0.1", 0);
-    let (bind, known_as) = if is_closed {
-        (loopback.clone(), loopback.clone())
-    } else {
-        host_for_nodes(endpoints, t.settings.is_container)
-    };
+    let (bind, known_as) = host_for_nodes(endpoints, t.settings.is_container);
+    let loopback = if known_as.is_loopback() { known_as.clone() } else { Address::new("127.0.0.1", 0) };
+    let (bind, known_as) = if is_closed { (loopback.clone(), loopback.clone()) } else { (bind, known_as) };
     let mut chooser = PortChooser::new(endpoints, &known_as);
     let mut chosen = Vec::new();
     let mut add = |t: &mut Translation<'_>, name: &str, bind: &Address, port: u16| {
@@ -55,20 +52,23 @@ pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
         }
         None => add(t, "cluster", &bind, chooser.choose(9093, CLUSTER_DISTANCE)),
     }
-    t.findings.note(format!("ports that Kafka's settings do not name: {}", chosen.join(", ")));
+    t.findings.note(format!(
+        "ports that Kafka's settings do not name, and that its logins do not protect: {}",
+        chosen.join(", ")
+    ));
     if is_closed {
         // The default is this node alone, at its cluster port.
         t.keys.retain(|key, _| key != "controllers" && key != "bootstrap_controllers");
         let key = t.spelling("tls.between_nodes");
         t.findings.note(format!(
-            "clients must log in or have ACLs, so the ports for other nodes listen only on loopback; set {key} before \
+            "clients are secured, so the ports for other nodes listen only on loopback; set {key} before \
              you add nodes"
         ));
     }
     if is_admin_closed {
         let key = t.spelling("admin_listener.protocol");
         t.findings.warn(format!(
-            "logins and ACLs do not apply on the admin port, so it listens only on loopback, and other nodes and \
+            "the security of clients does not apply on the admin port, so it listens only on loopback, and other nodes and \
              Prometheus cannot reach it; to open it, set {key}=SSL and tokens, as docs/security/admin.md describes"
         ));
     }

@@ -1,7 +1,7 @@
 //! Reads the environment variables of the images apache/kafka, confluentinc/cp-kafka and bitnami/kafka.
 
 use super::bitnami;
-use super::settings::{Setting, Settings, read_text};
+use super::settings::{Setting, Settings, is_safeguard, read_text};
 use crate::config::broker;
 use crate::config::environment::is_service_link;
 use crate::config::findings::Findings;
@@ -49,10 +49,14 @@ pub fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, fin
     }
     for variable in ["JAVA_TOOL_OPTIONS", "EXTRA_ARGS", "KAFKA_OPTS"] {
         let options = environment.get(variable).into_iter().flat_map(|options| options.split_whitespace());
-        if let Some(path) =
-            options.filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix(JAAS_PROPERTY)).next_back()
-        {
-            settings.jaas_file = Some(Setting { value: path.trim_matches(['=', '"']).into(), origin: variable.into() });
+        for option in options.map(|option| option.trim_matches(['"', '\''])) {
+            let name = option.split('=').next().unwrap_or_default();
+            if let Some(path) = option.strip_prefix(JAAS_PROPERTY) {
+                settings.jaas_file =
+                    Some(Setting { value: path.trim_matches(['=', '"']).into(), origin: variable.into() });
+            } else if is_safeguard(name) && !name.contains("jmxremote") {
+                findings.warn(format!("{variable}: {name} is not used, because Highwater has no JVM"));
+            }
         }
     }
     for variable in ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"] {

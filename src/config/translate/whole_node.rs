@@ -7,7 +7,7 @@ use super::{between_nodes, broker_configs, logins, ports, stores};
 use crate::config::acl::AUTHORIZER;
 use crate::config::definition::items;
 use crate::config::findings::Findings;
-use crate::config::tls::FlatKeys;
+use crate::config::tls::{FlatKeys, SecurityProtocol};
 use crate::config::{broker, keys};
 
 /// Returns the node's keys. Those in `own` win. `default_dir` holds the data if no setting names a directory.
@@ -23,17 +23,24 @@ pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, f
     let names = endpoints.clients.iter().map(|one| one.name.as_str()).chain([endpoints.controller_name.as_str()]);
     let listeners = ListenerSettings::take(t, &names.collect::<Vec<_>>());
     write_listeners(t, &endpoints, &listeners);
-    between_nodes::write(t, &endpoints, &listeners);
-    let is_guarded = |one: &Endpoint| one.protocol.has_sasl() || stores::asks_for_certificates(t, one, &listeners);
-    let is_secured = t.settings.get(AUTHORIZER).is_some()
-        || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
-        || endpoints.controller_protocol.has_tls()
-        || endpoints.clients.iter().chain(&endpoints.controller).any(is_guarded);
+    let is_secured = is_secured(t, &endpoints, &listeners);
+    between_nodes::write(t, &endpoints, &listeners, is_secured);
     ports::write(t, &endpoints, is_secured);
     broker_configs::write(t);
     let mut keys = std::mem::take(&mut t.keys);
     keys.append(&mut t.own);
     keys
+}
+
+/// Tells whether an open port without TLS would give more than the node's listeners do.
+fn is_secured(t: &Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings) -> bool {
+    let is_guarded = |one: &Endpoint| one.protocol.has_sasl() || stores::asks_for_certificates(t, one, listeners);
+    let clients = &endpoints.clients;
+    t.settings.get(AUTHORIZER).is_some()
+        || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
+        || endpoints.controller_protocol != SecurityProtocol::Plaintext
+        || clients.iter().any(is_guarded)
+        || !clients.is_empty() && clients.iter().all(|one| one.protocol.has_tls())
 }
 
 /// Takes settings such as `highwater.admin_listener.bind`, which name one of the node's own keys.
