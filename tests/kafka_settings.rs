@@ -98,8 +98,7 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
         format!(
             "process.roles=broker\nnode.id={id}\nlog.dirs=logs-{id}a,logs-{id}b\nbroker.rack=r{id}
              listeners=INTERNAL://{},SASL_CLIENTS://{}\nlistener.name.internal.ssl.client.auth=required
-             listener.name.sasl_clients.sasl.enabled.mechanisms=PLAIN\nmin.insync.replicas=2
-             highwater.topics.orders.replication_factor=2\n",
+             listener.name.sasl_clients.sasl.enabled.mechanisms=PLAIN\nmin.insync.replicas=2\n",
             machine.address(id * 10),
             machine.address(id * 10 + 1)
         )
@@ -139,6 +138,9 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
     machine.wait_for_port(&mut nodes[1], 21);
     machine.wait_for_port(&mut nodes[2], 31);
 
+    let create =
+        format!("highwater --admin {} topic create orders --replication-factor 2", machine.address(20 + 1_111));
+    machine.run(&create).assert_ok("creating a topic at the admin port that the node chose");
     for place in [21, 31] {
         machine
             .produce(place, &login("SASL_SSL", "PLAIN", "ann", "pw"))

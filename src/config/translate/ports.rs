@@ -27,8 +27,10 @@ pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
     let mut add = |t: &mut Translation<'_>, name: &str, bind: &Address, port: u16| {
         let own_bind = t.own.get(&format!("{name}_listener.bind")).cloned();
         let port = own_bind.as_ref().and_then(|own| host_and_port(own).ok()).map_or(port, |(_, port)| port);
-        let bind = own_bind.unwrap_or_else(|| Address::new(&bind.host, port).bind_text(&known_as));
-        chosen.push(format!("{name} {bind}"));
+        let bind = Address::new(&bind.host, port).bind_text(&known_as);
+        if own_bind.is_none() {
+            chosen.push(format!("{name} {bind}"));
+        }
         t.put(format!("{name}_listener.bind"), bind);
         t.put(format!("{name}_listener.advertised"), Address::new(&known_as.host, port).text());
     };
@@ -52,10 +54,9 @@ pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
         }
         None => add(t, "cluster", &bind, chooser.choose(9093, CLUSTER_DISTANCE)),
     }
-    t.findings.note(format!(
-        "ports that Kafka's settings do not name, and that its logins do not protect: {}",
-        chosen.join(", ")
-    ));
+    if !chosen.is_empty() {
+        t.findings.note(format!("this node has ports that Kafka does not have: {}", chosen.join(", ")));
+    }
     if is_closed {
         // The default is this node alone, at its cluster port.
         t.keys.retain(|key, _| key != "controllers" && key != "bootstrap_controllers");
