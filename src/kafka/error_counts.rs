@@ -42,7 +42,8 @@ macro_rules! error_codes {
 
 error_codes! {
     AddOffsetsToTxnResponse: error_code;
-    AddPartitionsToTxnResponse: error_code, results_by_transaction.topic_results.results_by_partition.partition_error_code,
+    AddPartitionsToTxnResponse: error_code,
+        results_by_transaction.topic_results.results_by_partition.partition_error_code,
         results_by_topic_v3_and_below.results_by_partition.partition_error_code;
     AddRaftVoterResponse: error_code;
     AlterClientQuotasResponse: entries.error_code;

@@ -1,7 +1,7 @@
 //! Turns the counters of many topics or clients into a few series and a rest, none of which ever falls.
 //!
-//! Prometheus takes a falling counter for a restart, and shows a spike. So traffic never moves between series. It counts
-//! for its own series if that is listed at the scrape which finds it, and otherwise for the rest.
+//! Prometheus takes a falling counter for a restart, and shows a spike. So traffic never moves between series. It
+//! counts for its own series if that is listed at the scrape which finds it, and otherwise for the rest.
 
 use std::collections::BTreeMap;
 
@@ -131,7 +131,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_series_falls_and_all_add_up(steps in proptest::collection::vec([0u64..999, 0..99, 0..999, 0..9_999], 1..30)) {
+        fn no_series_falls_and_all_add_up(
+            steps in proptest::collection::vec([0u64..999, 0..99, 0..999, 0..9_999], 1..30),
+        ) {
             let (mut list, mut counts, mut shown, mut rest) = (TopList::new(2, [1.0]), [0; 4], [0; 4], 0);
             for (minute, step) in (0..).zip(steps) {
                 add(&mut counts, step);

@@ -37,14 +37,14 @@ fn parse(page: &str) -> Samples {
             current = (name.to_string(), String::new());
         } else if let Some(told) = line.strip_prefix("# TYPE ") {
             let (name, kind) = told.split_once(' ').expect("a type");
-            let suffixes: &[&str] = if current.1 == "histogram" { &["_bucket", "_sum", "_count"] } else { &[""] };
-            let is_current = name.strip_prefix(&current.0).is_some_and(|suffix| suffixes.contains(&suffix));
-            assert!(is_current && ["gauge", "counter", "histogram"].contains(&kind), "{line}");
+            assert!(name == current.0 && ["gauge", "counter", "histogram"].contains(&kind), "{line}");
             current.1 = kind.to_string();
         } else {
             let (sample, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("not a sample: {line:?}"));
             let name = sample.split('{').next().expect("a name");
-            assert!(name == current.0 && !current.1.is_empty(), "a sample without HELP and TYPE: {line}");
+            let suffixes: &[&str] = if current.1 == "histogram" { &["_bucket", "_sum", "_count"] } else { &[""] };
+            let is_current = name.strip_prefix(&current.0).is_some_and(|suffix| suffixes.contains(&suffix));
+            assert!(is_current && !current.1.is_empty(), "a sample without HELP and TYPE: {line}");
             assert_eq!(name.ends_with("_total"), current.1 == "counter", "{line}");
             let value: f64 = value.parse().unwrap_or_else(|_| panic!("no number: {line}"));
             assert!(value >= 0.0 && samples.insert(sample.to_string(), value).is_none(), "{line}");
