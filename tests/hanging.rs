@@ -140,6 +140,10 @@ fn hanging_transactions_are_found_shown_and_aborted_and_an_open_one_is_left_alon
         println!("{shown}");
         assert!(shown.contains(line), "txn {words} does not show '{line}'");
     }
+    wait_for("the doctor names the command that aborts", DEADLINE, || {
+        let findings = cluster.cli(1, &["doctor"]).stdout();
+        findings.contains("highwater txn abort --topic orders --partition 2 --start-offset 1").then_some(())
+    });
     wait_for_metric(&cluster, "highwater_transactions_hanging", 3.0);
     wait_for_metric(&cluster, r#"highwater_transactions_open{state="ongoing"}"#, 1.0);
     wait_for_metric(&cluster, r#"highwater_transactions_ended_total{outcome="committed"}"#, 1.0);

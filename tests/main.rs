@@ -13,6 +13,7 @@ mod containers;
 mod damage;
 mod dev;
 mod disk;
+mod doctor;
 mod failover;
 mod file_systems;
 mod floors;

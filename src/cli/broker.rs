@@ -1,4 +1,4 @@
-//! `highwater broker`: list, disks, drain, undrain, remove.
+//! `highwater broker`: list, disks, config, drain, undrain, remove.
 
 mod drain;
 mod remove;
@@ -7,6 +7,7 @@ mod vote;
 
 use self::remove::{Remove, summaries};
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
+use super::dynamic_configs;
 use super::output::{self, Format, Table, or_dash};
 use super::reassignments;
 use crate::admin::proto::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
@@ -19,6 +20,7 @@ use serde_json::json;
 Examples:
   highwater broker list
   highwater broker disks
+  highwater broker config list 3
   highwater broker drain 3        move leadership away; the broker keeps its replicas in sync
   highwater broker undrain 3
   highwater broker remove 3       move its replicas to other brokers, then remove it
@@ -35,6 +37,17 @@ enum Command {
     List,
     /// List the log folders of all brokers: online, full or offline, with their space and replicas
     Disks,
+    /// List, set and unset the configs of a broker, or the defaults of all brokers
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  highwater broker config list 2
+  highwater broker config set default log.retention.ms=86400000
+  highwater broker config set 2 max.connections=20000
+  highwater broker config unset 2 max.connections"
+    )]
+    Config(dynamic_configs::Command<dynamic_configs::BrokerName>),
     /// Move leadership away from a broker, and place no new replicas on it, until it is undrained
     Drain {
         broker: i32,
@@ -61,6 +74,7 @@ pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyh
     let mut brokers = access.brokers().await?;
     match broker.command {
         Command::List => list(&mut brokers, format).await,
+        Command::Config(command) => dynamic_configs::run(command, access, format).await,
         Command::Disks => super::disks::list(access, format).await,
         Command::Drain { broker, wait } => {
             if wait {

@@ -12,6 +12,7 @@ use super::{
     acl, balance, broker, cluster, config, consume, dev, group, log, produce, quorum, security, serve, topic, txn, user,
 };
 use super::{completions, profile};
+use super::{doctor, quota};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -28,6 +29,7 @@ Examples:
   highwater consume orders --from-beginning
   highwater top                              see throughput, lag, clients and elections, live
   highwater cluster watch                    print elections and other events as they happen
+  highwater doctor                           find problems, and the commands that mend them
   highwater serve --config highwater.toml    run one node of a cluster";
 
 /// The version text; a binary with deliberate bugs says so in it.
@@ -63,11 +65,13 @@ pub enum Command {
     Cluster(cluster::Cluster),
     /// Show nodes, throughput, topics, groups, clients and elections, live
     Top(top::Top),
+    /// Find the problems of the cluster, and say how to mend each
+    Doctor(doctor::Doctor),
     /// Describe the metadata quorum; add, remove and replace its voters
     Quorum(quorum::Quorum),
-    /// Create, list, describe, grow, reassign and delete topics; elect their leaders
+    /// Create, list, describe, configure, grow, reassign, purge and delete topics; elect their leaders
     Topic(topic::Topic),
-    /// List, drain and remove brokers
+    /// List, configure, drain and remove brokers
     Broker(broker::Broker),
     /// Even out replicas, bytes and leaders over the brokers
     Balance(balance::Balance),
@@ -81,6 +85,8 @@ pub enum Command {
     Acl(acl::Acls),
     /// Check a node's configuration, convert Kafka's, or write the files of a new cluster
     Config(config::args::Config),
+    /// Set, list and remove the quotas of clients
+    Quota(quota::Quotas),
     /// Make the certificates, tokens and settings of a secure cluster
     Security(security::args::Security),
     /// Write lines from standard input to a topic
@@ -147,6 +153,8 @@ pub fn main() -> ExitCode {
             Command::Acl(acl) => acl::run(acl, &access, format).await,
             Command::Cluster(cluster) => cluster::run(cluster, &access, format).await,
             Command::Top(top) => top::run(top, &access, format).await,
+            Command::Doctor(doctor) => doctor::run(doctor, &access, format).await,
+            Command::Quota(quota) => quota::run(quota, &access, format).await,
             Command::Quorum(quorum) => quorum::run(quorum, &access, format).await,
             Command::Topic(topic) => topic::run(topic, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,

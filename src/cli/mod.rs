@@ -7,6 +7,7 @@
 //!                  ├→ cluster, quorum, topic, broker, group, txn, user, acl ─→ cluster_access ─→ admin port (gRPC)
 //!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
 //!                  ├→ top ─→ admin port, again and again
+//!                  ├→ quota, dynamic_configs (of topics and brokers) ─→ admin port; doctor ─→ both ports
 //!                  ├→ produce, consume ─→ client ─→ Kafka port
 //!                  └→ log, security, profile ─→ files on this machine
 //! ```
@@ -30,6 +31,8 @@ mod config;
 mod consume;
 mod dev;
 mod disks;
+mod doctor;
+mod dynamic_configs;
 pub mod events;
 mod group;
 mod kafka_tools;
@@ -44,6 +47,7 @@ mod profile;
 mod profile_file;
 mod progress;
 mod quorum;
+mod quota;
 mod readiness;
 mod reassignments;
 mod record_bytes;

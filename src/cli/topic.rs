@@ -1,6 +1,7 @@
-//! `highwater topic`: create, list, describe, grow, reassign, elect, delete.
+//! `highwater topic`: create, list, describe, config, grow, reassign, elect, purge, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::dynamic_configs;
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash};
 use crate::admin::proto::{
@@ -13,9 +14,10 @@ use std::collections::BTreeMap;
 
 mod elect;
 mod list;
+mod purge;
 mod reassign;
 
-/// Create, list, describe, grow, reassign and delete topics, and elect their leaders.
+/// Create, list, describe, configure, grow, reassign, purge and delete topics, and elect their leaders.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -23,6 +25,7 @@ Examples:
   highwater topic create events --config retention.ms=86400000 --config highwater.durability=page-cache
   highwater topic list
   highwater topic describe orders -o json
+  highwater topic config set orders retention.ms=86400000
   highwater topic grow orders --partitions 12
   highwater topic reassign orders --partition 2 --replicas 1,2,4
   highwater topic elect orders
@@ -58,6 +61,16 @@ enum Command {
     },
     /// Show the configs of a topic, and the leader, replicas and offsets of each partition
     Describe { name: String },
+    /// List, set and unset the configs of a topic
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  highwater topic config list orders --all
+  highwater topic config set orders retention.ms=86400000 cleanup.policy=compact,delete
+  highwater topic config unset orders retention.ms"
+    )]
+    Config(dynamic_configs::Command<dynamic_configs::TopicName>),
     /// Add partitions; new records may go to other partitions than older ones with the same key
     Grow {
         name: String,
@@ -79,6 +92,12 @@ Examples:
   highwater topic elect orders                             the preferred replicas lead again, if in sync
   highwater topic elect orders --partition 2 --unclean     acknowledged records may be lost")]
     Elect(elect::Elect),
+    /// Delete the records of a topic, and keep the topic; they cannot be restored
+    #[command(after_help = "\
+Examples:
+  highwater topic purge orders
+  highwater topic purge orders --partition 2 --before-offset 1000")]
+    Purge(purge::Purge),
     /// Delete a topic and all its records; they cannot be restored
     Delete { name: String },
 }
@@ -88,6 +107,8 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         Command::Reassign(reassign) => return reassign::run(reassign, access, format).await,
         Command::Elect(elect) => return elect::run(elect, access, format).await,
         Command::List { internal } => return list::run(internal, access, format).await,
+        Command::Config(command) => return dynamic_configs::run(command, access, format).await,
+        Command::Purge(purge) => return purge::run(purge, access, format).await,
         command => Topic { command },
     };
     let mut topics = access.topics().await?;
@@ -126,7 +147,9 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
                 Format::Table => output::line(format!("topic {name} has {partitions} partitions now")),
             }
         }
-        Command::List { .. } | Command::Reassign(_) | Command::Elect(_) => unreachable!("handled above"),
+        Command::List { .. } | Command::Reassign(_) | Command::Elect(_) | Command::Config(_) | Command::Purge(_) => {
+            unreachable!("handled above")
+        }
         Command::Delete { name } => {
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
             match format {

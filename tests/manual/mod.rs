@@ -43,7 +43,7 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 type Check = fn(&Reader, &str);
 
 /// The blocks of `docs/operations.md` after the start of the cluster, in their order.
-const OPERATIONS: [(&str, Check); 11] = [
+const OPERATIONS: [(&str, Check); 12] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
     }),
@@ -69,6 +69,11 @@ const OPERATIONS: [(&str, Check); 11] = [
     ("remove a broker", |reader, output| {
         assert!(output.contains("broker 3 is removed from the cluster"));
         assert!(rows(&reader.ask(&["quorum", "describe"]), 3).is_empty(), "node 3 is no member any more");
+    }),
+    ("change configs", |_, output| {
+        let has_row = |row: [&str; 4]| output.lines().any(|line| line.split_whitespace().eq(row));
+        assert!(has_row(["retention.ms", "topic", "no", "86400000"]), "{output}");
+        assert!(has_row(["max.connections", "cluster", "no", "20000"]), "{output}");
     }),
     ("transactions", |_, output| assert!(output.contains("transactional id  state"), "{output}")),
     ("check the files", |_, output| {

@@ -11,7 +11,7 @@ use std::path::Path;
 use tonic::Code;
 
 /// Makes a token for each role, and sets the nodes to demand them.
-fn protect(nodes: &mut Nodes) {
+pub fn protect(nodes: &mut Nodes) {
     Shell::new(&nodes.dir).ok("for role in viewer operator admin; do
         highwater security token the-$role --role $role --file tokens > $role.token; done");
     let file = format!("{}/tokens", nodes.dir.display());
@@ -23,7 +23,7 @@ fn caller(nodes: &Nodes, name: &str, credentials: &str) -> Shell {
     Shell::new(&nodes.dir).with_settings(&nodes.write(&format!("{name}.toml"), &text))
 }
 
-fn with_token(nodes: &Nodes, role: &str) -> Shell {
+pub fn with_token(nodes: &Nodes, role: &str) -> Shell {
     let token = std::fs::read_to_string(nodes.dir.join(format!("{role}.token"))).unwrap();
     caller(nodes, role, &format!("token = '{}'", token.trim()))
 }

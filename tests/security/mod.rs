@@ -7,6 +7,7 @@ mod admin_setup;
 mod client_properties;
 mod clients;
 mod cves;
+mod doctor;
 mod fixture;
 mod quota_limits;
 mod quota_requests;

@@ -1,0 +1,162 @@
+//! `highwater doctor`: prints the problems that a node finds, and those that only a client can see.
+
+use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::options;
+use super::output::{self, Format};
+use crate::admin::doctor::finding::{self, counted};
+use crate::admin::proto::doctor_client::DoctorClient;
+use crate::admin::proto::{FindProblemsRequest, FindProblemsResponse, Finding, Severity};
+use crate::wire::grpc_error;
+use anyhow::ensure;
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use tonic::Code;
+
+mod bundle;
+mod reach;
+mod verdict;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Run it where your clients run: it dials each advertised Kafka address from here.
+The exit code is 1 if there is a finding of the severity of --fail-on or worse.
+
+Examples:
+  highwater doctor
+  highwater doctor -o json --fail-on critical
+  highwater doctor --bundle                  also write an archive for a bug report")]
+pub struct Doctor {
+    /// Also write the recent logs, the configs without secrets and the metrics of all nodes into a new .tar.gz
+    /// [default name: highwater-bundle-TIME.tar.gz]
+    #[arg(long, value_name = "FILE", value_parser = options::path)]
+    bundle: Option<Option<PathBuf>>,
+    /// The least severity that ends the command with exit code 1
+    #[arg(long, value_enum, value_name = "SEVERITY", default_value = "warning")]
+    fail_on: FailOn,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FailOn {
+    Note,
+    Warning,
+    Critical,
+    Never,
+}
+
+pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    let bundle = doctor.bundle.map(bundle::unused_path).transpose()?;
+    let (channel, mut report) = examine(access).await?;
+    report.findings.extend(reach::findings(access, &report).await);
+    finding::sort(&mut report.findings);
+    // A finding says it better.
+    access.staleness.take();
+    let mut json = to_json(&report);
+    if format == Format::Table {
+        print(&report)?;
+    }
+    let written = match &bundle {
+        Some(path) => bundle::write(path, access, channel, &json).await,
+        None => Ok(()),
+    };
+    access.staleness.take();
+    if format == Format::Json {
+        json["bundle"] = json!(bundle.filter(|_| written.is_ok()).map(|path| path.display().to_string()));
+        output::json(&json)?;
+    }
+    written?;
+    let least = match doctor.fail_on {
+        FailOn::Note => Severity::Note,
+        FailOn::Warning => Severity::Warning,
+        FailOn::Critical => Severity::Critical,
+        FailOn::Never => return Ok(()),
+    };
+    ensure!(report.findings.iter().all(|finding| finding.severity() < least), "the cluster needs attention");
+    Ok(())
+}
+
+/// Asks the first node that can examine the cluster. If none can, that is the finding.
+async fn examine(access: &ClusterAccess) -> anyhow::Result<(Option<AdminChannel>, FindProblemsResponse)> {
+    let mut failures = Vec::new();
+    // This prefers a node that is ready. The others are asked if that one is starting, or runs an older release.
+    let preferred = access.admin().await.ok();
+    let attempts = preferred.is_some().then_some(None).into_iter().chain(access.admin.iter().map(Some));
+    for address in attempts {
+        let connected = match address {
+            Some(address) => access.probe(address).await.map(|(channel, _)| channel),
+            None => preferred.clone().ok_or_else(String::new),
+        };
+        let reason = match connected {
+            Err(reason) => reason,
+            Ok(channel) => match client(channel.clone()).find_problems(FindProblemsRequest { thorough: true }).await {
+                Ok(report) => return Ok((Some(channel), report.into_inner())),
+                Err(status) => match status.code() {
+                    Code::Unauthenticated | Code::PermissionDenied => return Err(call_error(status)),
+                    Code::Unimplemented => "it runs a release before 0.3".into(),
+                    _ => grpc_error::reason(&status),
+                },
+            },
+        };
+        failures.extend(address.map(|address| format!("{address}: {reason}")));
+    }
+    let finding = Finding::new(
+        Severity::Critical,
+        format!("No node can examine the cluster ({}).", failures.join("; ")),
+    )
+    .because("The cluster is down or starting, or its admin ports cannot be used from here. Nothing else was checked.")
+    .mend(format!("Start the nodes, or give other addresses with --admin. {}", access.settings.advice()))
+    .of_check("nodes");
+    Ok((None, FindProblemsResponse { findings: vec![finding], checks: vec!["nodes".into()], ..Default::default() }))
+}
+
+fn client(channel: AdminChannel) -> DoctorClient<AdminChannel> {
+    DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+fn print(report: &FindProblemsResponse) -> anyhow::Result<()> {
+    for finding in &report.findings {
+        output::line(format!(
+            "{:<8}  {}: {}",
+            name(finding.severity()).to_uppercase(),
+            finding.check,
+            finding.problem
+        ))?;
+        for (label, text) in [("why", &finding.consequence), ("fix", &finding.remedy), ("run", &finding.command)] {
+            if !text.is_empty() {
+                output::line(format!("{label:>8}  {text}"))?;
+            }
+        }
+        output::line("")?;
+    }
+    let passed = report.checks.iter().filter(|check| report.findings.iter().all(|finding| finding.check != **check));
+    let passed: Vec<&str> = passed.map(String::as_str).collect();
+    if !passed.is_empty() {
+        output::line(format!("nothing found in: {}", passed.join(", ")))?;
+    }
+    let count = |severity| report.findings.iter().filter(|finding| finding.severity() == severity).count() as u64;
+    let [critical, warnings, notes] = [Severity::Critical, Severity::Warning, Severity::Note].map(count);
+    output::line(match critical + warnings + notes {
+        0 => "the cluster is healthy".into(),
+        _ => format!("{critical} critical, {}, {}", counted(warnings, "warning"), counted(notes, "note")),
+    })
+}
+
+fn to_json(report: &FindProblemsResponse) -> Value {
+    let findings = report.findings.iter().map(|finding| {
+        json!({
+            "severity": name(finding.severity()), "check": finding.check, "problem": finding.problem,
+            "consequence": finding.consequence, "remedy": finding.remedy,
+            "command": Some(&finding.command).filter(|command| !command.is_empty()),
+        })
+    });
+    let worst = report.findings.first().map(|finding| name(finding.severity()));
+    json!({ "worst": worst, "findings": Value::from_iter(findings), "checks": report.checks })
+}
+
+fn name(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Unspecified | Severity::Note => "note",
+        Severity::Warning => "warning",
+        Severity::Critical => "critical",
+    }
+}

@@ -1,0 +1,122 @@
+//! Dials the advertised Kafka addresses as a client would, and asks who answers there.
+
+use super::verdict::{self, Bootstrap, Reach};
+use crate::admin::proto::{AdvertisedListener, FindProblemsResponse, Finding};
+use crate::cli::client_settings::ClientSettings;
+use crate::cli::cluster_access::ClusterAccess;
+use crate::platform::address::host_and_port;
+use crate::platform::network;
+use crate::platform::tls::connector::Connector;
+use crate::security::sasl::client::{Login, LoginError, log_in};
+use crate::wire::client::{ClientError, Connection};
+use futures::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::StrBytes;
+use std::io;
+use std::time::Duration;
+
+const CLIENT_ID: &str = "highwater-doctor";
+/// The time for each step: the connection, the login, a request.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+const BROKER_RESOURCE: i8 = 4;
+
+pub async fn findings(access: &ClusterAccess, report: &FindProblemsResponse) -> Vec<Finding> {
+    if report.listeners.is_empty() {
+        return Vec::new();
+    }
+    let reaches = join_all(report.listeners.iter().map(|one| reach(&access.settings, one, &report.cluster_id)));
+    let (reaches, bootstrap) = tokio::join!(reaches, bootstrap(access, &report.cluster_id));
+    let reaches: Vec<_> = report.listeners.iter().zip(reaches).collect();
+    verdict::findings(&reaches, &bootstrap).into_iter().map(|finding| finding.of_check("addresses")).collect()
+}
+
+/// Asks the bootstrap addresses where they send a client.
+async fn bootstrap(access: &ClusterAccess, cluster_id: &str) -> Bootstrap {
+    let settings = &access.settings;
+    let ask = async |address: &String| {
+        let mut connection = open(&settings.kafka_connector, settings.login.as_ref(), address).await.ok()?;
+        metadata(&mut connection).await.ok()
+    };
+    let mut bootstrap = Bootstrap::default();
+    for (address, response) in access.bootstrap.iter().zip(join_all(access.bootstrap.iter().map(ask)).await) {
+        match response {
+            Some(response) if response.cluster_id.as_deref() == Some(cluster_id) => {
+                bootstrap
+                    .leads_to
+                    .extend(response.brokers.iter().map(|broker| host_and_port(&broker.host, broker.port)));
+            }
+            Some(_) => bootstrap.of_other_clusters.push(address.clone()),
+            None => {}
+        }
+    }
+    bootstrap
+}
+
+async fn reach(settings: &ClientSettings, listener: &AdvertisedListener, cluster_id: &str) -> Reach {
+    let own_protocol = match (settings.login.is_some(), settings.kafka_connector.is_tls()) {
+        (false, false) => "PLAINTEXT",
+        (false, true) => "SSL",
+        (true, false) => "SASL_PLAINTEXT",
+        (true, true) => "SASL_SSL",
+    };
+    let opened = match listener.protocol.as_str() {
+        "PLAINTEXT" => open(&Connector::default(), None, &listener.address).await,
+        protocol if protocol == own_protocol => {
+            open(&settings.kafka_connector, settings.login.as_ref(), &listener.address).await
+        }
+        // The credentials are for another kind of listener, and must not be shown to this one.
+        _ => {
+            return match network::dial(&listener.address, STEP_TIMEOUT).await {
+                Ok(_) => Reach::Open,
+                Err(error) => Reach::Failed(error.to_string()),
+            };
+        }
+    };
+    let identified = match opened {
+        Ok(mut connection) => identify(&mut connection, listener.broker, cluster_id).await,
+        Err(LoginError::Connection(error)) => Err(error),
+        Err(refusal) => return Reach::Refused(refusal.to_string()),
+    };
+    identified.unwrap_or_else(|error| match error {
+        ClientError::Connect { source, .. } if source.kind() == io::ErrorKind::InvalidData => {
+            Reach::Refused(source.to_string())
+        }
+        ClientError::Connect { source, .. } => Reach::Failed(source.to_string()),
+        other => Reach::Failed(other.to_string()),
+    })
+}
+
+async fn open(connector: &Connector, login: Option<&Login>, address: &str) -> Result<Connection, LoginError> {
+    let mut connection = Connection::open_with(connector, address, CLIENT_ID, STEP_TIMEOUT).await?;
+    if let Some(login) = login {
+        log_in(&mut connection, login, STEP_TIMEOUT).await?;
+    }
+    Ok(connection)
+}
+
+async fn metadata(connection: &mut Connection) -> Result<MetadataResponse, ClientError> {
+    connection.call(9, &MetadataRequest::default().with_topics(Some(Vec::new())), STEP_TIMEOUT).await
+}
+
+/// No response names the broker that sends it. But a broker describes only its own configs.
+async fn identify(connection: &mut Connection, broker: i32, cluster_id: &str) -> Result<Reach, ClientError> {
+    if metadata(connection).await?.cluster_id.as_deref() != Some(cluster_id) {
+        return Ok(Reach::Wrong("a broker of another cluster answers".into()));
+    }
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER_RESOURCE)
+        .with_resource_name(StrBytes::from_string(broker.to_string()))
+        .with_configuration_keys(Some(vec![StrBytes::from_static_str("node.id")]));
+    let response =
+        connection.call(4, &DescribeConfigsRequest::default().with_resources(vec![resource]), STEP_TIMEOUT).await?;
+    Ok(match response.results.first().map(|result| result.error_code) {
+        Some(0) => Reach::Right,
+        Some(code) if code == ResponseError::InvalidRequest.code() => {
+            Reach::Wrong("another broker of this cluster answers".into())
+        }
+        // The ACLs do not let this user ask.
+        _ => Reach::Open,
+    })
+}

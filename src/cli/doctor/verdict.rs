@@ -1,0 +1,109 @@
+//! Judges what the command met at the advertised addresses. Pure.
+
+use crate::admin::doctor::finding::listed;
+use crate::admin::proto::Severity::{Critical, Note, Warning};
+use crate::admin::proto::{AdvertisedListener, Finding};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The outcome of dialling one advertised address.
+#[derive(Clone, Debug)]
+pub enum Reach {
+    /// The broker that advertises the address answers there.
+    Right,
+    /// The port is open, but these credentials cannot find out who answers.
+    Open,
+    /// The certificates or the login were refused.
+    Refused(String),
+    Wrong(String),
+    Failed(String),
+}
+
+/// The responses of the bootstrap addresses.
+#[derive(Default)]
+pub struct Bootstrap {
+    /// The addresses that a client is sent to.
+    pub leads_to: BTreeSet<String>,
+    pub of_other_clusters: Vec<String>,
+}
+
+type Dialled<'a> = (&'a AdvertisedListener, Reach);
+
+pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> {
+    let mut by_name: BTreeMap<&str, Vec<&Dialled<'_>>> = BTreeMap::new();
+    dialled.iter().for_each(|one| by_name.entry(one.0.name.as_str()).or_default().push(one));
+    let works = |all: &Vec<&Dialled<'_>>| all.iter().all(|(_, reach)| matches!(reach, Reach::Right | Reach::Open));
+    let some_listener_works = by_name.values().any(works);
+    let mut found = Vec::new();
+    for (name, all) in &by_name {
+        // A listener may be meant for another network, unless clients here are sent to it or have no other.
+        let is_needed = !some_listener_works || all.iter().any(|(one, _)| bootstrap.leads_to.contains(&one.address));
+        let (mut unreached, mut refused) = (Vec::new(), Vec::new());
+        for (AdvertisedListener { broker, address, .. }, reach) in all {
+            match reach {
+                Reach::Right | Reach::Open => {}
+                Reach::Refused(why) => refused.push(format!("broker {broker} at {address} ({why})")),
+                Reach::Wrong(why) | Reach::Failed(why) => {
+                    unreached.push(format!("broker {broker} at {address} ({why})"))
+                }
+            }
+        }
+        if !unreached.is_empty() {
+            let problem = format!("From here, the listener '{name}' does not lead to {}.", listed(&unreached));
+            let advertise = format!(
+                "Set listeners.{name}.advertised to the address at which clients reach that broker, and restart it. Or \
+                 mend the name, the firewall or the port mapping on the way."
+            );
+            found.push(match is_needed {
+                true => Finding::new(Critical, problem)
+                    .because("Clients here are sent to this address, and cannot use the partitions that are led there.")
+                    .mend(advertise),
+                false => Finding::new(Note, problem)
+                    .because("Another listener works from here, so this one may be meant for another network.")
+                    .mend("Run `highwater doctor` where the clients of this listener run."),
+            });
+        }
+        if !refused.is_empty() {
+            found.push(
+                Finding::new(
+                    if is_needed { Warning } else { Note },
+                    format!("The listener '{name}' cannot be used with these client settings: {}.", listed(&refused)),
+                )
+                .because("Clients with the same CA and credentials fail too.")
+                .mend(
+                    "Check the file of --client-config, and that each broker's certificate names its advertised host.",
+                ),
+            );
+        }
+    }
+    if !bootstrap.of_other_clusters.is_empty() {
+        found.push(
+            Finding::new(
+                Warning,
+                format!("Another cluster answers at the bootstrap address {}.", listed(&bootstrap.of_other_clusters)),
+            )
+            .because("Clients that begin there read and write that cluster instead of this one.")
+            .mend("Correct --bootstrap, HIGHWATER_BOOTSTRAP or the client settings."),
+        );
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_that_fails_is_critical_only_if_clients_here_need_it() {
+        let listener =
+            |name: &str| AdvertisedListener { name: name.into(), address: format!("{name}:1"), ..Default::default() };
+        let (inside, outside) = (listener("inside"), listener("outside"));
+        let severities = |of_outside: Reach, leads_to: &str| {
+            let dialled = [(&inside, Reach::Failed("no such name".into())), (&outside, of_outside)];
+            let bootstrap = Bootstrap { leads_to: [leads_to.to_string()].into(), ..Bootstrap::default() };
+            findings(&dialled, &bootstrap).iter().map(Finding::severity).collect::<Vec<_>>()
+        };
+        assert_eq!(severities(Reach::Right, "outside:1"), [Note]);
+        assert_eq!(severities(Reach::Open, "inside:1"), [Critical]);
+        assert_eq!(severities(Reach::Wrong("another".into()), ""), [Critical, Critical]);
+    }
+}

@@ -1,0 +1,191 @@
+//! `highwater topic config` and `highwater broker config`: list, set, unset.
+
+use super::cluster_access::{AdminChannel, ClusterAccess, call_error};
+use super::options::name_and_value;
+use super::output::{self, Format, Table};
+use crate::admin::proto::configs_client::ConfigsClient;
+use crate::admin::proto::{AlterConfigsRequest, ConfigEntry, ListConfigsRequest};
+use crate::config::{broker, definition, topic};
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::fmt;
+
+#[derive(Debug, Subcommand)]
+pub enum Command<T: Args> {
+    /// List the configs that differ from the built-in defaults, with the source of each value
+    List {
+        #[command(flatten)]
+        target: T,
+        /// List only these configs, whatever their values
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+        /// Also list the configs that have their built-in defaults
+        #[arg(long)]
+        all: bool,
+    },
+    /// Set configs by Kafka's names; if one is refused, none is set
+    Set {
+        #[command(flatten)]
+        target: T,
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = name_and_value)]
+        configs: Vec<(String, String)>,
+        /// Check the change, and do not make it
+        #[arg(long)]
+        validate_only: bool,
+    },
+    /// Remove configs, so that their inherited values apply again
+    Unset {
+        #[command(flatten)]
+        target: T,
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct TopicName {
+    topic: String,
+}
+
+#[derive(Debug, Args)]
+pub struct BrokerName {
+    /// The id of a broker, or `default` for the defaults of all brokers
+    #[arg(value_parser = broker_or_default)]
+    broker: Target,
+}
+
+/// The owner of configs.
+#[derive(Clone, Debug)]
+pub enum Target {
+    Topic(String),
+    Broker(i32),
+    AllBrokers,
+}
+
+pub async fn run<T: Args + Into<Target>>(
+    command: Command<T>,
+    access: &ClusterAccess,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut client = ConfigsClient::new(access.admin().await?);
+    let (target, set, unset, validate_only) = match command {
+        Command::List { target, names, all } => return list(&mut client, &target.into(), &names, all, format).await,
+        Command::Set { target, configs, validate_only } => (target.into(), configs, Vec::new(), validate_only),
+        Command::Unset { target, names } => (target.into(), Vec::new(), names, false),
+    };
+    let target: Target = target;
+    // The cluster ignores an unknown name that is to be unset, for the sake of programs that copy topics.
+    target.check_names(&unset)?;
+    let names: Vec<String> = set.iter().map(|(name, _)| name).chain(&unset).cloned().collect();
+    let mut values = HashMap::new();
+    for (name, value) in set {
+        ensure!(values.insert(name.clone(), value).is_none(), "{name} is given more than once");
+    }
+    let ListConfigsRequest { topic, broker, .. } = target.request();
+    client.alter(AlterConfigsRequest { topic, broker, set: values, unset, validate_only }).await.map_err(call_error)?;
+    // The change is made, even if its broker is down and cannot tell the values in force.
+    let listed = if validate_only { None } else { client.list(target.request()).await.ok() };
+    let mut configs = listed.map(|listed| listed.into_inner().configs).unwrap_or_default();
+    configs.retain(|config| names.contains(&config.name));
+    if format == Format::Json {
+        return output::json(
+            &json!({ "changed": names, "validate_only": validate_only, "configs": to_json(&configs) }),
+        );
+    }
+    let verb = if validate_only { "could change" } else { "changed" };
+    output::line(format!("{verb} {} of {target}", names.join(", ")))?;
+    if configs.is_empty() { Ok(()) } else { table(&configs).print() }
+}
+
+async fn list(
+    client: &mut ConfigsClient<AdminChannel>,
+    target: &Target,
+    names: &[String],
+    all: bool,
+    format: Format,
+) -> anyhow::Result<()> {
+    target.check_names(names)?;
+    let mut configs = client.list(target.request()).await.map_err(call_error)?.into_inner().configs;
+    let count = configs.len();
+    configs.retain(
+        |config| if names.is_empty() { all || config.source != "default" } else { names.contains(&config.name) },
+    );
+    if format == Format::Json {
+        return output::json(&json!({ "configs": to_json(&configs) }));
+    }
+    table(&configs).print()?;
+    if names.is_empty() && configs.len() < count {
+        output::note(&format!("{} configs have their built-in defaults; --all lists them too", count - configs.len()));
+    } else if matches!(target, Target::AllBrokers) {
+        output::note("only defaults that are set in the cluster are listed; name a broker to see all its values");
+    }
+    Ok(())
+}
+
+fn table(configs: &[ConfigEntry]) -> Table {
+    // The value is last, because a list may be long.
+    let mut table = Table::new(&["config", "source", "read-only", "value"]);
+    for config in configs {
+        let value = config.value.as_deref().unwrap_or(if config.sensitive { "(hidden)" } else { "(none)" });
+        let read_only = if config.read_only { "yes" } else { "no" };
+        table.row([config.name.as_str(), config.source.as_str(), read_only, value].map(String::from).into());
+    }
+    table
+}
+
+fn to_json(configs: &[ConfigEntry]) -> Value {
+    let one = |config: &ConfigEntry| {
+        json!({
+            "name": config.name, "value": config.value, "source": config.source, "read_only": config.read_only,
+            "sensitive": config.sensitive, "doc": config.doc,
+        })
+    };
+    configs.iter().map(one).collect()
+}
+
+fn broker_or_default(text: &str) -> Result<Target, String> {
+    match text.eq_ignore_ascii_case("default") {
+        true => Ok(Target::AllBrokers),
+        false => text.parse().map(Target::Broker).map_err(|_| "give the id of a broker, or `default`".into()),
+    }
+}
+
+impl Target {
+    fn request(&self) -> ListConfigsRequest {
+        match self {
+            Target::Topic(name) => ListConfigsRequest { topic: Some(name.clone()), ..Default::default() },
+            Target::Broker(id) => ListConfigsRequest { broker: Some(*id), ..Default::default() },
+            Target::AllBrokers => ListConfigsRequest::default(),
+        }
+    }
+
+    /// Refuses a mistyped name, and suggests the right one.
+    fn check_names(&self, names: &[String]) -> anyhow::Result<()> {
+        let known = if matches!(self, Target::Topic(_)) { topic::definitions() } else { broker::definitions() };
+        Ok(names.iter().try_for_each(|name| definition::find(known, name).map(drop))?)
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Topic(name) => write!(f, "topic {name}"),
+            Target::Broker(id) => write!(f, "broker {id}"),
+            Target::AllBrokers => f.write_str("all brokers"),
+        }
+    }
+}
+
+impl From<TopicName> for Target {
+    fn from(name: TopicName) -> Target {
+        Target::Topic(name.topic)
+    }
+}
+
+impl From<BrokerName> for Target {
+    fn from(name: BrokerName) -> Target {
+        name.broker
+    }
+}

@@ -1,0 +1,44 @@
+//! `highwater topic purge`: deletes records, and keeps the topic.
+
+use crate::admin::proto::PurgeTopicRequest;
+use crate::cli::cluster_access::{ClusterAccess, call_error};
+use crate::cli::output::{self, Format, Table, or_dash};
+use anyhow::ensure;
+use clap::Args;
+use serde_json::{Value, json};
+
+#[derive(Debug, Args)]
+pub struct Purge {
+    name: String,
+    /// Purge only this partition; may be repeated [default: all]
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Vec<i32>,
+    /// Delete only the records below this offset
+    #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
+    before_offset: Option<i64>,
+}
+
+pub async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    let Purge { name, partition: partitions, before_offset } = purge;
+    let request = PurgeTopicRequest { name: name.clone(), partitions, before_offset, forwarded: false };
+    let results = access.topics().await?.purge(request).await.map_err(call_error)?.into_inner().results;
+    if format == Format::Json {
+        let partitions = results
+            .iter()
+            .map(|one| json!({ "partition": one.partition, "log_start": one.log_start, "refused": one.refused }));
+        output::json(&json!({ "name": name, "partitions": Value::from_iter(partitions) }))?;
+    } else {
+        let mut table = Table::new(&["partition", "log start", "result"]);
+        for one in &results {
+            table.row(vec![
+                one.partition.to_string(),
+                or_dash(one.log_start),
+                one.refused.as_deref().unwrap_or("purged").into(),
+            ]);
+        }
+        table.print()?;
+    }
+    let refused = results.iter().filter(|one| one.refused.is_some()).count();
+    ensure!(refused == 0, "{refused} of {} partitions are not purged", results.len());
+    Ok(())
+}
