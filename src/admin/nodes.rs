@@ -111,8 +111,13 @@ impl Nodes {
 
     fn address(&self, node: BrokerId) -> Option<KnownAddress> {
         if let Some(broker) = self.quorum.image().brokers.get(&node) {
-            let admin = &broker.registration.admin_endpoint;
-            return Some(KnownAddress::Admin(host_and_port(&admin.host, admin.port)));
+            let (admin, cluster) = (&broker.registration.admin_endpoint, &broker.registration.cluster_endpoint);
+            // The admin port of an older release would refuse the new methods, and audit each attempt. Its cluster port
+            // shows whether it runs.
+            return Some(match broker.registration.release() >= Some((0, 3)) {
+                true => KnownAddress::Admin(host_and_port(&admin.host, admin.port)),
+                false => KnownAddress::Cluster(host_and_port(&cluster.host, cluster.port)),
+            });
         }
         let member = self.quorum.status().members.into_iter().find(|member| member.node.node == node)?;
         Some(KnownAddress::Cluster(member.address))
