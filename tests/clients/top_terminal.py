@@ -23,7 +23,7 @@ class Top:
         self.master, self.slave = os.openpty()
         self.width = 120
         self.resize()
-        self.modes = termios.tcgetattr(self.slave)
+        self.first_modes = self.modes()
         self.process = subprocess.Popen(
             [binary, "top", "--admin", admin],
             stdin=self.slave,
@@ -32,6 +32,11 @@ class Top:
             env={**os.environ, "TERM": "xterm"},
             start_new_session=True,
         )
+
+    def modes(self):
+        """Leaves out the control flags, in which the kernel may spell the same line speed in two ways."""
+        input_flags, output_flags, _, *others = termios.tcgetattr(self.slave)
+        return input_flags, output_flags, others
 
     def resize(self):
         self.width = 241 - self.width
@@ -64,7 +69,7 @@ class Top:
         output += self.read()
         assert self.process.poll() == 0, output
         assert LEAVE_SCREEN in output and SHOW_CURSOR in output, output
-        assert termios.tcgetattr(self.slave) == self.modes
+        assert self.modes() == self.first_modes
 
 
 def main(binary, admin, pid):

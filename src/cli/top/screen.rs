@@ -45,7 +45,12 @@ pub fn draw(frame: &mut Frame<'_>, snapshot: &Snapshot, state: &mut State, probl
         }
         None => overview(&listings, usize::from(body.height)),
     };
+    let is_cut: Vec<bool> = lines.iter().map(|line| line.width() > usize::from(body.width)).collect();
     frame.render_widget(Paragraph::new(lines), body);
+    // A number that has lost its last digits must not look like a smaller one.
+    for (row, _) in body.rows().zip(is_cut).filter(|(_, is_cut)| *is_cut) {
+        frame.render_widget(Line::from("…").right_aligned(), row);
+    }
     frame.render_widget(footer(snapshot, state), foot);
 }
 
@@ -73,6 +78,7 @@ fn draw_charts(frame: &mut Frame<'_>, area: Rect, snapshot: &Snapshot) {
         let seconds = (width * per_column) as u64 * step_ms / 1_000;
         let span = if seconds < 120 { format!("{seconds} s") } else { format!("{} min", (seconds / 60).min(60)) };
         let scale = Line::from(format!("{span}, peak {}", unit(highest(&columns)))).right_aligned();
+        let title = if title.len() > width { title.split(", ").next().unwrap_or_default() } else { title.as_str() };
         let block = Block::bordered().border_style(Style::new().dim()).title(title.not_dim()).title_bottom(scale);
         let data = columns.iter().rev().map(|value| (value * 1_000.0) as u64);
         frame.render_widget(Sparkline::default().block(block).data(data).style(color), area);

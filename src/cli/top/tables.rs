@@ -135,7 +135,7 @@ fn nodes(snapshot: &Snapshot, query: &Query) -> Listing {
         ">req/s",
         ">p99",
         ">size",
-        ">disk",
+        ">free",
         ">conns",
         ">errors/s",
         ">replicas",
@@ -146,11 +146,10 @@ fn nodes(snapshot: &Snapshot, query: &Query) -> Listing {
 fn fullest_disk(folders: &[LogFolder]) -> String {
     let has = |state| folders.iter().any(|folder| folder.state() == state);
     let known = folders.iter().filter(|folder| folder.total_bytes > 0);
-    let used = known.map(|folder| 100.0 - folder.free_bytes as f64 * 100.0 / folder.total_bytes as f64);
-    match used.reduce(f64::max) {
+    match known.map(|folder| folder.free_bytes).min() {
         _ if has(LogFolderState::Offline) => "offline".into(),
         _ if has(LogFolderState::Full) => "full".into(),
-        used => or_dash(used.map(|percent| format!("{percent:.0}%"))),
+        free => or_dash(free.map(|free| bytes(free as f64))),
     }
 }
 
