@@ -71,7 +71,7 @@ fn assert_refused(finished: &Finished, reason: &str) {
 
 #[test]
 fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
-    if !have("keytool", &["-help"]) || !have("openssl", &["version"]) {
+    if !have("keytool", &["-help"]) || !have("openssl", &["version"]) || !have("kcat", &["-V"]) {
         return;
     }
     let machine = Machine::new();
@@ -98,7 +98,7 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
         format!(
             "process.roles=broker\nnode.id={id}\nlog.dirs=logs-{id}a,logs-{id}b\nbroker.rack=r{id}
              listeners=INTERNAL://{},SASL_CLIENTS://{}\nlistener.name.internal.ssl.client.auth=required
-             listener.name.sasl_clients.sasl.enabled.mechanisms=PLAIN\nmin.insync.replicas=2\n",
+             listener.name.sasl_clients.sasl.enabled.mechanisms=PLAIN\nmin.insync.replicas=2\nnum.partitions=3\n",
             machine.address(id * 10),
             machine.address(id * 10 + 1)
         )
@@ -138,9 +138,9 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
     machine.wait_for_port(&mut nodes[1], 21);
     machine.wait_for_port(&mut nodes[2], 31);
 
-    let create =
-        format!("highwater --admin {} topic create orders --replication-factor 2", machine.address(20 + 1_111));
-    machine.run(&create).assert_ok("creating a topic at the admin port that the node chose");
+    // The node chose this admin port.
+    let topic = format!("highwater --admin {} topic", machine.address(20 + 1_111));
+    machine.run(&format!("{topic} create orders --replication-factor 2")).assert_ok("creating a topic");
     for place in [21, 31] {
         machine
             .produce(place, &login("SASL_SSL", "PLAIN", "ann", "pw"))
@@ -150,6 +150,15 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
     assert_refused(&machine.produce(21, &login("SASL_SSL", "SCRAM-SHA-512", "ann", "pw")), "PLAIN");
     let with_certificate = "protocol = 'SSL'\nca = 'node.pem'\ncertificate = 'node.pem'\nkey = 'node.key'";
     machine.produce(30, with_certificate).assert_ok("a client with a certificate writes");
+    let kcat = format!(
+        "echo record | kcat -P -t automatic -b {} -X security.protocol=ssl -X ssl.ca.location=node.pem \
+           -X ssl.certificate.location=node.pem -X ssl.key.location=node.key -X message.timeout.ms=30000
+         {topic} describe automatic -o json",
+        machine.address(20)
+    );
+    let described = machine.run(&kcat).assert_ok("writing to a missing topic").stdout();
+    let described: serde_json::Value = serde_json::from_str(&described).expect("JSON");
+    assert_eq!(described["partitions"].as_array().map(Vec::len), Some(3), "the brokers' num.partitions counts");
     assert!(nodes.iter().all(|node| !node.log().contains("ports for other nodes are open")));
     assert_refused(&machine.run("highwater config check 1.properties --set ssl.key.password=x"), "ssl.key.password");
     assert_refused(

@@ -44,10 +44,12 @@ pub async fn start(
 }
 
 fn missing(config: &NodeConfig, image: &Image) -> Vec<TopicIntent> {
-    let mut missing = Vec::new();
+    let (mut missing, defaults) = (Vec::new(), config.own_topic_defaults());
     for (name, declared) in &config.topics {
         if image.topic_by_name(name).is_none() {
-            let (partitions, replication_factor) = (declared.partitions, declared.replication_factor);
+            let partitions = if declared.partitions == -1 { defaults.0 } else { declared.partitions };
+            let replication_factor =
+                if declared.replication_factor == -1 { defaults.1 } else { declared.replication_factor };
             let configs = declared.configs.clone();
             missing.push(TopicIntent {
                 name: name.clone(),

@@ -45,6 +45,15 @@ pub struct NodeConfig {
 const LOG_DIRS_MAX: usize = 64;
 
 impl NodeConfig {
+    /// Returns the partitions and replicas of topics that this broker creates by itself. −1 leaves the choice to the
+    /// controller. As in Kafka, the values of a node that is only a broker count, because controllers often have none.
+    pub fn own_topic_defaults(&self) -> (i32, i16) {
+        let own = |name: &str| self.kafka.given.get(name).filter(|_| !self.is_controller);
+        let partitions = own("num.partitions").and_then(|count| count.parse().ok());
+        let replicas = own("default.replication.factor").and_then(|count| count.parse::<i16>().ok());
+        (partitions.unwrap_or(-1), replicas.filter(|count| *count > 0).unwrap_or(-1))
+    }
+
     /// Returns the folders that hold the logs of partitions: at least one.
     pub fn log_folders(&self) -> &[PathBuf] {
         if self.log_dirs.is_empty() { std::slice::from_ref(&self.data_dir) } else { &self.log_dirs }

@@ -53,6 +53,10 @@ fn adapt(t: &mut Translation<'_>) {
         t.findings
             .warn(format!("{}: a controller that joins later votes only after `highwater quorum add`", setting.origin));
     }
+    if let Some(idle) = t.settings.by_name.get_mut("connections.max.idle.ms").filter(|one| one.value.starts_with('-')) {
+        t.findings.note(format!("{}: idle connections are closed after a year", idle.origin));
+        idle.value = (365 * 86_400_000_i64).to_string();
+    }
     // Highwater's own session timeout is shorter than Kafka's heartbeat interval.
     if t.settings.get("broker.heartbeat.interval.ms").is_some() {
         t.settings.set_default("broker.session.timeout.ms", "9000", "Kafka's default");

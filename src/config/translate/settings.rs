@@ -1,5 +1,6 @@
 //! Kafka's settings with their origins, and the state of their translation.
 
+use crate::config::broker;
 use crate::config::definition::ConfigError;
 use crate::config::findings::Findings;
 use crate::config::properties;
@@ -36,6 +37,9 @@ impl Settings {
         let mut settings = Settings::default();
         for one in properties::parse(text).map_err(|error| ConfigError(format!("{}: {error}", path.display())))? {
             settings.set(&one.key, &one.value, &format!("{}:{}", path.display(), one.line));
+        }
+        if !settings.by_name.keys().any(|name| broker::find(name).is_some()) {
+            return Err(ConfigError(format!("{} holds no broker config; name a server.properties", path.display())));
         }
         Ok(settings)
     }

@@ -57,8 +57,8 @@ fn take_own_keys(t: &mut Translation<'_>) {
 }
 
 fn refuse_zookeeper(t: &mut Translation<'_>) {
-    if let Some(setting) = t.settings.by_name.get("zookeeper.connect")
-        && t.settings.get("process.roles").is_none()
+    if t.settings.get("process.roles").is_none()
+        && let Some(setting) = t.settings.take("zookeeper.connect")
     {
         t.findings.error(format!(
             "{}: these settings are for Kafka with ZooKeeper, which Highwater does not use. Remove zookeeper.connect. \

@@ -156,10 +156,11 @@ async fn create(context: &RequestContext, names: Permitted<Vec<String>>) -> Fail
     if names.is_empty() {
         return postponed.collect();
     }
+    let (partitions, replication_factor) = context.services.config.own_topic_defaults();
     let topics = names.iter().map(|name| TopicIntent {
         name: name.clone(),
-        partitions: -1,
-        replication_factor: -1,
+        partitions,
+        replication_factor,
         assignments: None,
         configs: BTreeMap::new(),
     });
