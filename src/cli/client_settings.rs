@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     fn settings(text: &str) -> anyhow::Result<ClientSettings> {
-        ClientSettings::of(Path::new("highwater.toml"), &parse(text)?)
+        ClientSettings::of(Path::new("highwater.toml"), &parse(text)?, TlsMaterial::default())
     }
 
     #[test]

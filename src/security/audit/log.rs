@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_polled_call_has_one_line_a_minute_for_each_object() {
-        let log = AuditLog { queue: Arc::default(), wake: sync_channel(1).0 };
+        let log = AuditLog { queue: Arc::default(), wake: sync_channel(1).0, path: Path::new("audit.log").into() };
         for period in 0..12 {
             for topic in ["orders", "orders", "payments"] {
                 let from = ([127, 0, 0, 1], 1_000 + period).into();
