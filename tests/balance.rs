@@ -8,10 +8,10 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(120);
-const BUSY_PARTITIONS: i32 = 8;
+const BUSY_PARTITIONS: i32 = 12;
 const BIG_PARTITIONS: i32 = 24;
 /// Records of 100 kB in each partition of the big topic.
-const BIG_RECORDS: i32 = 8;
+const BIG_RECORDS: i32 = 3;
 
 /// Runs a command through whichever node answers, and returns its JSON output.
 fn json(cluster: &Cluster, arguments: &[&str]) -> Option<Value> {
@@ -54,17 +54,17 @@ fn a_fourth_broker_fills_under_load_although_the_controller_dies_and_one_command
         3,
         &[
             "highwater.balance.enable=auto",
-            "highwater.balance.moves.max=3",
+            "highwater.balance.moves.max=4",
             "highwater.balance.tolerance.bytes=0",
             "follower.replication.throttled.rate=3000000",
         ],
     );
     cluster.create_topic("busy", BUSY_PARTITIONS, 3, &[]);
     cluster.create_topic("big", BIG_PARTITIONS, 3, &[]);
-    cluster.create_topic("pinned", 4, 3, &["highwater.balance.pinned=true"]);
+    cluster.create_topic("pinned", 2, 3, &["highwater.balance.pinned=true"]);
     fill(&cluster, "big");
     let pinned = replicas(&cluster, "pinned");
-    let mut load = Load::start_slow(&cluster.bootstrap(), "busy", BUSY_PARTITIONS, Duration::from_millis(40));
+    let mut load = Load::start_slow(&cluster.bootstrap(), "busy", BUSY_PARTITIONS, Duration::from_millis(100));
     load.wait_acked_in(BUSY_PARTITIONS, DEADLINE);
 
     cluster.dev(&["add"]).assert_ok("dev add");
@@ -80,7 +80,7 @@ fn a_fourth_broker_fills_under_load_although_the_controller_dies_and_one_command
         "{first}"
     );
     let copies = recent.iter().filter(|made| made["state"] == "running" && made["bytes"] != 0).count();
-    assert!(copies <= 3 && first["enabled"] == true, "{first}");
+    assert!(copies <= 4 && first["enabled"] == true, "{first}");
 
     // The next controller stands still until the killed one is in sync again, and then ends the work.
     let status: Value = serde_json::from_str(&cluster.dev(&["status", "-o", "json"]).stdout()).expect("JSON");
@@ -105,7 +105,7 @@ fn a_fourth_broker_fills_under_load_although_the_controller_dies_and_one_command
 
     let removed = cluster.cli(4, &["broker", "remove", "2", "--stop"]);
     assert!(removed.assert_ok("remove").stdout().contains("node 4 votes instead of node 2"), "{}", removed.stdout());
-    assert_eq!(loads(&json(&cluster, &["balance", "plan"]).expect("a plan"), "replicas"), [36, 36, 36]);
+    assert_eq!(loads(&json(&cluster, &["balance", "plan"]).expect("a plan"), "replicas"), [38, 38, 38]);
     assert!(!cluster.cli(1, &["broker", "remove", "2"]).ok(), "a broker that does not exist is a mistake");
     cluster.cli(1, &["broker", "remove", "2", "--stop", "--if-exists"]).assert_ok("a repetition");
     cluster.cli(1, &["quorum", "remove", "2", "--if-exists"]).assert_ok("a repetition");

@@ -28,7 +28,7 @@ const PLAN_PAUSE_MIN: Duration = Duration::from_secs(3);
 const PLAN_PAUSE_FACTOR: u32 = 20;
 const CHECK_DISKS_EVERY: Duration = Duration::from_secs(2);
 /// Time in which a partition that was copied is not copied again to even out bytes.
-const REST_MS: i64 = 3_600_000;
+const REST_MS: i64 = 600_000;
 
 pub struct Driver<'a> {
     quorum: &'a Quorum,

@@ -11,8 +11,9 @@ const EXCHANGES_MAX: usize = 8;
 /// A step must narrow the difference by one byte for so many copied bytes. This rules out exchanging nearly equal
 /// replicas, and moving a replica so large that the two brokers only change roles.
 const COPIED_PER_GAINED_MAX: u64 = 4;
-/// A step must narrow the difference by this much, so that one huge partition does not drive all tiny ones away.
-const GAIN_BYTES_MIN: u64 = 1 << 20;
+/// A step must narrow the difference by this part of the tolerated bytes, so that one huge partition does not drive all
+/// tiny ones away.
+const TOLERATED_PER_GAINED_MAX: u64 = 64;
 
 fn step(draft: &mut Draft<'_>, from: usize, to: usize) -> bool {
     let Some((large, small)) = choose(draft, from, to) else { return false };
@@ -28,7 +29,7 @@ fn step(draft: &mut Draft<'_>, from: usize, to: usize) -> bool {
 fn choose(draft: &Draft<'_>, from: usize, to: usize) -> Option<(usize, Option<usize>)> {
     let is_free = |partition: usize| draft.layout.partitions[partition].mobility == Mobility::Free;
     let gap = draft.loads[from].bytes - draft.loads[to].bytes;
-    let ideal = ideal_shift(draft, from, to);
+    let (ideal, gain_min) = (ideal_shift(draft, from, to), draft.tolerance.bytes / TOLERATED_PER_GAINED_MAX);
     let gives_one_away = draft.loads[from].replicas > draft.loads[to].replicas;
     let smallest = draft.at_least(to, 0).filter(|small| is_free(*small) && draft.may_move(*small, to, from));
     let mut returned = gives_one_away.then_some(None).into_iter().chain(smallest.take(EXCHANGES_MAX).map(Some));
@@ -37,7 +38,7 @@ fn choose(draft: &Draft<'_>, from: usize, to: usize) -> Option<(usize, Option<us
         let pays = |large: &usize| {
             let shift = draft.bytes(*large).saturating_sub(back);
             let gain = gap.saturating_sub(gap.abs_diff(2 * shift));
-            gain >= GAIN_BYTES_MIN && gain * COPIED_PER_GAINED_MAX >= draft.bytes(*large) + back
+            gain > gain_min && gain * COPIED_PER_GAINED_MAX >= draft.bytes(*large) + back
         };
         let fits = |large: &usize| is_free(*large) && pays(large) && draft.may_move(*large, from, to);
         let larger = draft.at_least(from, back + ideal).take_while(|large| draft.bytes(*large) < back + gap).find(fits);

@@ -1,6 +1,6 @@
 //! The placement while it is being planned, with the indexes that the goals search.
 
-use super::layout::{BrokerLoad, Difference, Layout, Mobility, Move, Reason};
+use super::layout::{BrokerLoad, Difference, Layout, Mobility, Move, Reason, Tolerance};
 use std::collections::{BTreeSet, HashMap};
 
 /// A replica in a broker's index: its bytes, a scattered number, and its partition. The scattered number mixes the
@@ -9,6 +9,7 @@ type Entry = (u64, u32, usize);
 
 pub struct Draft<'a> {
     pub layout: &'a Layout,
+    pub tolerance: Tolerance,
     /// The replicas of each partition after the steps so far.
     pub replicas: Vec<Vec<usize>>,
     pub loads: Vec<BrokerLoad>,
@@ -28,7 +29,7 @@ pub struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(layout: &'a Layout) -> Draft<'a> {
+    pub fn new(layout: &'a Layout, tolerance: Tolerance) -> Draft<'a> {
         let mut movable = vec![Vec::new(); layout.brokers.len()];
         let mut by_topic = vec![HashMap::new(); layout.brokers.len()];
         for (number, partition) in layout.partitions.iter().enumerate() {
@@ -41,6 +42,7 @@ impl<'a> Draft<'a> {
         }
         Draft {
             layout,
+            tolerance,
             replicas: layout.partitions.iter().map(|partition| partition.replicas.clone()).collect(),
             loads: layout.loads(),
             brokers: (0..layout.brokers.len()).filter(|broker| layout.brokers[*broker].takes_part).collect(),

@@ -14,8 +14,8 @@ pub struct Goal {
 }
 
 /// Evens out the load to half the tolerance, if a step beyond the whole tolerance is possible. Returns whether it was.
-pub fn even_out(draft: &mut Draft<'_>, goal: &Goal, tolerance: Tolerance) -> bool {
-    let mut search = Search::default();
+pub fn even_out(draft: &mut Draft<'_>, goal: &Goal) -> bool {
+    let (mut search, tolerance) = (Search::default(), draft.tolerance);
     if !search.step(draft, goal, tolerance) {
         return false;
     }
