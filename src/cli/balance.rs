@@ -86,6 +86,10 @@ async fn client(access: &ClusterAccess) -> anyhow::Result<BalanceClient<AdminCha
 fn balance_error(status: Status) -> anyhow::Error {
     match status.code() {
         Code::Unimplemented => anyhow::anyhow!("the node runs a release without a balancer; upgrade all nodes first"),
+        // An older controller cannot decode the request. One without a broker has registered no release to tell by.
+        Code::FailedPrecondition if status.message().starts_with("malformed data") => {
+            anyhow::anyhow!("the controller runs a release without a balancer; upgrade all nodes first")
+        }
         _ => call_error(status),
     }
 }

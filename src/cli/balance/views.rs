@@ -77,6 +77,7 @@ pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Resu
     }
     remarks.iter().try_for_each(|remark| output::line(format!("note: {remark}")))?;
     output::line(match *planned_moves {
+        0 if !remarks.is_empty() => "nothing more can move".to_string(),
         0 => "nothing to move: the brokers are as even as the tolerance asks, or as racks and sizes allow".to_string(),
         moves => format!("{}; `highwater balance apply` begins them", work(moves, *planned_bytes)),
     })

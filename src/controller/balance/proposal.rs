@@ -146,7 +146,7 @@ fn remarks(image: &Image, survey: &Survey, settings: &Settings, initiative: Init
         let state = match room {
             _ if !broker.is_active() => "is down",
             _ if broker.draining => "is drained",
-            Some(0) => "has too little free disk space for more replicas",
+            Some(0) => "has too little free disk space (see highwater.balance.disk.free.percent)",
             _ => continue,
         };
         remarks.push(format!("broker {id} {state}"));
