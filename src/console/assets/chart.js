@@ -121,7 +121,8 @@ function readout(chart, scale, pointer, width, top) {
 function roundUp(value, kind) {
   if (kind === "spark") return value || 1;
   if (kind === "bytes") return 2 ** Math.ceil(Math.log2(Math.max(value, 1024)));
-  const power = 10 ** Math.floor(Math.log10(Math.max(value, 2)));
+  const unit = kind === "ms" ? ([3.6e6, 6e4].find((size) => value >= size) ?? 1) : 1;
+  const power = unit * 10 ** Math.floor(Math.log10(Math.max(value / unit, 2)));
   return ([2, 4, 6, 10].find((factor) => factor * power >= value) ?? 10) * power;
 }
 

@@ -3,8 +3,8 @@
 import { drawCharts } from "./chart.js";
 import { morph, parse } from "./morph.js";
 
-/** The node sends an event each second. After this silence it counts as lost. */
-const SILENCE_MS = 4000;
+/** The node sends an event each second. After this silence the connection counts as failed. */
+const SILENCE_MS = 3500;
 const RETRY_MS = 300;
 /** Failed connections in a row after which the node counts as lost. */
 const FAILURES_MAX = 2;
@@ -13,12 +13,15 @@ const FAILURES_MAX = 2;
 let source = null;
 let timer = 0;
 let failures = 0;
+/** The visitor has followed a link, and must not be sent elsewhere. */
+let isLeaving = false;
 /** The newest HTML of parts in which the visitor has selected text. @type {Map<HTMLElement, string>} */
 const heldBack = new Map();
 
 export function startLive() {
   // Browsers allow few connections to one host, so a hidden tab gives up its own.
   document.addEventListener("visibilitychange", refresh);
+  addEventListener("beforeunload", () => (isLeaving = true));
   addEventListener("pagehide", disconnect);
   document.addEventListener("selectionchange", () => [...heldBack].forEach(([part, html]) => show(part, html)));
   refresh();
@@ -41,10 +44,7 @@ function disconnect() {
 
 function watchSilence() {
   clearTimeout(timer);
-  timer = setTimeout(() => {
-    lose();
-    refresh();
-  }, SILENCE_MS);
+  timer = setTimeout(failed, SILENCE_MS);
 }
 
 /** @param {MessageEvent<string>} event */
@@ -109,7 +109,7 @@ export function leave() {
 
 function lose() {
   // The visitor's input would be lost with the page.
-  if (!document.querySelector("dialog[open]") && leave()) return;
+  if (!isLeaving && !document.querySelector("dialog[open]") && leave()) return;
   const links = otherNodes().addresses.slice(0, 5).map((address) => {
     const link = document.createElement("a");
     link.href = address;
