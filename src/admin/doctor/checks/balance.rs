@@ -7,7 +7,7 @@ use crate::admin::proto::Severity::{Note, Warning};
 use crate::ids::BrokerId;
 use std::collections::BTreeMap;
 
-/// A broker may differ from the mean by this much, as in `highwater balance plan`.
+/// Two brokers may differ by this share of the larger load, as `highwater balance plan` allows by default.
 const TOLERANCE_PERCENT: u128 = 10;
 /// From here on, uneven replicas are a warning.
 const WARNING_PERCENT: u128 = 50;
@@ -20,7 +20,7 @@ const WARNING_GAP_MIN: u64 = 10;
 struct Spread {
     least: (u64, BrokerId),
     most: (u64, BrokerId),
-    /// The largest difference from the mean.
+    /// Their difference, as a share of the larger load.
     percent: u128,
 }
 
@@ -72,7 +72,5 @@ pub fn balance(facts: &Facts) -> Vec<Finding> {
 
 fn spread(loads: Vec<(u64, BrokerId)>) -> Option<Spread> {
     let (least, most) = (*loads.iter().min()?, *loads.iter().max()?);
-    let (total, count) = (loads.iter().map(|(load, _)| u128::from(*load)).sum::<u128>(), loads.len() as u128);
-    let off = (u128::from(most.0) * count - total).max(total - u128::from(least.0) * count);
-    Some(Spread { least, most, percent: (off * 100).checked_div(total)? })
+    Some(Spread { least, most, percent: (u128::from(most.0 - least.0) * 100).checked_div(most.0.into())? })
 }
