@@ -134,6 +134,7 @@ fn change_quotas(cluster: &Cluster) {
         ("quota set --ip ::1 producer_byte_rate=1", "use connection_creation_rate"),
         ("quota set --ip ::1 --user alice producer_byte_rate=1", "cannot be combined"),
         ("quota set --user= producer_byte_rate=1", "--user"),
+        ("quota remove --default-user consumer_byte_rate", "has no quota 'consumer_byte_rate'"),
         ("quota remove --user alice", "user alice has no quotas"),
     ] {
         assert_refused(cluster, words, reason);
@@ -141,7 +142,8 @@ fn change_quotas(cluster: &Cluster) {
 }
 
 fn purge(cluster: &Cluster) {
-    let fill = r#"seq 10 | "$1" produce orders --bootstrap "$2""#;
+    let fill = r#"for n in 0 1 0 1 0 1 0 1 0 1; do echo "{\"partition\": $n, \"value\": \"v\"}"; done |
+        "$1" produce orders --json --keep-partitions --bootstrap "$2""#;
     shell(fill, &[HIGHWATER, &cluster.bootstrap()]).assert_ok("produce");
     let records =
         || cli(cluster, "consume orders --from-beginning --until-end").assert_ok("consume").stdout().lines().count();

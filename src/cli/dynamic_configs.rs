@@ -29,6 +29,7 @@ pub enum Command<T: Args> {
     Set {
         #[command(flatten)]
         target: T,
+        /// The configs, such as retention.ms=86400000
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = name_and_value)]
         configs: Vec<(String, String)>,
         /// Check the change, and do not make it
@@ -39,6 +40,7 @@ pub enum Command<T: Args> {
     Unset {
         #[command(flatten)]
         target: T,
+        /// The names of the configs
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -46,6 +48,7 @@ pub enum Command<T: Args> {
 
 #[derive(Debug, Args)]
 pub struct TopicName {
+    /// The name of the topic
     topic: String,
 }
 

@@ -6,7 +6,7 @@ use super::output::{self, Format, Table};
 use crate::admin::access::quoting::quote;
 use crate::admin::proto::quotas_client::QuotasClient;
 use crate::admin::proto::{AlterQuotasRequest, ListQuotasRequest, Quota, QuotaEntity};
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -95,6 +95,9 @@ pub async fn run(quotas: Quotas, access: &ClusterAccess, format: Format) -> anyh
             let present = list(&mut client).await?.into_iter().find(|quota| quota.entity.as_ref() == Some(&entity));
             let present =
                 present.with_context(|| format!("{} has no quotas; see `highwater quota list`", words(&entity)))?;
+            if let Some(name) = quotas.iter().find(|name| !present.values.contains_key(*name)) {
+                bail!("{} has no quota '{name}'; see `highwater quota list`", words(&entity));
+            }
             let remove = if quotas.is_empty() { present.values.into_keys().collect() } else { quotas };
             (entity, HashMap::new(), remove)
         }
