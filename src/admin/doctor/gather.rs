@@ -1,4 +1,4 @@
-//! Gathers the facts of the whole cluster. It asks all nodes and the controller at the same time.
+//! Gathers the facts of the whole cluster. It asks all nodes at the same time, and then the controller.
 
 use super::facts::{Examined, Facts, NodeState};
 use super::local::LocalNode;
@@ -31,8 +31,9 @@ impl Gatherer {
         let wait = if thorough { THOROUGH_WAIT } else { BRIEF_WAIT };
         let ids = self.nodes.all();
         let states: Vec<_> = ids.iter().map(|node| self.state_of(*node, thorough, wait)).collect();
-        let (states, report) = tokio::join!(join_all(states), self.report(wait));
-        // Read last, because a failure that began just before the waits has shown by now.
+        let states = join_all(states).await;
+        // The rest comes last, because a failure that began just before the wait has shown by now.
+        let report = self.report(wait).await;
         Facts {
             me: self.nodes.me.0,
             now_ms: clock::wall_ms(),
