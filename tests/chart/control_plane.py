@@ -26,7 +26,7 @@ CONTROLLERS = ("statefulset,job,disruption,endpointslice,garbagecollector,servic
 def sh(script, check=True, **options):
     """Runs shell commands, and returns their output. With `check=False` they must fail."""
     done = subprocess.run(["bash", "-euo", "pipefail", "-c", script], text=True, stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options)
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False, **options)
     assert (done.returncode == 0) == check, f"{script}\nended with {done.returncode}:\n{done.stdout}"
     return done.stdout
 
@@ -44,7 +44,7 @@ def in_background(work, *arguments):
     def guarded():
         try:
             work(*arguments)
-        except Exception:
+        except Exception:  # noqa: BLE001
             traceback.print_exc()
             os._exit(1)
     threading.Thread(target=guarded, daemon=True).start()

@@ -6,7 +6,6 @@ a node that ends by itself, or fails its liveness probe, fails the test.
 """
 
 import base64
-import datetime
 import os
 import re
 import shlex
@@ -98,7 +97,7 @@ class Pod:
         self.api.call("DELETE", f"{CORE}/pods/{self.name}", options)
 
     def report(self, phase):
-        now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         conditions = [{"type": "Ready", "status": str(self.is_ready), "lastTransitionTime": now}]
         status = {"phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}], "conditions": conditions}
         self.api.call("PATCH", f"{CORE}/pods/{self.name}/status", {"status": status})
@@ -178,15 +177,14 @@ class Pod:
         binds = [("/usr", "usr", "ro"), ("/etc/alternatives", "etc/alternatives", "ro"), ("/dev", "dev", "rw")]
         binds += [(self.volumes[it["name"]], it["mountPath"][1:], "ro" if it.get("readOnly") else "rw")
                   for it in container["volumeMounts"]]
-        user = self.spec["securityContext"]
+        ids = "--reuid {runAsUser} --regid {runAsGroup} --groups {fsGroup}".format(**self.spec["securityContext"])
         script = [f"mount -t tmpfs none {self.directory}/root", f"cd {self.directory}/root", "mkdir -p proc var run"]
         script += ["ln -s usr/bin usr/lib usr/lib64 .", "ln -s ../run var/run", "mount -t proc none proc"]
         script += [f"mkdir -p {target}; mount --bind -o {mode} {source} {target}" for source, target, mode in binds]
         script += ["mount -t tmpfs none usr/local/bin", "touch usr/local/bin/highwater etc/hosts",
                    f"mount --bind {self.kubelet.binary} usr/local/bin/highwater", "mount --bind /etc/hosts etc/hosts",
                    "echo 'hosts: files' >etc/nsswitch.conf", "mount -o remount,bind,ro .",
-                   f"exec chroot . /usr/bin/setpriv --reuid {user['runAsUser']} --regid {user['runAsGroup']} "
-                   f"--groups {user['fsGroup']} --no-new-privs --bounding-set -all /usr/bin/env -i \"$@\""]
+                   f'exec chroot . /usr/bin/setpriv {ids} --no-new-privs --bounding-set -all /usr/bin/env -i "$@"']
         return ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--mount", "sh", "-ec", "\n".join(script),
                 "sh", *[f"{name}={value}" for name, value in variables.items()], *map(expand, container["command"])]
 

@@ -84,11 +84,11 @@ class Network:
             in_background(self.forward, listener.accept()[0], self.backends[front])
 
     def forward(self, client, backends):
-        with client, contextlib.suppress(OSError, IndexError):
-            with socket.create_connection(random.choice(backends), timeout=3) as pod:
-                pod.settimeout(None)
-                in_background(copy, pod, client)
-                copy(client, pod)
+        refused = contextlib.suppress(OSError, IndexError)
+        with client, refused, socket.create_connection(random.choice(backends), timeout=3) as pod:
+            pod.settimeout(None)
+            in_background(copy, pod, client)
+            copy(client, pod)
 
 
 def copy(source, target):

@@ -3,21 +3,31 @@
 Arguments: the story, the directory of Kubernetes' programs, the broker's binary, and an empty directory.
 """
 
+import base64
+import http.client
 import json
 import os
 import re
+import ssl
 import sys
 import time
+import urllib.request
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
 from control_plane import CORE, NAMESPACE, ControlPlane, in_background, sh, wait_for
 from kubelet import Kubelet
 from network import Network
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-SERVICE = f"highwater.{NAMESPACE}.svc.cluster.local:9092"
+HOST = f"highwater.{NAMESPACE}.svc.cluster.local"
+SERVICE = f"{HOST}:9092"
 UPGRADE = "helm upgrade highwater deploy/helm/highwater --reuse-values"
 THROTTLED = "follower.replication.throttled.replicas"
 PARTITIONS = 8
@@ -103,6 +113,9 @@ class Load:
 def life():
     type_in("install")
     assert_members(nodes=3, voters=3)
+    wait_for("the Service has its pods", lambda: all(NETWORK.backends.values()))
+    with urllib.request.urlopen(f"http://{HOST}:9094/") as console:
+        assert "<html" in console.read().decode()
     assert len({pod(number).spec["nodeName"] for number in range(3)}) == 3
     pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS} --config {THROTTLED}=*")
     inside = {"bootstrap.servers": SERVICE}
@@ -172,15 +185,28 @@ def life():
     assert_clean_stops()
 
 
+def secret(name, key):
+    return base64.b64decode(API.call("GET", f"{CORE}/secrets/{name}")["data"][key]).decode()
+
+
+def scrape(token):
+    """Asks a pod for its metrics as the ServiceMonitor prescribes, and returns the status."""
+    connection = http.client.HTTPSConnection(HOST, 9094, context=ssl.create_default_context(cafile="ca.crt"))
+    connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {token}"})
+    return connection.getresponse().status
+
+
 def security():
     type_in("certificate")
     type_in("secrets")
+    API.call("PATCH", f"{CORE}/secrets/highwater-tokens", {"stringData": {"records": "0123456789abcdef\r\n"}})
     type_in("secure")
+    assert "records viewer+records sha256:" in pod(0).execute("cat /run/highwater/admin-tokens")
     assert sorted(broker["rack"] for broker in brokers().values()) == ["zone-a", "zone-b", "zone-c"]
     pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
-    assert "401" in sh(f"python3 -c 'import urllib.request as r, ssl; r.urlopen(\"https://{SERVICE[:-1]}4/metrics\", "
-                       "context=ssl.create_default_context(cafile=\"ca.crt\"))'", check=False)
-    password = sh("kubectl get secret shop-login -o 'jsonpath={.data.password}' | base64 -d")
+    wait_for("the Service has its pods", lambda: all(NETWORK.backends.values()))
+    assert scrape("a wrong token") == 401 and scrape(secret("highwater-tokens", "viewer")) == 200
+    password = secret("shop-login", "password")
     login = {"security.protocol": "SASL_SSL", "ssl.ca.location": "ca.crt", "sasl.mechanism": "SCRAM-SHA-512",
              "sasl.username": "shop", "sasl.password": password}
     load = Load({**login, "bootstrap.servers": SERVICE})
@@ -223,7 +249,8 @@ os.environ.update(PATH=f"{TOOLS}:{os.environ['PATH']}:/usr/sbin", HOME=str(DIREC
 os.chdir(DIRECTORY)
 os.symlink(REPOSITORY / "deploy", "deploy")
 API = ControlPlane(DIRECTORY)
-KUBELET = Kubelet(API, Network(API), BINARY)
+NETWORK = Network(API)
+KUBELET = Kubelet(API, NETWORK, BINARY)
 try:
     {"life": life, "security": security, "one_node": one_node}[STORY]()
 except Exception:

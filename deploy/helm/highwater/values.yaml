@@ -111,8 +111,8 @@ tls:
     extraDnsNames: []
 
 admin:
-  # A Secret with tokens under the keys `admin` and, optionally, `operator` and `viewer`. It protects the admin port,
-  # and needs tls.secretName.
+  # A Secret with tokens under the keys `admin` and, optionally, `operator`, `viewer` and `records`. It protects the
+  # admin port, and needs tls.secretName.
   tokenSecretName: ""
   # Further host names under which browsers open the console, for example that of an Ingress.
   consoleHosts: []

@@ -50,15 +50,15 @@ fi
 
 : >admin-tokens
 # The admin's token comes last, so that commands get it.
-for role in viewer operator admin; do
-  file=/etc/highwater/tokens/$role
-  [ -f "$file" ] || [ "$role" = admin ] || continue
+for key in viewer records operator admin; do
+  file=/etc/highwater/tokens/$key
+  [ -f "$file" ] || [ "$key" = admin ] || continue
   token=$(tr -d '\r\n' <"$file") || token=
   if [[ ! $token =~ ^[A-Za-z0-9._~+/=-]{16,}$ ]]; then
-    echo "the key $role in the Secret of admin.tokenSecretName must hold a token of 16 or more letters and digits;" \
+    echo "the key $key in the Secret of admin.tokenSecretName must hold a token of 16 or more letters and digits;" \
       "make one with: openssl rand -hex 24" >&2
     exit 1
   fi
-  echo "$role $role sha256:$(printf %s "$token" | sha256sum | cut -d ' ' -f 1)" >>admin-tokens
+  echo "$key ${key/records/viewer+records} sha256:$(printf %s "$token" | sha256sum | cut -d ' ' -f 1)" >>admin-tokens
 done
 echo "token = \"$token\"" >>client.toml
