@@ -17,7 +17,13 @@ fn a_secure_dev_cluster_serves_the_commands_and_restarts() {
     let mut cluster = Cluster::reserve("dev-secure", 3);
     cluster.dir = place.path().join("highwater-dev");
     let shell = Shell::new(place.path());
-    let printed = shell.ok(&example("sh").replace("--detach", &format!("--detach --port {}", cluster.port)));
+    shell.ok(&format!("highwater dev --secure --detach --port {}", cluster.port));
+    let printed = shell.ok("highwater topic create orders
+        highwater user create alice --generate --out alice
+        highwater acl add alice may read and write topic orders
+        echo 'a book' | highwater produce orders --client-config alice/highwater.toml
+        highwater consume orders --from-beginning --until-end --client-config alice/highwater.toml
+        highwater dev stop");
     assert!(printed.contains("\na book\n"), "{printed}");
     assert_eq!(shell.ok("find alice highwater-dev/{security,node-1/highwater.toml} -perm /077"), "");
 
