@@ -60,9 +60,9 @@ class Console {
 async function play(story) {
   const browser = await chromium.launch({
     executablePath: "/usr/bin/chromium",
-    args: ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
+    args: ["--ignore-certificate-errors", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
   });
-  const page = await browser.newPage({ ignoreHTTPSErrors: true });
+  const page = await browser.newPage();
   page.setDefaultTimeout(DEADLINE_MS);
   const complaints = [];
   page.on("pageerror", (error) => complaints.push(error.stack));

@@ -12,7 +12,7 @@ async function topics(ui, html) {
   await ui.open("topic", { topic: html });
   await ui.sees("h1", html);
   await ui.open("topics", { sort: "size" });
-  await ui.sees("#part-topics tr", /orders[^]*\b60\b/);
+  await ui.sees("#part-topics tr", /orders[^]*KiB\s*60/);
   await ui.open("topic", { topic: "orders" });
   await ui.sees("#part-readers", html);
   await ui.sees("#part-topic_clients", html);
