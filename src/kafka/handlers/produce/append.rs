@@ -352,11 +352,12 @@ impl ProduceResults {
         timing: &mut HandlerTiming,
         is_synced: impl Fn(TopicPartition, Offset) -> bool,
     ) {
+        let mut has_timed_out = false;
         for row in self.all() {
             let Ok(outcome) = &mut row.outcome else { continue };
             let Some(HighWatermarkWait(wait)) = outcome.wait.take() else { continue };
             let end = outcome.appended.end_offset;
-            if wait.is_empty() {
+            if wait.is_empty() && !has_timed_out {
                 timing.partition = row.id;
             }
             match timeout_at(deadline, wait).await {
@@ -367,7 +368,7 @@ impl ProduceResults {
                 Ok(Ok(Err(error))) => row.outcome = Err(error.into()),
                 // The partition has left this broker, so nothing here can answer any more.
                 Ok(Err(_)) => row.outcome = Err(PartitionError::NotHosted.into()),
-                Err(_) => row.outcome = Err(Failure::TimedOut),
+                Err(_) => (row.outcome, has_timed_out) = (Err(Failure::TimedOut), true),
             }
             if row.id.is_some_and(|id| !is_synced(id, end)) {
                 timing.synced_at = Some(clock::now());
