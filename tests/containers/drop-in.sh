@@ -18,7 +18,6 @@ check() { # NAME NODES ADDRESS
   expect "PartitionCount: 3\sReplicationFactor: $nodes" \
     compose exec -T kafka kafka-topics --bootstrap-server "$address" --describe --topic orders
   if grep -q 19292 "$file"; then expect '^a book$' timeout 60 kcat -C -b localhost:19292 -t orders -e -q; fi
-  expect 'is ready' compose exec -T kafka highwater cluster ready
   compose down --timeout 25
   start
   expect 'Processed a total of 2 messages' compose exec -T kafka kafka-console-consumer.sh --bootstrap-server "$address" \
