@@ -79,10 +79,14 @@ run_block() { # PAGE NAME
 }
 
 # The image is built from a copy, so that a debug binary never lies where a release is expected.
-build_image() {
+copy_context() {
   mkdir -p "$work/context/target/release"
   cp -r "$root/deploy" "$root/.dockerignore" "$work/context"
   strip -o "$work/context/target/release/highwater" "$highwater"
+}
+
+build_image() {
+  copy_context
   run_block install.md 'build the image' >/dev/null
 }
 

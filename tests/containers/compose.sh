@@ -5,7 +5,7 @@
 compose() { docker-compose -f "$work/context/deploy/docker-compose.yml" "$@"; }
 bootstrap=localhost:19092,localhost:29092,localhost:$NODE_3_KAFKA_PORT
 
-build_image
+copy_context
 run_block deploy/compose.md 'three nodes'
 until_true 60 "three healthy nodes" healthy 3
 first=$(compose ps -q highwater-1)

@@ -7,7 +7,7 @@ export PROMETHEUS_IMAGE=highwater-test-prometheus GRAFANA_IMAGE=highwater-test-g
 export PROMETHEUS_PORT=19290 GRAFANA_PORT=19291 RECORDS_PER_SECOND=50
 ask() { curl -fsSG "http://127.0.0.1:$PROMETHEUS_PORT/api/v1/$1" --data-urlencode "query=${2:-}"; }
 
-build_image
+copy_context
 docker build -q -t $PROMETHEUS_IMAGE - <<'END'
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends prometheus
