@@ -117,7 +117,10 @@ impl Endpoints {
         let listed = voters.iter().find(|voter| voter.id.as_deref() == Some(id)).map(|voter| voter.address.clone());
         let controller = is_controller.then(|| {
             let mut endpoint = controllers.into_iter().find(|one| one.name == controller_name).unwrap_or_else(|| {
-                let advertised = listed.clone().unwrap_or(Address::new("127.0.0.1", 9093));
+                // Clients often have 9093 where no controller is named. 9094 and 9095 are for the admin and replica ports.
+                let is_free = |port: &u16| clients.iter().all(|client| client.bind.port != *port);
+                let port = [9093].into_iter().chain(9096..u16::MAX).find(is_free).unwrap_or(9093);
+                let advertised = listed.clone().unwrap_or(Address::new("127.0.0.1", port));
                 let bind =
                     if advertised.is_loopback() { advertised.clone() } else { Address::new("", advertised.port) };
                 Endpoint { name: controller_name.clone(), protocol: controller_protocol, bind, advertised }

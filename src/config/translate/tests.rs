@@ -38,6 +38,12 @@ fn assert_keys(loaded: &Loaded, expected: &str) {
 }
 
 #[test]
+fn an_unnamed_controller_port_avoids_the_ports_of_clients() {
+    let loaded = of_variables("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9093");
+    assert_keys(&loaded, "listeners.plaintext.bind=0.0.0.0:9093 cluster_listener.bind=127.0.0.1:9096");
+}
+
+#[test]
 fn a_node_of_confluents_image_with_its_jvm_and_kubernetes_variables() {
     let loaded = of_variables(
         "KAFKA_NODE_ID=2 KAFKA_PROCESS_ROLES=broker,controller CLUSTER_ID=not-base64 KAFKA_JMX_PORT=9101
