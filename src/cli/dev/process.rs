@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Variables with this prefix configure a node. Those of the caller's shell are removed, because they are not meant for
-/// these nodes.
+/// these nodes. So are Kafka's variables, some of which would apply too.
 const VARIABLES: &str = "HIGHWATER_";
 const LOG_VARIABLES: [&str; 2] = ["HIGHWATER_LOG", "HIGHWATER_LOG_FORMAT"];
 /// Number of attempts, one each millisecond.
@@ -141,7 +141,7 @@ pub fn spawn(folder: &Folder, node: u16, parent: Option<u32>) -> anyhow::Result<
     }
     for (name, _) in std::env::vars_os() {
         let ours = name.as_bytes().starts_with(VARIABLES.as_bytes()) && LOG_VARIABLES.iter().all(|kept| name != *kept);
-        if ours {
+        if ours || name.as_bytes().starts_with(b"KAFKA_") {
             command.env_remove(&name);
         }
     }
