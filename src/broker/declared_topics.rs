@@ -28,6 +28,7 @@ pub async fn start(
     health: &Health,
     mut stop: watch::Receiver<bool>,
 ) {
+    warn_of_other_configs(config, &quorum.image());
     let topics = missing(config, &quorum.image());
     if topics.is_empty() {
         return;
@@ -41,6 +42,21 @@ pub async fn start(
         }
     });
     let _still_running = timeout(BROKERS_WAIT + RETRY_PAUSE, task).await;
+}
+
+/// A declared retention that is not in force must not go unnoticed.
+fn warn_of_other_configs(config: &NodeConfig, image: &Image) {
+    for (topic, declared) in config.topics.iter().filter(|(topic, _)| image.topic_by_name(topic).is_some()) {
+        let actual = image.configs.of_topic(topic);
+        for (name, value) in &declared.configs {
+            if actual.get(name) != Some(value) {
+                tracing::warn!(
+                    %topic,
+                    "the declared {name}={value} does not apply, because the topic exists; use `highwater topic config set`"
+                );
+            }
+        }
+    }
 }
 
 fn missing(config: &NodeConfig, image: &Image) -> Vec<TopicIntent> {
