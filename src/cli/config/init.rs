@@ -86,7 +86,7 @@ pub fn run(init: &Init, format: Format) -> anyhow::Result<()> {
     table.print()?;
     output::lines(format!(
         "\nCopy each file to its machine as /etc/highwater/highwater.toml, and start the node there:\n  \
-         systemctl enable --now highwater     or: highwater serve --config FILE\n\
+         systemctl enable --now --no-block highwater     or: highwater serve --config FILE\n\
          The cluster forms once all controllers run. Then:\n  highwater --admin {} cluster status\n\
          Kafka clients connect to {}.\n\
          The ports have no TLS and no logins. `highwater security init` writes files with both.",
