@@ -82,6 +82,9 @@ fn merge(
         beside::apply(environment, &mut own, findings);
         return Ok(own);
     }
+    for (name, _) in &config_flags {
+        own.remove(&format!("kafka.{name}"));
+    }
     own.extend(own_flags);
     variables::read(environment, &mut settings, findings);
     config_flags.iter().for_each(|(name, value)| settings.set(name, value, super::translate::settings::FLAG));

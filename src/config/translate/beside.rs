@@ -39,7 +39,7 @@ pub fn apply(environment: &BTreeMap<String, String>, own: &mut FlatKeys, finding
         } else {
             match broker::normalise(&name, &setting.value) {
                 Ok(value) => {
-                    findings.note(format!("{variable} sets {name}"));
+                    findings.warn(format!("{variable} sets {name}; remove it if it is meant for another program"));
                     own.insert(format!("kafka.{name}"), value);
                 }
                 Err(error) => findings.error(format!("{variable}: {error}")),

@@ -30,7 +30,11 @@ pub fn is_own(variable: &str) -> bool {
 }
 
 pub fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, findings: &mut Findings) {
-    settings.is_bitnami = environment.keys().any(|variable| variable.starts_with("KAFKA_CFG_") || is_own(variable));
+    // Files for the other images often have KAFKA_KRAFT_MODE or the like, and must not get Bitnami's default user.
+    let is_sign = |variable: &String| {
+        variable.starts_with("KAFKA_CFG_") || is_own(variable) && !variable.starts_with("KAFKA_KRAFT_")
+    };
+    settings.is_bitnami = environment.keys().any(is_sign);
     if !settings.is_bitnami {
         return;
     }

@@ -66,7 +66,7 @@ fn login_modules(
 ) -> Result<Vec<LoginModule>, ConfigError> {
     let located = |setting: &Setting, error: jaas::JaasError| ConfigError(format!("{}: {error}", setting.origin));
     let parse = |setting: &Setting| jaas::parse(&setting.value).map_err(|error| located(setting, error));
-    let mut modules = Vec::new();
+    let mut modules: Vec<LoginModule> = Vec::new();
     for mechanism in ["scram.sha.256", "scram.sha.512", "oauthbearer"] {
         if let Some(setting) = listeners.own(listener, &format!("{mechanism}.{JAAS}")) {
             modules.extend(parse(setting)?.into_iter().filter(|module| module.name() != "PlainLoginModule"));
@@ -80,6 +80,13 @@ fn login_modules(
             let section =
                 sections.remove(&format!("{listener}.KafkaServer")).or_else(|| sections.remove("KafkaServer"));
             modules.extend(section.unwrap_or_default());
+            // Taken literally, the placeholder would be a password that is easy to guess.
+            if let Some((user, _)) = modules.iter().flat_map(LoginModule::users).find(|(_, text)| text.contains("${")) {
+                return Err(ConfigError(format!(
+                    "{}: the password of {user} in {} names a property of the JVM; write the password itself",
+                    file.origin, file.value
+                )));
+            }
         }
         (None, None, None) => {}
     }

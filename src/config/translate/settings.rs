@@ -12,7 +12,7 @@ use std::path::Path;
 /// The origin of settings from the command line.
 pub const FLAG: &str = "--set";
 
-/// A value without surrounding blanks, never empty. It has no `Debug`, because it may be a secret.
+/// A value without surrounding blanks. It has no `Debug`, because it may be a secret.
 #[derive(Clone, PartialEq)]
 pub struct Setting {
     pub value: String,
@@ -44,10 +44,10 @@ impl Settings {
         Ok(settings)
     }
 
-    /// An empty value restores the default.
+    /// An empty value restores the default. The exception is the cleanup policy, where it means that records stay forever.
     pub fn set(&mut self, name: &str, value: &str, origin: &str) {
         match value.trim() {
-            "" => self.by_name.remove(name),
+            "" if name != "log.cleanup.policy" => self.by_name.remove(name),
             value => self.by_name.insert(name.into(), Setting { value: value.into(), origin: origin.into() }),
         };
     }

@@ -165,3 +165,25 @@ fn beside_a_node_id_only_security_and_retention_apply() {
     assert!(said(&loaded, Severity::Warning).contains("KAFKA_LOG_RETENTION_MS is not used"));
     assert!(of_variables(&format!("{own} KAFKA_LISTENERS=SASL_SSL://:9092")).findings.has_errors());
 }
+
+#[test]
+fn a_safeguard_is_applied_or_reported() {
+    assert_eq!(of_file("node.id=1\nlog.cleanup.policy=").keys["kafka.log.cleanup.policy"], "");
+    for variable in [
+        "KAFKA_SSL_CLIENT_AUTH=required",
+        "KAFKA_LISTENER_NAME_PLAINTEXT_SSL_CLIENT_AUTH=required",
+        "KAFKA_SASL_ENABLED_MECHANISMS=PLAIN",
+        "KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND=false",
+    ] {
+        let warnings = said(&of_variables(&format!("KAFKA_NODE_ID=1 {variable}")), Severity::Warning);
+        assert!(warnings.contains("protects nothing"), "{variable}");
+    }
+    let loaded = of_variables("KAFKA_NODE_ID=1 HIGHWATER_LISTENERS_PLAINTEXT_PROTOCOL=SASL_PLAINTEXT");
+    assert_keys(&loaded, "admin_listener.bind=127.0.0.1:9094");
+}
+
+#[test]
+fn only_bitnamis_variables_bring_its_default_user() {
+    let loaded = of_variables("KAFKA_KRAFT_MODE=true KAFKA_LISTENERS=SASL_PLAINTEXT://:9092");
+    assert_keys(&loaded, "initial_users.user=");
+}

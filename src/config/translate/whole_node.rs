@@ -1,10 +1,10 @@
 //! Translates the settings of a whole node, step by step.
 
 use super::endpoints::{self, Endpoint, Endpoints, Voter};
-use super::per_listener::{ListenerSettings, MECHANISMS};
+use super::per_listener::{CLIENT_AUTH, ListenerSettings, MECHANISMS};
 use super::settings::{Settings, Translation};
 use super::{between_nodes, broker_configs, logins, ports, stores};
-use crate::config::acl::AUTHORIZER;
+use crate::config::acl::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
 use crate::config::definition::items;
 use crate::config::findings::Findings;
 use crate::config::tls::{FlatKeys, SecurityProtocol};
@@ -23,6 +23,7 @@ pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, f
     let names = endpoints.clients.iter().map(|one| one.name.as_str()).chain([endpoints.controller_name.as_str()]);
     let listeners = ListenerSettings::take(t, &names.collect::<Vec<_>>());
     write_listeners(t, &endpoints, &listeners);
+    warn_of_idle_safeguards(t, &endpoints, &listeners);
     let is_secured = is_secured(t, &endpoints, &listeners);
     between_nodes::write(t, &endpoints, &listeners, is_secured);
     ports::write(t, &endpoints, is_secured);
@@ -36,11 +37,20 @@ pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, f
 fn is_secured(t: &Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings) -> bool {
     let is_guarded = |one: &Endpoint| one.protocol.has_sasl() || stores::asks_for_certificates(t, one, listeners);
     let clients = &endpoints.clients;
-    t.settings.get(AUTHORIZER).is_some()
-        || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
+    let is_own_guard = |(key, value): (&String, &String)| {
+        let is_guard = key.ends_with(".protocol") && value.to_uppercase().contains("SASL")
+            || key.ends_with(".client_auth") && !value.eq_ignore_ascii_case("none");
+        key.starts_with("listeners.") && is_guard
+    };
+    has_authorizer(t)
+        || t.own.iter().any(is_own_guard)
         || endpoints.controller_protocol != SecurityProtocol::Plaintext
         || clients.iter().any(is_guarded)
         || !clients.is_empty() && clients.iter().all(|one| one.protocol.has_tls())
+}
+
+fn has_authorizer(t: &Translation<'_>) -> bool {
+    t.settings.get(AUTHORIZER).is_some() || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
 }
 
 /// Takes settings such as `highwater.admin_listener.bind`, which name one of the node's own keys.
@@ -146,5 +156,31 @@ fn write_listeners(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &L
     let jaas = listeners.origin_of_any("sasl.").or(t.settings.jaas_file.as_ref().map(|file| file.origin.as_str()));
     if let Some(origin) = jaas.filter(|_| !protocols.iter().any(|one| one.has_sasl())) {
         t.findings.warn(format!("{origin} protects nothing, because no listener of this node speaks SASL"));
+    }
+}
+
+/// Warns of settings that seem to keep clients out, but that need another setting to do so.
+fn warn_of_idle_safeguards(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings) {
+    let protocols: Vec<_> =
+        endpoints.clients.iter().map(|one| one.protocol).chain([endpoints.controller_protocol]).collect();
+    let (has_ssl, has_sasl) = (protocols.contains(&SecurityProtocol::Ssl), protocols.iter().any(|one| one.has_sasl()));
+    let has_acls = has_authorizer(t);
+    for (name, works, reason) in [
+        (CLIENT_AUTH, has_ssl, "no listener speaks SSL; SASL_SSL follows only listener.name.NAME.ssl.client.auth"),
+        (MECHANISMS, has_sasl, "no listener of this node speaks SASL"),
+        (SUPER_USERS, has_acls, "authorizer.class.name is not set"),
+        (ALLOW_EVERYONE, has_acls, "authorizer.class.name is not set"),
+    ] {
+        if let Some(setting) = t.settings.by_name.get(name).filter(|setting| !works && setting.value != "none") {
+            t.findings.warn(format!("{}: {name} protects nothing, because {reason}", setting.origin));
+        }
+    }
+    for endpoint in &endpoints.clients {
+        for (name, works) in [(CLIENT_AUTH, endpoint.protocol.has_tls()), (MECHANISMS, endpoint.protocol.has_sasl())] {
+            if let Some(setting) = listeners.own(&endpoint.name, name).filter(|one| !works && one.value != "none") {
+                let protocol = endpoint.protocol.name();
+                t.findings.warn(format!("{} protects nothing, because its listener speaks {protocol}", setting.origin));
+            }
+        }
     }
 }
