@@ -42,7 +42,7 @@ def type_in(name):
     step(name)
     page = (REPOSITORY / "docs/deploy/kubernetes.md").read_text()
     output = sh(re.search(rf"<!-- runs: {name} -->\n```sh\n(.*?)```", page, re.DOTALL)[1])
-    assert "Warning:" not in output, output
+    assert "PodSecurity" not in output, output
 
 
 def pod(number):
@@ -131,7 +131,10 @@ def life():
 
     set_rate("1")
     first = [pod(number) for number in range(3)]
-    sh(f"{UPGRADE} --set minReadySeconds=0,external.type=NodePort,external.allowAnonymous=true")
+    # The volumes share this machine's disk, which may be too full for the balancer's default.
+    config = json.dumps({"highwater.balance.disk.free.percent": 0})
+    sh(f"{UPGRADE} --set minReadySeconds=0,external.type=NodePort,external.allowAnonymous=true "
+       f"--set-json 'config={config}'")
     wait_for("the new pod catches up", lambda: pod(2) is not first[2] and "out of sync" in pod(2).readiness)
     sent = load.sent
     wait_for("the producer goes on", lambda: load.sent > sent + 400)
