@@ -6,7 +6,7 @@ use crate::support::{Cluster, Finished, HIGHWATER, have, shell, wait_for};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Headers;
 use rdkafka::{ClientConfig, Message};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Runs a script in the cluster's directory, where `highwater` is this build and has no profiles yet.
@@ -105,6 +105,21 @@ fn consume_commits_what_it_printed_and_shares_a_group_with_librdkafka() {
     printed.sort_by_key(|number| number.parse::<u32>().unwrap());
     assert_eq!(printed, (1..=100).map(|number| number.to_string()).collect::<Vec<_>>());
     assert_eq!(lines(&cluster, "echo 101 | highwater produce t; highwater consume t -g alone -e"), ["101"]);
+
+    // The records fit into one fetch, but not into a pipe that nobody reads.
+    cluster.create_topic("slow", 1, 1, &[]);
+    lines(&cluster, "seq -f %03000g 400 | highwater produce slow");
+    let mut command = Command::new(HIGHWATER);
+    command.args(["consume", "slow", "-g", "slow", "-b", "--bootstrap", &cluster.bootstrap()]);
+    let mut blocked = command.stdout(Stdio::piped()).spawn().expect("consume starts");
+    let committed = wait_for("a blocked command commits its first records", DEADLINE, || {
+        let group = cluster.cli(1, &["group", "describe", "slow", "-o", "json"]).stdout();
+        let group: serde_json::Value = serde_json::from_str(&group).ok()?;
+        group["partitions"][0]["committed"].as_i64().filter(|offset| *offset > 0)
+    });
+    drop(blocked.stdout.take());
+    blocked.wait().expect("consume ends");
+    assert!(committed < 400, "only printed records are committed");
 
     // The first member leads the group, and assigns the partitions of both.
     for (strategy, joins_first) in [("range", true), ("cooperative-sticky", true), ("cooperative-sticky", false)] {

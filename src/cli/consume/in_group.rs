@@ -1,13 +1,14 @@
 //! Prints records as a member of a consumer group. An offset is committed only after its record is printed.
 
 use super::printer::Printer;
-use crate::cli::client::consumer::{OutOfRange, Start, start_offset, start_offsets};
+use crate::cli::client::consumer::{Fetched, OutOfRange, Start, start_offset, start_offsets};
 use crate::cli::client::group::member::{Member, Positions};
 use crate::cli::client::metadata::Metadata;
 use crate::cli::client::readers::Readers;
 use crate::cli::output;
 use anyhow::Context;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -52,7 +53,7 @@ impl GroupConsumer {
             _ = terminate.recv() => Ok(()),
             _ = hangup.recv() => Ok(()),
         };
-        let committed = timeout(FAREWELL_TIMEOUT, self.commit(&mut offsets)).await;
+        let committed = timeout(FAREWELL_TIMEOUT, offsets.commit(&mut self.member)).await;
         // If this fails, the group drops the member when its session ends.
         let _ = timeout(FAREWELL_TIMEOUT, self.member.leave()).await;
         consumed?;
@@ -73,7 +74,7 @@ impl GroupConsumer {
             if self.read_until_rebalance(offsets).await? {
                 break;
             }
-            if !self.commit(offsets).await? {
+            if !offsets.commit(&mut self.member).await? {
                 output::note("warning: the group rebalanced before a commit, so it reads some records again");
             }
             *offsets = Offsets::default();
@@ -92,21 +93,30 @@ impl GroupConsumer {
             sleep_until(heartbeat_at + HEARTBEAT_EVERY).await;
             return self.member.heartbeat().await;
         }
+        // A fetch that is printed in part, with the number of its printed records.
+        let mut begun: Option<(Fetched, usize)> = None;
         while !(self.printer.is_done() || self.until_end && unfinished.is_empty()) {
             if Instant::now() >= heartbeat_at {
-                if !(self.commit(offsets).await? && self.member.heartbeat().await?) {
+                if !(offsets.commit(&mut self.member).await? && self.member.heartbeat().await?) {
                     return Ok(false);
                 }
                 heartbeat_at = Instant::now() + HEARTBEAT_EVERY;
             }
-            let fetched = tokio::select! {
-                fetched = readers.next() => fetched,
-                () = sleep_until(heartbeat_at) => continue,
+            let next = match begun.take() {
+                Some(begun) => Ok(begun),
+                None => tokio::select! {
+                    fetched = readers.next() => fetched.map(|fetched| (fetched, 0)),
+                    () = sleep_until(heartbeat_at) => continue,
+                },
             };
-            match fetched {
-                Ok(fetched) => {
-                    offsets.printed.insert(fetched.partition, self.printer.print(&fetched).await?);
-                    if fetched.next >= fetched.last_stable {
+            match next {
+                Ok((fetched, from)) => {
+                    let count = from + self.print_piece(&fetched, from, offsets).await?;
+                    let unprinted = fetched.records.get(count).map(|record| record.offset);
+                    offsets.printed.insert(fetched.partition, unprinted.unwrap_or(fetched.next));
+                    if unprinted.is_some() {
+                        begun = Some((fetched, count));
+                    } else if fetched.next >= fetched.last_stable {
                         unfinished.remove(&fetched.partition);
                     }
                 }
@@ -119,6 +129,21 @@ impl GroupConsumer {
         Ok(true)
     }
 
+    /// Prints some records after the first `from`, and returns their number. The member stays in the group while the
+    /// output is blocked. Otherwise a slow reader would lose each commit, and get the same records for ever.
+    async fn print_piece(&mut self, fetched: &Fetched, from: usize, offsets: &mut Offsets) -> anyhow::Result<usize> {
+        let GroupConsumer { member, printer, .. } = self;
+        let mut printing = pin!(printer.print_piece(fetched.partition, &fetched.records[from..]));
+        loop {
+            if let Ok(printed) = timeout(HEARTBEAT_EVERY, printing.as_mut()).await {
+                return printed;
+            }
+            // The next regular heartbeat learns of a rebalance too.
+            offsets.commit(member).await?;
+            member.heartbeat().await?;
+        }
+    }
+
     /// Returns where to go on if retention has passed the group's offset, or the log ends before it.
     async fn offset_after(&self, gone: &OutOfRange) -> anyhow::Result<i64> {
         let find = |start| start_offset(&self.metadata, gone.partition, start, OFFSET_DEADLINE);
@@ -127,12 +152,14 @@ impl GroupConsumer {
         output::note(&format!("warning: {gone}; going on at offset {offset}"));
         Ok(offset)
     }
+}
 
+impl Offsets {
     /// Commits the offsets if they have moved. Returns false if the group refuses them.
-    async fn commit(&mut self, offsets: &mut Offsets) -> anyhow::Result<bool> {
-        if offsets.printed != offsets.committed && self.member.commit(&offsets.printed).await? {
-            offsets.committed = offsets.printed.clone();
+    async fn commit(&mut self, member: &mut Member) -> anyhow::Result<bool> {
+        if self.printed != self.committed && member.commit(&self.printed).await? {
+            self.committed = self.printed.clone();
         }
-        Ok(offsets.printed == offsets.committed)
+        Ok(self.printed == self.committed)
     }
 }

@@ -6,6 +6,9 @@ use crate::cli::{record_bytes, record_json};
 use std::io::{self, IsTerminal, Write};
 use tokio::sync::watch;
 
+/// A reader may need hours for a whole fetch, so a group's member prints and commits in pieces of about this size.
+const PIECE_BYTES: usize = 16 << 10;
+
 /// Returns the line of a record, without its end. The arguments are the partition, the record, and whether the line
 /// goes to a terminal.
 pub type Layout = Box<dyn Fn(usize, &ReceivedRecord, bool) -> Vec<u8> + Send + Sync>;
@@ -49,11 +52,22 @@ impl Printer {
         self.left == 0
     }
 
-    /// Prints the records of a fetch. Returns the offset from which its partition is not printed yet.
-    pub async fn print(&mut self, fetched: &Fetched) -> anyhow::Result<i64> {
-        let unprinted = fetched.records.iter().find(|record| !self.add(fetched.partition, record));
+    /// Prints the records of a fetch.
+    pub async fn print(&mut self, fetched: &Fetched) -> anyhow::Result<()> {
+        for record in &fetched.records {
+            self.add(fetched.partition, record);
+        }
+        self.flush().await
+    }
+
+    /// Prints the first records, up to the size of a piece. Returns their number.
+    pub async fn print_piece(&mut self, partition: usize, records: &[ReceivedRecord]) -> anyhow::Result<usize> {
+        let mut count = 0;
+        while count < records.len() && self.lines.len() < PIECE_BYTES && self.add(partition, &records[count]) {
+            count += 1;
+        }
         self.flush().await?;
-        Ok(unprinted.map_or(fetched.next, |record| record.offset))
+        Ok(count)
     }
 
     /// Queues a record's line. Returns false if enough records are printed.
