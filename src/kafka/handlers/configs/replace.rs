@@ -5,6 +5,7 @@
 
 use super::alter::{results, target};
 use super::resource::{BROKER_LOGGER, DELETE, SET};
+use crate::config::balance;
 use crate::config::dynamic::is_dynamic;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
@@ -67,7 +68,8 @@ fn incremental(image: &Image, resource: &AlterConfigsResource) -> Result<Increme
     let changing = definitions(&target).iter().map(|definition| definition.name);
     let changing = changing.filter(|name| !is_broker || is_dynamic(name));
     let known = changing.chain(own.keys().map(String::as_str));
-    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name)).collect();
+    // A tool that knows only Kafka's configs must not turn the balancer on or off by accident.
+    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name) && *name != balance::ENABLE).collect();
     let one = |name, operation, value| {
         AlterableConfig::default().with_name(name).with_config_operation(operation).with_value(value)
     };
@@ -84,6 +86,14 @@ mod tests {
     use crate::kafka::versions::ALTER_CONFIGS;
     use imbl::OrdMap;
     use kafka_protocol::messages::alter_configs_request::AlterableConfig as Given;
+
+    #[test]
+    fn the_switch_of_the_balancer_stays_unless_it_is_named() {
+        let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_resource_name(text(""));
+        let change = incremental(&testing::image(), &resource).unwrap();
+        let gone: Vec<&str> = change.configs.iter().map(|config| &*config.name).collect();
+        assert!(gone.contains(&balance::MOVES_MAX) && !gone.contains(&balance::ENABLE));
+    }
 
     #[test]
     fn configs_missing_from_the_request_are_deleted() {
