@@ -12,6 +12,7 @@ use crate::metadata::image::brokers::Broker;
 use crate::metadata::quorum::Quorum;
 use crate::metadata::quorum::status::QuorumStatus;
 use crate::platform::address::host_and_port;
+use crate::platform::threads;
 use crate::replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use tonic::{Request, Response, Status};
@@ -31,7 +32,8 @@ impl Cluster for ClusterService {
     ) -> Result<Response<DescribeClusterResponse>, Status> {
         let image = self.quorum.image();
         let damaged = i32::try_from(self.local_partitions.gauges().damaged()).unwrap_or(i32::MAX);
-        let mut answer = describe(self.node, &image, &self.quorum.status(), damaged);
+        // Live pages call both methods several times a second, and each call visits all partitions.
+        let mut answer = threads::blocking(|| describe(self.node, &image, &self.quorum.status(), damaged));
         answer.image_hash = request.into_inner().image_hash.then(|| image.hash());
         answer.stale_ms = self.quorum.stale_ms();
         Ok(Response::new(answer))
@@ -41,7 +43,8 @@ impl Cluster for ClusterService {
         &self,
         request: Request<ListPartitionsRequest>,
     ) -> Result<Response<ListPartitionsResponse>, Status> {
-        Ok(Response::new(partition_map::list(&self.quorum.image(), request.into_inner().limit)))
+        let (image, limit) = (self.quorum.image(), request.into_inner().limit);
+        Ok(Response::new(threads::blocking(|| partition_map::list(&image, limit))))
     }
 }
 
