@@ -81,7 +81,9 @@ async function more(ui, html) {
   await ui.sees("#part-quotas", "No quotas");
   await ui.open("audit");
   await ui.sees("#part-audit tr", /Users\/Create[^]*onerror/);
-  for (const page of ["cluster", "brokers", "configs", "records", "transactions", "no-such-page"]) await ui.open(page);
+  await ui.open("configs");
+  await ui.sees("#part-configs", "all brokers");
+  for (const page of ["cluster", "brokers", "records", "transactions", "no-such-page"]) await ui.open(page);
 }
 
 async function destruction(ui) {
