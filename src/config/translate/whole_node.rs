@@ -27,6 +27,9 @@ pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, f
     let is_secured = is_secured(t, &endpoints, &listeners);
     between_nodes::write(t, &endpoints, &listeners, is_secured);
     ports::write(t, &endpoints, is_secured);
+    if endpoints.controller.is_none() {
+        warn_of_cluster_wide(t);
+    }
     broker_configs::write(t);
     let mut keys = std::mem::take(&mut t.keys);
     keys.append(&mut t.own);
@@ -181,6 +184,19 @@ fn warn_of_idle_safeguards(t: &mut Translation<'_>, endpoints: &Endpoints, liste
                 let protocol = endpoint.protocol.name();
                 t.findings.warn(format!("{} protects nothing, because its listener speaks {protocol}", setting.origin));
             }
+        }
+    }
+}
+
+/// Kafka's users set these on brokers, but only the values of a controller reach the cluster's metadata.
+fn warn_of_cluster_wide(t: &mut Translation<'_>) {
+    for name in broker::CLUSTER_WIDE {
+        if let Some(setting) = t.settings.by_name.get(name) {
+            t.findings.warn(format!(
+                "{}: {name} is not used on a node that is only a broker; set it on the controllers, or with \
+                 `highwater broker config set`",
+                setting.origin
+            ));
         }
     }
 }
