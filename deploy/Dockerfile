@@ -33,8 +33,8 @@ RUN /usr/local/lib/highwater/lay-out
 COPY --from=binary /highwater /usr/local/bin/highwater
 # A number, so that Kubernetes can verify runAsNonRoot.
 USER 10001
-WORKDIR /home/appuser
-VOLUME /var/lib/highwater
+# The second path is where compose files for cp-kafka expect a volume.
+VOLUME /var/lib/highwater /var/lib/kafka/data
 ENV HIGHWATER_DATA_DIR=/var/lib/highwater
 # Kafka clients, nodes among themselves, operators and the console, follower fetches
 EXPOSE 9092 9093 9094 9095
