@@ -134,7 +134,9 @@ fn check_identities(config: &FolderSetConfig, paths: &[PathBuf], before: &Folder
         if (node_id, cluster_id) != (config.node, config.cluster) {
             return refuse(
                 path,
-                format!("belongs to node {node_id} of cluster {cluster_id}; correct log_dirs and data_dir, or empty it if nobody needs its records"),
+                format!(
+                    "belongs to node {node_id} of cluster {cluster_id}; check log_dirs and data_dir, or move it away"
+                ),
             );
         }
         if let Some(other) = seen.insert(folder_id, path) {
