@@ -34,12 +34,16 @@ pub fn configs(image: &Image, node: &NodeConfig) -> String {
     text
 }
 
-/// Hides the user and password in a URL.
+/// Hides the user, the password and the query of a URL.
 fn without_login(value: &str) -> Cow<'_, str> {
-    match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
-        Some((scheme, place)) => format!("{scheme}://(hidden)@{place}").into(),
-        None => value.into(),
+    let Some((scheme, rest)) = value.split_once("://") else { return value.into() };
+    let (rest, query) = rest.split_once('?').map_or((rest, None), |(before, query)| (before, Some(query)));
+    // A password may contain a question mark, so the text before it may be part of that password.
+    if query.is_some_and(|query| query.contains('@')) {
+        return format!("{scheme}://(hidden)").into();
     }
+    let place = rest.rsplit_once('@').map_or(rest.to_string(), |(_, place)| format!("(hidden)@{place}"));
+    format!("{scheme}://{place}{}", query.map_or("", |_| "?(hidden)")).into()
 }
 
 #[cfg(test)]
@@ -47,7 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_loses_its_password_and_nothing_else() {
+    fn a_url_loses_its_password_and_its_query() {
+        assert_eq!(without_login("https://issuer.example/keys?token=t"), "https://issuer.example/keys?(hidden)");
+        assert_eq!(without_login("https://user:a?b@issuer.example/keys"), "https://(hidden)");
         assert_eq!(without_login("https://me:p@ss@issuer/keys"), "https://(hidden)@issuer/keys");
         assert_eq!(["1@a:9093", "A://a:9092"].map(without_login), ["1@a:9093", "A://a:9092"]);
     }
