@@ -39,6 +39,7 @@ pub fn open_files_limit() -> Option<u64> {
 }
 
 /// Counts the open files and sockets of this process.
+#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub fn count_open_files() -> io::Result<u64> {
     Ok(std::fs::read_dir("/dev/fd")?.count() as u64)
 }
