@@ -5,7 +5,8 @@ use axum::http::{HeaderMap, HeaderValue, header};
 
 /// The prefix makes browsers refuse the cookie from plain HTTP and from other hosts.
 const COOKIE: &str = "__Host-highwater";
-const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
+/// `Lax` keeps the visitor signed in behind a link from another site. The guard refuses that site's other requests.
+const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Lax";
 const LIFETIME_S: u32 = 12 * 60 * 60;
 
 pub fn token(headers: &HeaderMap) -> Option<&str> {

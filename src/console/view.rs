@@ -39,7 +39,8 @@ impl View {
     }
 
     pub async fn render_part(&self, part: &Part, is_refresh: bool) -> String {
-        match (part.calls)(&self.fields) {
+        // Templates page some lists themselves, and need a number for it.
+        match self.fields.number::<u32>("skip").and_then(|_| (part.calls)(&self.fields)) {
             Ok(calls) => self.show(part, join_all(calls.iter().map(|call| self.read(call, is_refresh))).await).await,
             Err(reason) => templates::failure(&Status::invalid_argument(reason)),
         }
