@@ -98,8 +98,10 @@ fn no_new_argument_is_required() {
         assert_eq!(surface::newly_required(&released, &present), Vec::<String>::new(), "{}", version.display());
     }
     let lines = |lines: &[&str]| lines.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
-    let (before, now) =
-        (lines(&["x", "x <1> = a value"]), lines(&["x", "x <1> = a value", "x --new = a value", "y --z = a value"]));
+    let (before, now) = (
+        lines(&["x", "x <1> = a value"]),
+        lines(&["x", "x <1> = a value", "x --new = a value", "x -n = --new", "y --z = a value"]),
+    );
     assert_eq!(surface::newly_required(&before, &now), ["x --new"]);
 }
 

@@ -111,7 +111,9 @@ pub fn loggers() -> Lines {
 
 /// Returns new required arguments of released commands.
 pub fn newly_required(released: &Lines, present: &Lines) -> Vec<String> {
-    let arguments = present.iter().filter_map(|line| line.split_once(" = ").map(|(name, _)| name));
+    // A line such as `-g = --group` only names a short form. The long form's own lines say whether it is required.
+    let meanings = present.iter().filter_map(|line| line.split_once(" = "));
+    let arguments = meanings.filter(|(_, meaning)| !meaning.starts_with("--")).map(|(name, _)| name);
     let required = arguments.filter(|name| !present.contains(&format!("{name} may be left out")));
     let of_released = |name: &&str| {
         name.rsplit_once(' ').is_some_and(|(command, argument)| {
