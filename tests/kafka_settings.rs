@@ -150,9 +150,8 @@ fn nodes_with_one_role_each_use_javas_stores_and_jaas_users() {
     assert_refused(&machine.produce(21, &login("SASL_SSL", "SCRAM-SHA-512", "ann", "pw")), "PLAIN");
     let with_certificate = "protocol = 'SSL'\nca = 'node.pem'\ncertificate = 'node.pem'\nkey = 'node.key'";
     machine.produce(30, with_certificate).assert_ok("a client with a certificate writes");
-    // Cargo puts the librdkafka of the tests on the library path, and that one has no TLS.
     let kcat = format!(
-        "echo record | env -u LD_LIBRARY_PATH kcat -P -t automatic -b {} -X security.protocol=ssl -X ssl.ca.location=node.pem \
+        "echo record | kcat -P -t automatic -b {} -X security.protocol=ssl -X ssl.ca.location=node.pem \
            -X ssl.certificate.location=node.pem -X ssl.key.location=node.key -X message.timeout.ms=30000
          {topic} describe automatic -o json",
         machine.address(20)

@@ -248,6 +248,8 @@ pub fn run(program: &str, arguments: &[&str]) -> Finished {
         .env_remove("HIGHWATER_BOOTSTRAP")
         .env_remove("HIGHWATER_CLIENT_CONFIG")
         .env_remove("HIGHWATER_PROFILE")
+        // Cargo's library path would give kcat the librdkafka of the tests, which has no TLS.
+        .env_remove("LD_LIBRARY_PATH")
         .output()
         .unwrap_or_else(|error| panic!("{program} does not start: {error}"));
     Finished { command: format!("{program} {}", arguments.join(" ")), output }

@@ -111,9 +111,8 @@ fn run_block(cluster: &Cluster, name: &str) -> String {
 
 /// Runs shell commands in the cluster's folder, as its super user. Returns their output.
 fn run(cluster: &Cluster, commands: &str) -> String {
-    // Cargo's library path would give kcat the librdkafka of the tests, which has no TLS.
     let script = r#"cd "$1" && PATH="${2%/*}:$PATH" HIGHWATER_CLIENT_CONFIG=security/clients/admin/highwater.toml \
-        env -u LD_LIBRARY_PATH timeout 120 sh -exc "$3""#;
+        timeout 120 sh -exc "$3""#;
     shell(script, &[cluster.dir.to_str().expect("utf-8 path"), HIGHWATER, commands]).assert_ok("a command").stdout()
 }
 
