@@ -23,6 +23,37 @@ test "$(docker inspect -f '{{.State.ExitCode}}' $node)" = 0
 docker start $node >/dev/null
 expect 'a book' docker exec $node highwater consume orders --from-beginning --until-end
 
+start_with() { # OPTION…
+  docker run -d --name $node "$@" highwater:test >/dev/null
+  until_true 60 "the node is ready" prints 'is ready' docker exec $node highwater cluster ready
+}
+write() { docker exec -i $node sh -ec 'highwater topic create orders; highwater produce orders' <<<"$1" >/dev/null; }
+holds() { expect "^$1\$" docker exec $node highwater consume orders --from-beginning --until-end; }
+
+# A new container finds the data in the one volume that the user has named.
+for mount in /var/lib/highwater /var/lib/kafka{,/data} /bitnami/kafka /tmp/kraft-combined-logs /tmp/kafka-logs; do
+  remove_all
+  start_with -v "highwater-test-data:$mount"
+  write "$mount"
+  docker rm -fv $node >/dev/null
+  start_with -v "highwater-test-data:$mount"
+  holds "$mount"
+done
+
+# Data that lies in the image's own volume stays in use, and can be moved.
+remove_all
+start_with -e KAFKA_LOG_DIRS=/var/lib/kafka/data
+write 'an old book'
+docker stop $node >/dev/null
+docker rename $node highwater-test-before
+start_with --volumes-from highwater-test-before -v highwater-test-data:/bitnami
+holds 'an old book'
+expect 'WARNING: .* Move it to /bitnami/kafka/data,' docker logs $node
+run_block deploy/compose.md 'move the data' >/dev/null
+docker rm -fv $node >/dev/null
+start_with -v highwater-test-data:/bitnami
+holds 'an old book'
+
 run() { docker run --rm --name highwater-test-run "$@"; }
 expect '^highwater [0-9]' run highwater:test --version
 expect 'Usage: highwater topic' run highwater:test topic --help
