@@ -73,7 +73,7 @@ block() { # PAGE NAME
 run_block() { # PAGE NAME
   local commands
   commands=$(block "$@" | sed -E 's/docker compose/docker-compose/; s/highwater:latest/highwater:test/
-    s/docker build/& --quiet --build-arg BINARY_STAGE=prebuilt/; s/my-broker/highwater-test-broker/
+    s/docker build/& --quiet --build-arg BINARY_STAGE=prebuilt/; s/my-broker/highwater-test-broker/g
     s/-p 127.0.0.1:[0-9]+:/-p 127.0.0.1::/g')
   (cd "$work/context" && bash -euo pipefail -c "$commands")
 }

@@ -27,7 +27,7 @@ start_with() { # OPTION…
   docker run -d --name $node "$@" highwater:test >/dev/null
   until_true 60 "the node is ready" prints 'is ready' docker exec $node highwater cluster ready
 }
-write() { docker exec -i $node sh -ec 'highwater topic create orders; highwater produce orders' <<<"$1" >/dev/null; }
+write() { docker exec -i $node sh -ec 'highwater topic create orders; highwater produce orders' <<<"$1" >&2; }
 holds() { expect "^$1\$" docker exec $node highwater consume orders --from-beginning --until-end; }
 
 # A new container finds the data in the one volume that the user has named.
@@ -40,19 +40,31 @@ for mount in /var/lib/highwater /var/lib/kafka{,/data} /bitnami/kafka /tmp/kraft
   holds "$mount"
 done
 
-# Data that lies in the image's own volume stays in use, and can be moved.
-remove_all
-start_with -e KAFKA_LOG_DIRS=/var/lib/kafka/data
-write 'an old book'
-docker stop $node >/dev/null
-docker rename $node highwater-test-before
-start_with --volumes-from highwater-test-before -v highwater-test-data:/bitnami
-holds 'an old book'
-expect 'WARNING: .* Move it to /bitnami/kafka/data,' docker logs $node
-run_block deploy/compose.md 'move the data' >/dev/null
+# Data that lies in one of the image's own volumes stays in use, and can be moved.
+for unnamed in /var/lib/kafka/data /var/lib/highwater; do
+  remove_all
+  start_with --user 1000 -e KAFKA_LOG_DIRS=$unnamed -v highwater-test-data:/bitnami
+  expect "WARNING: .* $unnamed, .* belongs in /bitnami/kafka/data" docker logs $node
+  write 'an old book'
+  docker stop $node >/dev/null
+  docker rename $node highwater-test-before
+  start_with --user 1000 --volumes-from highwater-test-before
+  holds 'an old book'
+  move=(docker run --rm --volumes-from "$node" highwater:test /usr/local/lib/highwater/move-data)
+  expect 'still runs' "${move[@]}"
+  docker stop $node >/dev/null
+  expect 'with --user 1000' "${move[@]}"
+  expect 'now in /bitnami/kafka/data' run_block deploy/compose.md 'move the data'
+  docker rm -fv $node >/dev/null
+  start_with --user 1000 -v highwater-test-data:/bitnami
+  holds 'an old book'
+done
+
+# The container from before begins a second node in the emptied volume. No later one may guess between the two.
 docker rm -fv $node >/dev/null
-start_with -v highwater-test-data:/bitnami
-holds 'an old book'
+docker start highwater-test-before >/dev/null
+until_true 60 "the second node is ready" prints 'is ready' docker exec highwater-test-before highwater cluster ready
+expect 'Name the right one' timeout 60 docker run --name $node --volumes-from highwater-test-before highwater:test
 
 run() { docker run --rm --name highwater-test-run "$@"; }
 expect '^highwater [0-9]' run highwater:test --version
