@@ -2,7 +2,7 @@
 
 use super::cluster::{DEADLINE, FixedNodes, Format};
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::{Cluster, HIGHWATER, wait_for};
+use crate::support::{Cluster, HIGHWATER, run, wait_for};
 use crate::transactions::wire::exchange;
 use kafka_protocol::messages::InitProducerIdRequest;
 use std::fs;
@@ -41,10 +41,15 @@ fn an_upgrade_and_a_rollback_under_load_lose_nothing() {
 
     nodes.kill(2);
     nodes.binary = released.clone();
-    nodes.start(2);
-    wait_for("the release refuses the data of a killed node, and says how to go on", DEADLINE, || {
-        log_of(&nodes, 2).contains("stop it with SIGTERM").then_some(())
-    });
+    if run(nodes.binary(), &["--version"]).stdout().contains(" 0.2.") {
+        nodes.start(2);
+        wait_for("the release refuses the data of a killed node, and says how to go on", DEADLINE, || {
+            log_of(&nodes, 2).contains("stop it with SIGTERM").then_some(())
+        });
+    } else {
+        // Later releases replay this build's journal.
+        restart(&mut nodes, 2, &released);
+    }
     nodes.kill(2);
     restart(&mut nodes, 2, present);
 
