@@ -54,6 +54,9 @@ for unnamed in /var/lib/kafka/data /var/lib/highwater; do
   expect 'still runs' "${move[@]}"
   docker stop $node >/dev/null
   expect 'with --user 1000' "${move[@]}"
+  expect 'certs is a mount of its own' docker run --rm --volumes-from $node --user 1000 \
+    -v highwater-test-certs:$unnamed/certs highwater:test /usr/local/lib/highwater/move-data
+  docker run --rm --volumes-from $node --user 0 highwater:test rmdir $unnamed/certs
   expect 'now in /bitnami/kafka/data' run_block deploy/compose.md 'move the data'
   docker rm -fv $node >/dev/null
   start_with --user 1000 -v highwater-test-data:/bitnami
