@@ -85,7 +85,11 @@ impl Groups for GroupsService {
             Some(groups) => views::local(groups, &image, self.node, clock::wall_ms()),
             None => Vec::new(),
         };
-        let mut silent = Vec::new();
+        let (mut silent, mut incomplete) = (Vec::new(), false);
+        if let Some(groups) = self.groups.get() {
+            queues::add_stored(&mut told, groups, &image);
+            incomplete = groups.is_loading();
+        }
         if !request.local_only {
             let others = image.brokers.iter().filter(|(id, broker)| **id != self.node && !broker.fenced);
             let asked = others.map(|(id, _)| {
@@ -94,24 +98,29 @@ impl Groups for GroupsService {
                     let mut client = client?;
                     let request = ListGroupsRequest { local_only: true, ..ListGroupsRequest::default() };
                     let answer = tokio::time::timeout(LIST_TIMEOUT, client.list(request)).await;
-                    answer.ok()?.ok().map(|answer| answer.into_inner().groups)
+                    answer.ok()?.ok().map(Response::into_inner)
                 }
             });
             let answers = join_all(asked).await;
             let others = image.brokers.iter().filter(|(id, broker)| **id != self.node && !broker.fenced);
             for ((id, _), answer) in others.zip(answers) {
                 match answer {
-                    Some(groups) => told.extend(groups),
+                    Some(answer) => {
+                        incomplete |= answer.incomplete;
+                        told.extend(answer.groups);
+                    }
                     None => silent.push(id.0),
                 }
             }
+            let offsets_topic = image.topic_by_name(OFFSETS_TOPIC);
+            incomplete |= offsets_topic.is_some_and(|topic| topic.partitions.iter().any(|one| one.leader.is_none()));
             views::add_unanswered(&mut told, &image);
         }
         let mut groups = views::filtered(told, &request.states, &request.types);
         if !request.local_only {
             self.queues.add_to_list(&mut groups, &image).await;
         }
-        Ok(Response::new(ListGroupsResponse { groups, silent_brokers: silent }))
+        Ok(Response::new(ListGroupsResponse { groups, silent_brokers: silent, incomplete }))
     }
 
     async fn describe(
@@ -181,7 +190,7 @@ impl Groups for GroupsService {
                 forwarded(client.delete(request), SILENCE).await
             }
             CoordinatorLocation::Here(groups) => {
-                let deleted = groups.delete(&request.name).await;
+                let deleted = groups.delete_with(&request.name, queues::consent(request.give_up_dead_letters)).await;
                 deleted.map_err(|error| errors::of_group(&request.name, &error))?;
                 Ok(Response::new(DeleteGroupResponse {}))
             }

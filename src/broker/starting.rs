@@ -7,14 +7,14 @@ use super::settings::{millis, replica_config, session_timeout};
 use super::{declared_topics, folder, registration};
 use crate::admin::gate::protection::Protection;
 use crate::admin::parts::LocalGroups;
-use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalShares, LocalTransactions, TransactionParts};
+use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalTransactions, TransactionParts};
 use crate::admin::server::AdminPort;
 use crate::client_metrics::collector::Collector;
 use crate::cluster::channel::Channel;
 use crate::cluster::node::ClusterMember;
 use crate::cluster::session::{self, SessionParts};
 use crate::cluster::states::ReplicaClient;
-use crate::cluster::{formation, joining, peers, refill, server};
+use crate::cluster::{formation, joining, peers, refill, server, share_loads};
 use crate::config::node::ListenerConfig;
 use crate::controller::bucket::keeper::Keeper;
 use crate::controller::controller::Controller;
@@ -68,7 +68,7 @@ impl StartedParts {
         let audit = protection.audit_log();
         let admin_port = self.open_admin_port(protection).await?;
         let (node, controller, replica_client) = self.start_quorum().await?;
-        let log_ends = replica_client.clone();
+        let (log_ends, share_leaders) = (replica_client.clone(), ReplicaClient::clone(&replica_client));
         let (watched, fatal) = (node.quorum.clone(), self.fatal.clone());
         self.control.handle().spawn(async move { fatal.send_replace(Some(watched.fatal().await)) });
         let channel: Arc<dyn ControllerChannel> = Arc::new(Channel::new(
@@ -90,7 +90,7 @@ impl StartedParts {
         super::durability::warn_of_volatile_directories(&self.config, &node.quorum.image(), &log_folders);
         let registration = registration.complete(&log_folders);
         let local_groups = self.replicas.groups.clone();
-        let (local_shares, local_transactions) = (LocalShares::default(), LocalTransactions::default());
+        let (local_shares, local_transactions) = (self.replicas.shares.clone(), LocalTransactions::default());
         let mirrors = Engine::new(self.config.clone(), node.quorum.clone(), local_partitions.clone(), channel.clone());
         let client_metrics = Arc::new(Collector::new(&self.config.kafka));
         let parts = AdminParts {
@@ -154,6 +154,8 @@ impl StartedParts {
             dead_letters: Arc::new(DeadLetterWriter::new(self.config.clone(), node.quorum.clone(), channel.clone())),
         });
         let _ = local_shares.set(shares.clone());
+        let stop = self.ports_stop.subscribe();
+        tokio::spawn(share_loads::run(groups.clone(), node.quorum.clone(), share_leaders, stop));
         let services = Arc::new(Services {
             config: self.config.clone(),
             quorum: node.quorum.clone(),

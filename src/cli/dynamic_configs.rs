@@ -22,7 +22,7 @@ pub enum Command<T: Args> {
         #[arg(value_name = "NAME")]
         names: Vec<String>,
         /// Also list the configs that have their built-in defaults
-        #[arg(long)]
+        #[arg(long, conflicts_with = "names")]
         all: bool,
     },
     /// Set configs by Kafka's names; if one is refused, none is set
@@ -55,7 +55,7 @@ pub struct TopicName {
 #[derive(Debug, Args)]
 pub struct GroupName {
     /// The name of the group, which need not exist yet
-    group: String,
+    pub group: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,17 +1,22 @@
 //! `highwater group`: list, describe, config, reset-offsets, redrive, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
-use super::dynamic_configs;
 use super::output::{self, Format, Table, or_dash};
 use super::times;
-use crate::admin::proto::{DeleteGroupRequest, GroupSummary, ListGroupsRequest};
+use crate::admin::proto::{GroupSummary, ListGroupsRequest};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+mod config;
+mod delete;
 mod describe;
 mod queue;
 mod redrive;
 mod reset_offsets;
+
+const STATES: [&str; 8] =
+    ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling", "NotReady", "Dead"];
+const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 /// List, describe, configure and delete groups, reset their offsets, and send dead letters back.
 #[derive(Debug, Args)]
@@ -34,19 +39,17 @@ pub struct Group {
 enum Command {
     /// List the groups with their state, type, number of members and total lag
     List {
-        /// List only groups in this state: Empty, PreparingRebalance, CompletingRebalance, Stable, Assigning,
-        /// Reconciling or NotReady; may be repeated
-        #[arg(long, value_name = "STATE")]
+        /// List only groups in this state; may be repeated
+        #[arg(long, value_name = "STATE", value_parser = STATES, ignore_case = true)]
         state: Vec<String>,
-        /// List only groups of this type: classic, consumer, share or streams; may be repeated
-        #[arg(long = "type", value_name = "TYPE")]
+        /// List only groups of this type; may be repeated
+        #[arg(long = "type", value_name = "TYPE", value_parser = TYPES, ignore_case = true)]
         kind: Vec<String>,
     },
     /// Show a group's members with their assignments, its committed offsets with their lag, and its last rebalances
     Describe { name: String },
     /// List, set and unset the configs of a group
-    #[command(subcommand)]
-    Config(dynamic_configs::Command<dynamic_configs::GroupName>),
+    Config(config::Config),
     /// Change the committed offsets of a group without members; without --execute, only show the new offsets
     #[command(after_help = reset_offsets::EXAMPLES)]
     ResetOffsets(reset_offsets::ResetOffsets),
@@ -54,7 +57,7 @@ enum Command {
     #[command(after_help = redrive::EXAMPLES)]
     Redrive(redrive::Redrive),
     /// Delete a group without members, and its committed offsets; they cannot be restored
-    Delete { name: String },
+    Delete(delete::Delete),
 }
 
 impl Group {
@@ -75,10 +78,17 @@ pub async fn run(group: Group, access: &ClusterAccess, format: Format) -> anyhow
                     output::list(&found.silent_brokers)
                 ));
             }
+            if found.incomplete {
+                output::note(
+                    "warning: some groups have no coordinator now; they have no state and lag, or are missing",
+                );
+            }
             match format {
                 Format::Json => {
                     let groups: Vec<Value> = found.groups.iter().map(to_json).collect();
-                    output::json(&json!({ "groups": groups, "silent_brokers": found.silent_brokers }))
+                    output::json(
+                        &json!({ "groups": groups, "silent_brokers": found.silent_brokers, "incomplete": found.incomplete }),
+                    )
                 }
                 Format::Table => {
                     let queues = queue::groups(&found.groups);
@@ -88,17 +98,10 @@ pub async fn run(group: Group, access: &ClusterAccess, format: Format) -> anyhow
             }
         }
         Command::Describe { name } => describe::run(name, access, format).await,
-        Command::Config(command) => dynamic_configs::run(command, access, format).await,
+        Command::Config(command) => config::run(command, access, format).await,
         Command::Redrive(redrive) => redrive::run(redrive, access, format).await,
         Command::ResetOffsets(reset) => reset_offsets::run(reset, access, format).await,
-        Command::Delete { name } => {
-            let request = DeleteGroupRequest { name: name.clone(), local_only: false };
-            access.groups().await?.delete(request).await.map_err(call_error)?;
-            match format {
-                Format::Json => output::json(&json!({ "deleted": name })),
-                Format::Table => output::line(format!("deleted group {name} and its offsets")),
-            }
-        }
+        Command::Delete(delete) => delete::run(delete, access, format).await,
     }
 }
 

@@ -66,5 +66,6 @@ mod topic;
 mod txn;
 mod user;
 mod voters;
+mod waiting_letters;
 
 use crate::security::client_settings;

@@ -4,13 +4,14 @@ use super::cluster_access::{ClusterAccess, call_error};
 use super::dynamic_configs;
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash};
+use super::waiting_letters;
 use crate::admin::proto::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
 };
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 mod elect;
 mod list;
@@ -99,7 +100,12 @@ Examples:
   highwater topic purge orders --partition 2 --before-offset 1000")]
     Purge(purge::Purge),
     /// Delete a topic and all its records; they cannot be restored
-    Delete { name: String },
+    Delete {
+        name: String,
+        /// Give up dead letters of share groups that are not written yet, without asking for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -114,7 +120,10 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
     let mut topics = access.topics().await?;
     match topic.command {
         Command::Create { name, partitions, replication_factor, config, validate_only } => {
-            let configs = config.into_iter().collect();
+            let mut configs = HashMap::new();
+            for (name, value) in config {
+                anyhow::ensure!(configs.insert(name.clone(), value).is_none(), "{name} is given more than once");
+            }
             let request =
                 CreateTopicRequest { name: name.clone(), partitions, replication_factor, configs, validate_only };
             let created = topics.create(request).await.map_err(call_error)?.into_inner();
@@ -150,7 +159,8 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         Command::List { .. } | Command::Reassign(_) | Command::Elect(_) | Command::Config(_) | Command::Purge(_) => {
             unreachable!("handled above")
         }
-        Command::Delete { name } => {
+        Command::Delete { name, yes } => {
+            waiting_letters::confirm_for_topic(access, &name, yes, |_, _| true).await?;
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({"name": name, "id": deleted.into_inner().id})),

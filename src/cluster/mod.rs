@@ -9,6 +9,7 @@
 //!                     └─→ confirmation ─→ AwaitApplied, at all brokers, after a change of users, tokens, ACLs or quotas
 //! any node ──────→ states ───→ PartitionStates and DiskSpace, at the broker that hosts the replicas
 //! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
+//! a coordinator ─→ share_loads ─→ LoadShares, at the leaders whose share partitions have work without a fetch
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
 //! ```
@@ -34,6 +35,7 @@ pub mod server;
 mod service;
 pub mod session;
 mod sessions;
+pub mod share_loads;
 mod split;
 pub mod states;
 mod upgrade_gate;

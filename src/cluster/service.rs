@@ -207,6 +207,12 @@ impl cluster_server::Cluster for ClusterService {
         Ok(Response::new(self.replicas.answer_log_ends(&self.node, request.get_ref()).await?))
     }
 
+    async fn load_shares(&self, request: Request<LoadSharesRequest>) -> Result<Response<LoadSharesAnswer>, Status> {
+        self.node.cluster.check(&request.get_ref().cluster_id)?;
+        self.replicas.answer_load_shares(request.get_ref())?;
+        Ok(Response::new(LoadSharesAnswer { cluster_id: self.node.cluster.text() }))
+    }
+
     async fn disk_space(&self, request: Request<DiskSpaceRequest>) -> Result<Response<DiskSpaceAnswer>, Status> {
         self.node.cluster.check(&request.get_ref().cluster_id)?;
         let folders = disk_space::of_local(self.replicas.local_partitions())?;

@@ -12,6 +12,7 @@ use crate::platform::address::host_and_port;
 use crate::platform::threads;
 use crate::platform::tls::connector::Connector;
 use crate::replica::local_partitions::LocalPartitions;
+use crate::share::manager::Shares;
 use crate::wire::grpc_error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,6 +31,8 @@ pub struct LocalReplicas {
     local_partitions: Arc<OnceLock<LocalPartitions>>,
     /// The groups that this node coordinates, once it is a broker.
     pub groups: Arc<OnceLock<Coordinator>>,
+    /// The share partitions that this node leads, once it is a broker.
+    pub shares: Arc<OnceLock<Shares>>,
 }
 
 impl LocalReplicas {

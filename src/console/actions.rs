@@ -38,7 +38,7 @@ pub fn call(action: &str, form: &Fields) -> Result<Call, String> {
         "preview-reset" => to("Groups/ResetOffsets", &offset_reset(form.required("group")?, false, form)?),
         "reset-offsets" => to("Groups/ResetOffsets", &offset_reset(confirmed(form, "group")?, true, form)?),
         "delete-group" => {
-            to("Groups/Delete", &DeleteGroupRequest { name: confirmed(form, "group")?, local_only: false })
+            to("Groups/Delete", &DeleteGroupRequest { name: confirmed(form, "group")?, ..Default::default() })
         }
 
         "drain" | "undrain" => {
@@ -149,7 +149,7 @@ fn offset_reset(name: String, execute: bool, form: &Fields) -> Result<ResetOffse
     };
     let selection = form.optional("topic").map(|topic| TopicSelection { topic, partitions: Vec::new() });
     let (all_topics, topics) = (selection.is_none(), selection.into_iter().collect());
-    Ok(ResetOffsetsRequest { name, topics, all_topics, to: Some(to), execute, local_only: false })
+    Ok(ResetOffsetsRequest { name, topics, all_topics, to: Some(to), execute, ..Default::default() })
 }
 
 fn user(name: String, replace: bool, form: &Fields) -> Result<CreateUserRequest, String> {

@@ -41,6 +41,11 @@ pub enum GroupError {
     UnknownTopicOrPartition,
     #[error("the group is not empty")]
     NonEmptyGroup,
+    #[error(
+        "this would give up {0} dead records whose letters are not written yet; `highwater group describe` says why they \
+         wait. To give them up, use `highwater group reset-offsets` or `highwater group delete` with --yes"
+    )]
+    WaitingLetters(u64),
     #[error("the group does not exist")]
     GroupNotFound,
     #[error("an offset commit of the partition is not replicated yet, or its transaction is open; try again")]

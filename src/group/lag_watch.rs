@@ -91,7 +91,8 @@ pub fn group_positions(
     let owned = owned_partitions(group, image);
     let state = handle.lock();
     if let Machine::Share(_) = state.machine {
-        let mut all = state.offsets.shares.starts().filter_map(|(partition, committed, finished)| {
+        let added = state.offsets.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, 0));
+        let mut all = state.offsets.shares.starts().chain(added).filter_map(|(partition, committed, finished)| {
             let topic = image.topic(partition.topic)?.name.as_str().into();
             Some(CommittedPosition { group: group.clone(), topic, partition, committed, finished })
         });

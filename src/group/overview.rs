@@ -69,6 +69,11 @@ impl Coordinator {
         listing
     }
 
+    /// Whether this broker is still loading some of its groups.
+    pub fn is_loading(&self) -> bool {
+        self.runtime.partitions().iter().any(|partition| partition.group("").is_err())
+    }
+
     /// Describes a group of the classic protocol; other groups are not found.
     pub fn describe(&self, group: &str) -> Result<classic::Description, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;

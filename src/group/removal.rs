@@ -6,13 +6,18 @@ use super::handle::{GroupHandle, GroupState, Proposal};
 use super::machine::Machine;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
+use super::share::requests::WaitingLetters;
 use super::share::state_store::Replicated;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
 impl Coordinator {
-    /// Deletes an empty group with its offsets.
+    /// Deletes an empty group with its offsets. Fails while dead letters of a share group wait.
     pub async fn delete(&self, group: &str) -> Result<(), GroupError> {
+        self.delete_with(group, WaitingLetters::Protect).await
+    }
+
+    pub async fn delete_with(&self, group: &str, letters: WaitingLetters) -> Result<(), GroupError> {
         self.wait_for_markers(group).await?;
         // The empty group id is allowed here, because consumers without a group id may have committed under it.
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
@@ -26,7 +31,7 @@ impl Coordinator {
             if state.offsets.has_undecided() {
                 return (Err(GroupError::OpenTransaction), Vec::new());
             }
-            match self.runtime.delete_all_offsets(&partition, &handle, state) {
+            match self.runtime.delete_all_offsets(&partition, &handle, state, letters) {
                 // Until the group is removed, its requests fail with this error. The clients try again, and then find
                 // or create a new group.
                 Ok(replicated) => (Ok(replicated), state.machine.end(GroupError::NotAvailable)),
@@ -43,9 +48,11 @@ impl GroupRuntime {
         partition: &Arc<OffsetsPartition>,
         handle: &Arc<GroupHandle>,
         state: &mut GroupState,
+        letters: WaitingLetters,
     ) -> Result<Replicated, GroupError> {
         if let Machine::Share(_) = state.machine {
             let deletions = state.offsets.shares.deletions(|_| true);
+            self.check_letters(&handle.group, &state.offsets.shares, &deletions, letters)?;
             return self.append_share_states(partition, &handle.group, state, deletions);
         }
         let tombstones = state.offsets.tombstones(&handle.group, |_| true);

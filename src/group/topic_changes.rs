@@ -20,6 +20,11 @@ impl GroupRuntime {
                     if update.events.iter().any(|indexed| is_deletion(&indexed.event)) {
                         runtime.delete_stale_offsets(&partitions);
                     }
+                    for indexed in update.events.iter() {
+                        if let Event::TopicCreated { topic, .. } = &indexed.event {
+                            runtime.begin_created_topic(*topic);
+                        }
+                    }
                     let is_of_topics = |event: &Event| {
                         matches!(
                             event,

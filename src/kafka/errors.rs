@@ -117,7 +117,7 @@ pub fn group(error: &GroupError) -> i16 {
         GroupError::MemberTooLarge => Code::MessageTooLarge,
         GroupError::OffsetMetadataTooLarge => Code::OffsetMetadataTooLarge,
         GroupError::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
-        GroupError::NonEmptyGroup | GroupError::OpenTransaction => Code::NonEmptyGroup,
+        GroupError::NonEmptyGroup | GroupError::OpenTransaction | GroupError::WaitingLetters(_) => Code::NonEmptyGroup,
         GroupError::FencedProducer => Code::InvalidProducerEpoch,
         GroupError::TransactionEnded => Code::InvalidTxnState,
         GroupError::GroupNotFound | GroupError::OtherType(_) => Code::GroupIdNotFound,

@@ -5,7 +5,7 @@ use super::partition::{LEASE, Lease, Phase, SharePartition};
 use super::read_ahead::Found;
 use super::state_client::{StateClient, StateError, StateKey, StateWrite};
 use super::stored::StoredState;
-use super::types::{DeadLetterSink, DeadRecords, Rules};
+use super::types::{DeadLetterSink, DeadRecords, LetterOutcome, Rules};
 use crate::config::share::{OffsetReset, ShareDefaults};
 use crate::ids::*;
 use crate::metadata::image::Image;
@@ -45,6 +45,8 @@ pub struct Driver {
     pub dead_letters: Arc<dyn DeadLetterSink>,
     pub disk_reads: Arc<Semaphore>,
     pub log_limit: LogLimit,
+    /// Warnings of lost records have their own limit, so that those of retries cannot crowd them out.
+    pub loss_log_limit: LogLimit,
 }
 
 type UntilClosed = Result<Infallible, ShareError>;
@@ -92,7 +94,10 @@ impl Driver {
         }
         share.update(|state| {
             state.machine = stored.restore(&state.rules);
-            state.phase = Phase::Serving;
+            state.counts.dead = state.counts.dead.max(state.machine.unfinished().archiving.unsigned_abs());
+            if state.phase == Phase::Loading {
+                state.phase = Phase::Serving;
+            }
             // Without a lease, no record is delivered before a new start is stored.
             if is_new {
                 state.machine.raise_version();
@@ -183,12 +188,21 @@ impl Driver {
             }
             confirmation.stored().await?;
             let records = DeadRecords { group: share.group.clone(), source: share.source.clone(), runs: runs.clone() };
-            let problem = self.dead_letters.write(records).await.err();
+            let outcome = self.dead_letters.write(records).await;
+            if let Ok(LetterOutcome::GivenUp(reason)) = outcome {
+                let records: i64 = runs.iter().map(|run| run.offsets.end - run.offsets.start).sum();
+                self.warn_of_loss(share, records.unsigned_abs(), format_args!("dead records get no letters: {reason}"));
+            }
+            let problem = outcome.clone().err();
             share.update(|state| {
-                if problem.is_none() {
-                    runs.into_iter().for_each(|run| state.machine.archive(run.offsets));
-                    state.wake_one();
+                let offsets = runs.into_iter().map(|run| run.offsets);
+                match outcome {
+                    Ok(LetterOutcome::Written) => offsets.for_each(|run| state.machine.archive(run)),
+                    Ok(LetterOutcome::GivenUp(_)) => offsets.for_each(|run| state.machine.archive_without_letters(run)),
+                    // An operator may reset the group meanwhile. The leader learns of that only from a fenced write.
+                    Err(_) => state.machine.raise_version(),
                 }
+                state.wake_one();
                 state.dead_letter_error.clone_from(&problem);
             });
             failures = if problem.is_some() { failures.saturating_add(1) } else { 0 };
@@ -239,6 +253,14 @@ impl Driver {
                 let is_done = unfinished.total() == unfinished.available && is_stored(state.machine.version());
                 if idle > UNLOAD_IDLE && is_done { Err(ShareError::Unloaded) } else { Ok(state.machine.next_expiry()) }
             })?;
+            let deleted = share.update(|state| std::mem::take(&mut state.deleted_unreported));
+            if deleted > 0 {
+                self.warn_of_loss(
+                    share,
+                    deleted,
+                    "retention or a purge deleted records before the group finished them",
+                );
+            }
             // A lock that begins during this sleep does not expire before its end.
             let next_tick = now + TICK.min(rules.lock_duration);
             tokio::time::sleep_until(next_expiry.map_or(next_tick, |expiry| expiry.min(next_tick)).into()).await;
@@ -261,6 +283,13 @@ impl Driver {
             self.warn(share, task, error);
         }
         sleep(Duration::from_millis(if *attempts < QUICK_ATTEMPTS { 2 << (*attempts).min(4) } else { 200 })).await;
+    }
+
+    fn warn_of_loss(&self, share: &SharePartition, records: u64, loss: impl Display) {
+        if let Some(left_out) = self.loss_log_limit.admit() {
+            let (group, topic, partition) = (&*share.group, &*share.source.topic, share.source.id.partition);
+            tracing::warn!(group, topic, partition, records, left_out, "{loss}");
+        }
     }
 
     fn warn(&self, share: &SharePartition, task: &str, error: impl Display) {

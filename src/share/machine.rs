@@ -175,6 +175,15 @@ impl Machine {
         }
     }
 
+    /// Finishes the offsets below the log's start. Returns how many of them waited for a delivery.
+    pub fn skip_deleted(&mut self, log_start: Offset) -> u64 {
+        let (available, end) = (self.unfinished().available, self.end);
+        self.skip(self.start()..log_start);
+        let count = (available - self.unfinished().available + (self.end - end)).unsigned_abs();
+        self.counts.deleted += count;
+        count
+    }
+
     /// Forgets all offsets from `log_end` on, because the log lost them and new records will get them.
     pub fn truncate(&mut self, log_end: Offset) {
         if log_end < self.end {
@@ -224,6 +233,11 @@ impl Machine {
         self.counts.released += self.unlock(|run| run.is_held_by(member), rules);
     }
 
+    /// Releases the records of all members, because the group was empty.
+    pub fn release_everyone(&mut self, rules: &Rules) {
+        self.counts.released += self.unlock(|run| run.locked_until().is_some(), rules);
+    }
+
     pub fn expire(&mut self, rules: &Rules, now: Instant) {
         if self.next_expiry.is_some_and(|expiry| expiry <= now) {
             self.counts.expired += self.unlock(|run| run.locked_until().is_some_and(|until| until <= now), rules);
@@ -253,6 +267,13 @@ impl Machine {
             self.counts.dead_letters += run.records().unsigned_abs();
             self.raise_version();
         }
+    }
+
+    /// Finishes dead records that get no letter after all.
+    pub fn archive_without_letters(&mut self, offsets: Range<Offset>) {
+        let written = self.counts.dead_letters;
+        self.archive(offsets);
+        self.counts.dead_letters = written;
     }
 
     fn room(&self, rules: &Rules) -> i64 {

@@ -1,4 +1,5 @@
-//! The share partitions and share sessions of this broker. A share partition is loaded by its first fetch.
+//! The share partitions and share sessions of this broker. A share partition is loaded by its first fetch, or when its
+//! group's coordinator asks for that.
 
 use super::driver::{DISK_READS_MAX, Driver};
 use super::error::{SessionError, ShareError};
@@ -18,6 +19,7 @@ use crate::replica::peers::Peers;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 pub struct ShareParts {
@@ -36,6 +38,8 @@ type OfGroup = BTreeMap<TopicPartition, Arc<SharePartition>>;
 struct Manager {
     local_partitions: LocalPartitions,
     driver: Driver,
+    /// Runs the drivers, whichever thread loads a share partition.
+    runtime: Handle,
     usage: Arc<BrokerUsage>,
     sessions: Mutex<Sessions>,
     /// Bound: the share groups of the image, each with the partitions that this broker leads.
@@ -48,10 +52,12 @@ impl Shares {
         let states = StateClient::new(Arc::new(Peers::new(quorum.connector().clone(), move || images.image())));
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
-        let driver = Driver { quorum, defaults, states, dead_letters, disk_reads, log_limit: LogLimit::default() };
+        let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());
+        let driver = Driver { quorum, defaults, states, dead_letters, disk_reads, log_limit, loss_log_limit };
         Shares(Arc::new(Manager {
             local_partitions,
             driver,
+            runtime: Handle::current(),
             usage: Arc::default(),
             sessions,
             loaded: Mutex::default(),
@@ -111,7 +117,7 @@ impl Shares {
         found.ok_or_else(|| self.led(id).err().unwrap_or(ShareError::NotLoaded))
     }
 
-    /// Returns the share partition for a fetch, and begins to load it if need be.
+    /// Returns the share partition, and begins to load it if need be.
     pub fn load(&self, group: &Arc<str>, id: TopicPartition) -> Result<Arc<SharePartition>, ShareError> {
         let (source, leader_epoch) = self.led(id)?;
         let mut loaded = self.0.loaded.lock();
@@ -130,12 +136,12 @@ impl Shares {
         let share = Arc::new(SharePartition::new(group.clone(), source, leader_epoch, tenure, rules, usage));
         loaded.entry(group.clone()).or_default().insert(id, share.clone());
         drop(loaded);
-        if let Some(former) = former {
-            former.close(&ShareError::Unloaded);
+        let last_write = former.as_ref().and_then(|former| former.retire());
+        if let Some(former) = &former {
             let counts = former.update(|state| state.counts);
             share.update(|state| state.counts += counts);
         }
-        tokio::spawn(self.clone().drive(share.clone()));
+        self.0.runtime.spawn(self.clone().drive(share.clone(), former.zip(last_write)));
         Ok(share)
     }
 
@@ -153,8 +159,14 @@ impl Shares {
         *self.0.usage.totals.lock()
     }
 
-    async fn drive(self, share: Arc<SharePartition>) {
-        let reason = self.0.driver.run(&share).await;
+    /// Drives a share partition. A `former` one first stores its delivery counts, because the new read would fence that
+    /// write. If the group was reset meanwhile, the write is fenced already.
+    async fn drive(self, share: Arc<SharePartition>, former: Option<(Arc<SharePartition>, Confirmation)>) {
+        if let Some((former, last_write)) = former {
+            let _stored_or_fenced = last_write.stored().await;
+            former.close(&ShareError::Unloaded);
+        }
+        let reason = if share.is_closed() { ShareError::Unloaded } else { self.0.driver.run(&share).await };
         share.close(&reason);
         let mut loaded = self.0.loaded.lock();
         let Some(of_group) = loaded.get_mut(&share.group) else { return };

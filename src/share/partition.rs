@@ -63,6 +63,8 @@ pub(super) struct PartitionState {
     pub used_at: Instant,
     pub counts: ShareTotals,
     pub dead_letter_error: Option<String>,
+    /// Unfinished offsets that were deleted from the log, until the driver has logged them.
+    pub deleted_unreported: u64,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -126,6 +128,7 @@ impl SharePartition {
             used_at: clock::now(),
             counts: ShareTotals::default(),
             dead_letter_error: None,
+            deleted_unreported: 0,
         };
         SharePartition {
             group,
@@ -178,6 +181,22 @@ impl SharePartition {
         Confirmation { stored: self.stored.subscribe(), version: state.machine.version() }
     }
 
+    /// Releases all locks and refuses further requests, but lets the driver store that. Returns `None`, and closes the
+    /// share partition at once, if it was not serving.
+    pub(super) fn retire(&self) -> Option<Confirmation> {
+        let last_write = self.update(|state| {
+            (state.phase == Phase::Serving).then(|| {
+                state.machine.release_everyone(&state.rules);
+                state.phase = Phase::Closed(ShareError::Unloaded);
+                self.confirmation(state)
+            })
+        });
+        if last_write.is_none() {
+            self.close(&ShareError::Unloaded);
+        }
+        last_write
+    }
+
     /// Fails all waiting requests, and ends the driver.
     pub(super) fn close(&self, reason: &ShareError) {
         let waiters = self.update(|state| {
@@ -205,7 +224,7 @@ impl SharePartition {
                 state.machine.truncate(status.log_end);
                 state.read_ahead.clear();
             }
-            state.machine.skip(state.machine.start()..status.log_start);
+            state.deleted_unreported += state.machine.skip_deleted(status.log_start);
         }
         Ok(())
     }

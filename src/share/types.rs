@@ -50,9 +50,16 @@ pub struct DeadRecords {
 
 /// Writes dead letters (KIP-1191).
 pub trait DeadLetterSink: Send + Sync + 'static {
-    /// Succeeds once all letters are replicated, or if the group has no dead-letter topic any more. The error is a
-    /// sentence for the operator, and the caller tries again.
-    fn write(&self, records: DeadRecords) -> BoxFuture<'_, Result<(), String>>;
+    /// The error is a sentence for the operator, and the caller tries again.
+    fn write(&self, records: DeadRecords) -> BoxFuture<'_, Result<LetterOutcome, String>>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LetterOutcome {
+    /// All in-sync replicas have the letters.
+    Written,
+    /// The records need no letters, for this reason.
+    GivenUp(&'static str),
 }
 
 /// Counts of records, but for `refused_sessions`.
@@ -68,6 +75,8 @@ pub struct ShareTotals {
     /// Records that were rejected, or reached the delivery limit.
     pub dead: u64,
     pub dead_letters: u64,
+    /// Offsets that retention or a purge deleted while they waited for a delivery.
+    pub deleted: u64,
     pub refused_sessions: u64,
 }
 
@@ -82,6 +91,7 @@ impl AddAssign for ShareTotals {
         self.redelivered += more.redelivered;
         self.dead += more.dead;
         self.dead_letters += more.dead_letters;
+        self.deleted += more.deleted;
         self.refused_sessions += more.refused_sessions;
     }
 }

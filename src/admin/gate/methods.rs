@@ -132,7 +132,7 @@ fn listed(path: &str) -> Option<Method> {
         "Topics/ElectLeaders" => change(Operator, fields!(ElectLeadersRequest: topic, unclean)),
         "Records/Send" => change(Operator, fields!(SendRecordRequest: topic, partition)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
-        "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name)),
+        "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name, give_up_dead_letters)),
         "Transactions/Abort" => change(Operator, fields!(AbortTransactionRequest: topic, partition, start_offset)),
         "Brokers/SetDraining" => change(Operator, fields!(SetDrainingRequest: broker, draining)),
         "Brokers/MoveAway" => change(Operator, fields!(MoveAwayRequest: broker)),
@@ -210,10 +210,14 @@ fn link_settings(settings: MirrorSettings) -> Value {
 }
 
 fn offset_reset(bytes: &[u8]) -> Option<Value> {
-    let ResetOffsetsRequest { name, topics, all_topics, to, execute, .. } = Message::decode(bytes).ok()?;
+    let ResetOffsetsRequest { name, topics, all_topics, to, execute, give_up_dead_letters, .. } =
+        Message::decode(bytes).ok()?;
     let topics = Value::from_iter(topics.into_iter().take(ITEMS_MAX).map(|selection| selection.topic));
     let to = to.map(|to| format!("{to:?}"));
-    Some(json!({ "name": name, "topics": topics, "all_topics": all_topics, "to": to, "execute": execute }))
+    Some(json!({
+        "name": name, "topics": topics, "all_topics": all_topics, "to": to, "execute": execute,
+        "give_up_dead_letters": give_up_dead_letters,
+    }))
 }
 
 fn configs(bytes: &[u8]) -> Option<Value> {

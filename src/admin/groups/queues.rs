@@ -2,6 +2,7 @@
 //!
 //! Only a leader knows which records are locked. A leader learns of a reset only from the group's next member, so the
 //! waiting records of an empty group come from its lag. So do those of a partition that no leader has loaded.
+//! Waiting dead letters are counted in the stored state, so that their number needs no leader.
 
 use crate::admin::nodes::{BRIEF_WAIT, Nodes};
 use crate::admin::parts::LocalShares;
@@ -10,9 +11,12 @@ use crate::admin::proto::*;
 use crate::config::node::NodeConfig;
 use crate::group::coordinator::Coordinator;
 use crate::group::log_ends::Question;
+use crate::group::share::requests::WaitingLetters;
 use crate::ids::{BrokerId, TopicPartition};
 use crate::metadata::image::Image;
+use crate::metadata::share_state::NO_START;
 use crate::share::dead_letters::target::Target;
+use crate::share::types::ShareStatistics;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,8 +41,8 @@ impl Queues {
                 let (topic, partition) = place.map(|(topic, index)| (topic.to_string(), index)).unwrap_or_default();
                 LedQueue { group: led.group.to_string(), topic, partition, ..LedQueue::default() }
             });
-            let (waiting, locked, archiving) = (led.waiting, led.locked, led.archiving);
-            let counts = QueueCounts { waiting, locked, archiving, redelivered: led.redelivered, dead: led.dead };
+            let ShareStatistics { waiting, locked, archiving, redelivered, dead, .. } = led;
+            let counts = QueueCounts { waiting, locked, archiving, redelivered, dead, ..QueueCounts::default() };
             queue.counts = Some(sum(queue.counts.into_iter().chain([counts])));
             queue.dead_letter_error = queue.dead_letter_error.take().or(led.dead_letter_error);
         }
@@ -50,34 +54,51 @@ impl Queues {
             return;
         }
         let alive = image.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, _)| *id).collect();
+        let (led, silent) = self.ask(alive, None).await;
         let mut by_group: BTreeMap<String, Vec<QueueCounts>> = BTreeMap::new();
-        for queue in self.ask(alive, None).await {
+        for queue in led {
             by_group.entry(queue.group).or_default().extend(queue.counts);
         }
         for group in groups.iter_mut().filter(|group| group.r#type == SHARE) {
-            let mut counts = sum(by_group.remove(&group.name).unwrap_or_default());
-            let by_lag = waiting_by_lag(&counts, group.lag.map_or(0, |lag| lag.records));
-            counts.waiting = if group.members == 0 { by_lag } else { by_lag.max(counts.waiting) };
+            let stored = group.queue;
+            let known = KnownCounts {
+                led: by_group.remove(&group.name).map(sum),
+                is_leader_silent: !silent.is_empty(),
+                letters: stored.map(|stored| stored.archiving),
+                lag: group.lag.map(|lag| lag.records),
+            };
+            // The leaders' sum lacks the partitions that they have not loaded.
+            let mut counts = known.counts(false);
+            if group.members > 0 {
+                counts.waiting = counts.waiting.max(known.led.map_or(0, |led| led.waiting));
+            }
+            counts.waiting_unknown = known.is_leader_silent || stored.is_none_or(|stored| stored.waiting_unknown);
             group.queue = Some(counts);
         }
     }
 
     pub async fn add_to_description(&self, group: &mut DescribeGroupResponse, groups: &Coordinator, image: &Image) {
-        let leader_of = |row: &GroupPartition| {
-            image.partition(TopicPartition::new(image.topic_by_name(&row.topic)?.id, row.partition))?.leader
-        };
+        let id_of =
+            |row: &GroupPartition| Some(TopicPartition::new(image.topic_by_name(&row.topic)?.id, row.partition));
+        let leader_of = |row: &GroupPartition| image.partition(id_of(row)?)?.leader;
         let leaders = group.partitions.iter().filter_map(leader_of).collect();
-        let led = self.ask(leaders, Some(group.name.as_str())).await;
+        let (led, silent) = self.ask(leaders, Some(group.name.as_str())).await;
+        let letters = waiting_letters(groups, &group.name);
         let by_place: BTreeMap<_, _> =
             led.iter().map(|led| ((led.topic.as_str(), led.partition), led.counts)).collect();
         for row in &mut group.partitions {
-            let told = by_place.get(&(row.topic.as_str(), row.partition)).copied().flatten();
-            let counts = told.unwrap_or_default();
-            let by_lag = row.lag.map(|lag| QueueCounts { waiting: waiting_by_lag(&counts, lag), ..counts });
-            row.queue = if group.members.is_empty() { by_lag.or(told) } else { told.or(by_lag) };
-            row.member = None;
+            let known = KnownCounts {
+                led: by_place.get(&(row.topic.as_str(), row.partition)).copied().flatten(),
+                is_leader_silent: leader_of(row).is_none_or(|leader| silent.contains(&leader)),
+                letters: letters.as_ref().map(|all| id_of(row).and_then(|id| all.get(&id).copied()).unwrap_or(0)),
+                lag: row.lag,
+            };
+            (row.queue, row.member) = (Some(known.counts(!group.members.is_empty())), None);
         }
-        group.queue = Some(sum(group.partitions.iter().filter_map(|row| row.queue)));
+        let mut total = sum(group.partitions.iter().filter_map(|row| row.queue));
+        // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
+        total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
+        group.queue = Some(total);
         let Some(target) = Target::of(image, &group.name) else { return };
         let refusal = target.check(image, &self.config).err().map(|error| error.to_string());
         group.dead_letters = Some(DeadLetterTopic {
@@ -88,18 +109,73 @@ impl Queues {
         });
     }
 
-    /// Asks the brokers side by side. A broker that does not respond counts nothing.
-    async fn ask(&self, brokers: BTreeSet<BrokerId>, group: Option<&str>) -> Vec<LedQueue> {
+    /// Asks the brokers side by side. Returns their counts, and the brokers that did not respond.
+    async fn ask(&self, brokers: BTreeSet<BrokerId>, group: Option<&str>) -> (Vec<LedQueue>, BTreeSet<BrokerId>) {
         let ask = |broker: BrokerId| async move {
             if broker == self.nodes.me {
-                return self.local(group);
+                return Some(self.local(group));
             }
             let request = DescribeQueuesRequest { group: group.map(String::from) };
             let call = |channel| async move { GroupsClient::new(channel).describe_queues(request).await };
-            self.nodes.call(broker, BRIEF_WAIT, call).await.map(|response| response.queues).unwrap_or_default()
+            self.nodes.call(broker, BRIEF_WAIT, call).await.ok().map(|response| response.queues)
         };
-        let asked: Vec<_> = brokers.into_iter().map(ask).collect();
-        join_all(asked).await.into_iter().flatten().collect()
+        let asked: Vec<_> = brokers.iter().copied().map(ask).collect();
+        let responses = join_all(asked).await;
+        let silent = brokers.iter().zip(&responses).filter(|(_, response)| response.is_none());
+        let silent = silent.map(|(broker, _)| *broker).collect();
+        (responses.into_iter().flatten().flatten().collect(), silent)
+    }
+}
+
+/// Notes for a list what only the coordinator knows of its share groups: the waiting letters, and whether the lag covers
+/// all partitions.
+pub fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, image: &Image) {
+    for group in listed.iter_mut().filter(|group| group.r#type == SHARE) {
+        let Ok(states) = groups.share_states(&group.name) else { continue };
+        let topics: BTreeSet<_> = states.iter().map(|(id, _)| id.topic).collect();
+        let all: usize = topics.into_iter().filter_map(|id| image.topic(id)).map(|topic| topic.partitions.len()).sum();
+        let begun = all.saturating_sub(states.iter().filter(|(_, state)| state.start == NO_START).count());
+        let measured = group.lag.map_or(0, |lag| usize::try_from(lag.partitions).unwrap_or(0));
+        let archiving = states.iter().map(|(_, state)| state.waiting_letters()).sum();
+        group.queue = Some(QueueCounts { archiving, waiting_unknown: measured < begun, ..QueueCounts::default() });
+    }
+}
+
+/// Counts the dead records without letters in the stored state; `None` unless this broker coordinates such a group.
+pub fn waiting_letters(groups: &Coordinator, group: &str) -> Option<BTreeMap<TopicPartition, u64>> {
+    Some(groups.share_states(group).ok()?.into_iter().map(|(id, state)| (id, state.waiting_letters())).collect())
+}
+
+pub fn consent(give_up_dead_letters: bool) -> WaitingLetters {
+    if give_up_dead_letters { WaitingLetters::GiveUp } else { WaitingLetters::Protect }
+}
+
+/// The sources of the counts of one partition, or of one group.
+struct KnownCounts {
+    /// `None` if no leader has loaded the records, or none has responded.
+    led: Option<QueueCounts>,
+    is_leader_silent: bool,
+    letters: Option<u64>,
+    lag: Option<i64>,
+}
+
+impl KnownCounts {
+    /// `is_leader_current` says that the group has members, so that the leader knows of every reset.
+    fn counts(&self, is_leader_current: bool) -> QueueCounts {
+        let led = self.led.unwrap_or_default();
+        let archiving = self.letters.unwrap_or(led.archiving);
+        let by_lag = self.lag.map(|lag| lag.unsigned_abs().saturating_sub(led.locked + archiving));
+        let waiting = self.led.filter(|_| is_leader_current).map(|led| led.waiting).or(by_lag);
+        QueueCounts {
+            waiting: waiting.unwrap_or(0),
+            archiving,
+            dead: led.dead.max(archiving),
+            waiting_unknown: waiting.is_none() || self.is_leader_silent,
+            locked_unknown: self.is_leader_silent,
+            archiving_unknown: self.letters.is_none(),
+            failures_unknown: self.led.is_none() || self.is_leader_silent,
+            ..led
+        }
     }
 }
 
@@ -112,10 +188,6 @@ async fn records_in(topic: &str, groups: &Coordinator, image: &Image) -> Option<
     (ends.len() == topic.partitions.len()).then_some(records)
 }
 
-fn waiting_by_lag(counts: &QueueCounts, lag: i64) -> u64 {
-    lag.unsigned_abs().saturating_sub(counts.locked + counts.archiving)
-}
-
 fn sum(all: impl IntoIterator<Item = QueueCounts>) -> QueueCounts {
     all.into_iter().fold(QueueCounts::default(), |sum, one| QueueCounts {
         waiting: sum.waiting + one.waiting,
@@ -123,5 +195,9 @@ fn sum(all: impl IntoIterator<Item = QueueCounts>) -> QueueCounts {
         archiving: sum.archiving + one.archiving,
         redelivered: sum.redelivered + one.redelivered,
         dead: sum.dead + one.dead,
+        waiting_unknown: sum.waiting_unknown || one.waiting_unknown,
+        locked_unknown: sum.locked_unknown || one.locked_unknown,
+        archiving_unknown: sum.archiving_unknown || one.archiving_unknown,
+        failures_unknown: sum.failures_unknown || one.failures_unknown,
     })
 }

@@ -1,6 +1,6 @@
 //! Changes the offsets from which an empty group continues.
 
-use super::queues::SHARE;
+use super::queues::{self, SHARE};
 use crate::admin::errors;
 use crate::admin::proto::reset_offsets_request::To;
 use crate::admin::proto::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
@@ -13,10 +13,14 @@ use crate::ids::*;
 use crate::metadata::image::Image;
 use crate::platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tonic::Status;
 
 /// Partitions of one reset. An answer with that many stays well below gRPC's size limit.
 const PARTITIONS_MAX: usize = 50_000;
+/// How long a reset waits for a coordinator that is loading its groups.
+const LOAD_WAIT: Duration = Duration::from_secs(5);
+const LOAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// The wanted position, the same for every partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +75,11 @@ pub async fn reset(
 ) -> Result<ResetOffsetsResponse, Status> {
     let name = request.name;
     let target = Target::of(request.to, clock::wall_ms())?;
+    // The reset of a cluster's first group has just created the offsets topic.
+    let until = clock::now() + LOAD_WAIT;
+    while groups.overview(&name) == Err(GroupError::Loading) && clock::now() < until {
+        tokio::time::sleep(LOAD_PAUSE).await;
+    }
     let overview = match groups.overview(&name) {
         Ok(overview) => Some(overview),
         // A group that does not exist is created by committing its offsets.
@@ -90,6 +99,8 @@ pub async fn reset(
             row(topic, id.partition, current.get(&(topic.as_str(), id.partition)).copied(), target, ends.get(id))
         })
         .collect();
+    let letters = queues::waiting_letters(groups, &name).unwrap_or_default();
+    let waiting_dead_letters = partitions_to_reset.iter().filter_map(|(_, id)| letters.get(id)).sum();
     if request.execute {
         if let Some(row) = offsets.iter().find(|row| row.problem.is_some()) {
             let problem = row.problem.as_deref().unwrap_or_default();
@@ -102,7 +113,9 @@ pub async fn reset(
         let written = if overview.as_ref().is_some_and(|overview| overview.kind == SHARE) {
             let starts =
                 partitions_to_reset.iter().zip(&offsets).filter_map(|((_, id), row)| Some((*id, Offset(row.new?))));
-            groups.reset_share_offsets(&name, starts.collect()).await
+            groups
+                .reset_share_offsets_with(&name, starts.collect(), queues::consent(request.give_up_dead_letters))
+                .await
         } else {
             groups.commit_offsets(commit(&name, &offsets, clock::wall_ms())).await.map(drop)
         };
@@ -111,7 +124,12 @@ pub async fn reset(
             error => errors::of_group(&name, &error),
         })?;
     }
-    Ok(ResetOffsetsResponse { offsets, executed: request.execute })
+    Ok(ResetOffsetsResponse {
+        offsets,
+        executed: request.execute,
+        waiting_dead_letters,
+        is_new_group: overview.is_none(),
+    })
 }
 
 type Current<'a> = BTreeMap<(&'a str, i32), i64>;

@@ -15,6 +15,7 @@ pub fn write(page: &Page, shares: Option<&Shares>, image: &Image, partitions_max
     page.set_labeled(&names::SHARE_DELIVERIES, "expired", totals.expired);
     page.set(&names::SHARE_DEATHS, totals.dead);
     page.set(&names::SHARE_DEAD_LETTERS, totals.dead_letters);
+    page.set(&names::SHARE_DELETED, totals.deleted);
     page.set(&names::SHARE_SESSIONS, shares.map_or(0, Shares::session_count) as u64);
 
     let mut all = shares.map(|shares| shares.statistics(None)).unwrap_or_default();

@@ -26,7 +26,7 @@ fn print(group: &DescribeGroupResponse) -> anyhow::Result<()> {
     output::line(format!("generation   {}, assignor {}", group.generation, or_dash(group.protocol.as_ref())))?;
     match &group.queue {
         Some(counts) => queue::summary(group, counts).into_iter().try_for_each(output::line)?,
-        None => output::line(format!("lag          {}", lag_words(group.lag.as_ref())))?,
+        None => output::line(format!("lag          {}", lag_words(group.lag.as_ref(), unmeasured(group))))?,
     }
     if let Some(reason) = &group.not_ready_reason {
         output::line(format!("topics       {reason}"))?;
@@ -48,8 +48,16 @@ fn print(group: &DescribeGroupResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn lag_words(lag: Option<&GroupLag>) -> String {
+/// Counts the partitions with an offset whose lag no leader has told.
+fn unmeasured(group: &DescribeGroupResponse) -> usize {
+    group.partitions.iter().filter(|row| row.committed.is_some() && row.lag.is_none()).count()
+}
+
+fn lag_words(lag: Option<&GroupLag>, unmeasured: usize) -> String {
+    let unknown = format!("unknown in {unmeasured} partitions, whose leaders are missing or do not answer");
     match lag {
+        None if unmeasured > 0 => unknown,
+        Some(_) if unmeasured > 0 => format!("{unknown}; {}", lag_words(lag, 0)),
         None => "no offset is committed".to_string(),
         Some(lag) if lag.records == 0 => format!("none in {} partitions", lag.partitions),
         Some(lag) => format!(
@@ -176,7 +184,7 @@ fn to_json(group: &DescribeGroupResponse) -> Value {
         "name": group.name, "protocol_type": group.protocol_type, "protocol": group.protocol,
         "generation": group.generation, "leader": group.leader, "state": group.state, "type": group.r#type,
         "coordinator": group.coordinator, "lag": group.lag.as_ref().map(lag_to_json),
-        "not_ready_reason": group.not_ready_reason,
+        "lag_unknown_partitions": unmeasured(group), "not_ready_reason": group.not_ready_reason,
         "queue": group.queue.as_ref().map(queue::counts_to_json),
         "dead_letters": group.dead_letters.as_ref().map(queue::dead_letters_to_json),
         "members": group.members.iter().map(member_to_json).collect::<Vec<_>>(),
@@ -241,9 +249,10 @@ mod tests {
 
     #[test]
     fn the_total_lag_is_described_in_words() {
-        assert_eq!(lag_words(None), "no offset is committed");
-        assert_eq!(lag_words(Some(&GroupLag { partitions: 3, records: 0, age_ms: 0 })), "none in 3 partitions");
+        assert_eq!(lag_words(None, 0), "no offset is committed");
+        assert!(lag_words(None, 2).starts_with("unknown in 2 partitions"));
+        assert_eq!(lag_words(Some(&GroupLag { partitions: 3, records: 0, age_ms: 0 }), 0), "none in 3 partitions");
         let behind = GroupLag { partitions: 3, records: 12_345, age_ms: 61_000 };
-        assert_eq!(lag_words(Some(&behind)), "12,345 records in 3 partitions; the oldest has waited for 1m 01s");
+        assert_eq!(lag_words(Some(&behind), 0), "12,345 records in 3 partitions; the oldest has waited for 1m 01s");
     }
 }

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.
 pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
-    let mut table = Table::new(&["share group", "waiting", "locked", "redelivered", "dead"]);
+    let mut table = Table::new(&["share group", "waiting", "locked", "redelivered", "dead", "letters to write"]);
     for group in groups {
         let Some(queue) = &group.queue else { continue };
-        let counts = [queue.waiting, queue.locked, queue.redelivered, queue.dead].map(|count| count.to_string());
+        let counts = known(queue).map(or_dash);
         table.row([group.name.clone()].into_iter().chain(counts).collect());
     }
     groups.iter().any(|group| group.queue.is_some()).then_some(table)
@@ -18,13 +18,19 @@ pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
 
 /// Returns the lines that follow the group's state in a description.
 pub fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String> {
-    let [waiting, locked, redelivered, dead] =
-        [queue.waiting, queue.locked, queue.redelivered, queue.dead].map(thousands);
+    let [waiting, locked, redelivered, dead, archiving] =
+        known(queue).map(|count| count.map_or_else(|| "unknown".to_string(), thousands));
     let oldest = group.lag.filter(|lag| lag.records > 0).map(|lag| times::age(lag.age_ms));
     let oldest = oldest.map(|age| format!("; the oldest was written {age} ago")).unwrap_or_default();
     let mut lines = vec![
         format!("records      {waiting} waiting, {locked} locked{oldest}"),
-        format!("failures     {redelivered} redelivered, {dead} dead, since the leaders loaded the partitions"),
+        match (queue.failures_unknown, queue.locked_unknown) {
+            (true, true) => "failures     unknown: a partition has no leader, or its leader does not answer".into(),
+            (true, false) => "failures     unknown: the leaders count them only while members fetch".into(),
+            _ => {
+                format!("failures     {redelivered} redelivered, {dead} dead, since the leaders loaded the partitions")
+            }
+        },
     ];
     let Some(letters) = &group.dead_letters else {
         lines.push("dead letters off, so dead records are skipped; see errors.deadletterqueue.topic.name".into());
@@ -35,7 +41,9 @@ pub fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String
     lines.push(format!("dead letters {}, {content}{size}", letters.topic));
     if let Some(problem) = &letters.problem {
         lines.push(format!("problem      {problem}"));
-        lines.push(format!("             {} dead records wait for their letters", thousands(queue.archiving)));
+    }
+    if letters.problem.is_some() || queue.archiving > 0 {
+        lines.push(format!("             {archiving} dead records wait for their letters"));
     }
     lines
 }
@@ -58,15 +66,16 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
         "members",
     ]);
     for row in &group.partitions {
+        let [waiting, locked, redelivered, dead, _] = row.queue.as_ref().map(known).unwrap_or_default().map(or_dash);
         table.row(vec![
             row.topic.clone(),
             row.partition.to_string(),
             or_dash(row.committed),
             or_dash(row.log_end),
-            or_dash(row.queue.map(|queue| queue.waiting)),
-            or_dash(row.queue.map(|queue| queue.locked)),
-            or_dash(row.queue.map(|queue| queue.redelivered)),
-            or_dash(row.queue.map(|queue| queue.dead)),
+            waiting,
+            locked,
+            redelivered,
+            dead,
             or_dash(row.lag_ms.map(times::age)),
             readers(row).to_string(),
         ]);
@@ -75,10 +84,20 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
 }
 
 pub fn counts_to_json(queue: &QueueCounts) -> Value {
-    json!({
-        "waiting": queue.waiting, "locked": queue.locked, "archiving": queue.archiving,
-        "redelivered": queue.redelivered, "dead": queue.dead,
-    })
+    let [waiting, locked, redelivered, dead, archiving] = known(queue);
+    json!({ "waiting": waiting, "locked": locked, "archiving": archiving, "redelivered": redelivered, "dead": dead })
+}
+
+/// Returns the waiting, locked, redelivered, dead and archiving records; `None` for a number that is unknown.
+fn known(queue: &QueueCounts) -> [Option<u64>; 5] {
+    let counts = [
+        (queue.waiting, queue.waiting_unknown),
+        (queue.locked, queue.locked_unknown),
+        (queue.redelivered, queue.failures_unknown),
+        (queue.dead, queue.failures_unknown),
+        (queue.archiving, queue.archiving_unknown),
+    ];
+    counts.map(|(count, is_unknown)| (!is_unknown).then_some(count))
 }
 
 pub fn dead_letters_to_json(letters: &DeadLetterTopic) -> Value {

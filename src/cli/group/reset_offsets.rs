@@ -4,9 +4,10 @@ use crate::admin::proto::reset_offsets_request::To;
 use crate::admin::proto::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
 use crate::cli::cluster_access::{ClusterAccess, call_error};
 use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::times;
+use crate::cli::{times, waiting_letters};
 use clap::Args;
 use serde_json::{Value, json};
+use tonic::Code;
 
 pub const EXAMPLES: &str = "\
 The group must have no members: stop its consumers first. Nothing is changed without --execute.
@@ -41,6 +42,9 @@ pub struct ResetOffsets {
     /// Change the offsets
     #[arg(long)]
     execute: bool,
+    /// Give up dead letters that are not written yet, without asking for confirmation
+    #[arg(long, requires = "execute", conflicts_with = "dry_run")]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -107,13 +111,40 @@ pub async fn run(reset: ResetOffsets, access: &ClusterAccess, format: Format) ->
         all_topics: reset.all_topics,
         execute: reset.execute,
         local_only: false,
+        give_up_dead_letters: false,
     };
     let mut groups = access.groups().await?;
-    let answer = groups.reset_offsets(request).await.map_err(call_error)?.into_inner();
+    let answer = match groups.reset_offsets(request.clone()).await {
+        Err(refusal) if reset.execute && refusal.code() == Code::FailedPrecondition => {
+            let preview = groups.reset_offsets(ResetOffsetsRequest { execute: false, ..request.clone() }).await;
+            let preview = preview.ok().map(tonic::Response::into_inner);
+            let Some(preview) = preview.filter(|preview| preview.offsets.iter().all(|row| row.problem.is_none()))
+            else {
+                return Err(call_error(refusal));
+            };
+            // The letters may have been written since the refusal.
+            let give_up_dead_letters = preview.waiting_dead_letters > 0;
+            if give_up_dead_letters {
+                waiting_letters::confirm(&reset.name, preview.waiting_dead_letters, reset.yes)?;
+            }
+            groups.reset_offsets(ResetOffsetsRequest { give_up_dead_letters, ..request }).await
+        }
+        answer => answer,
+    };
+    let answer = answer.map_err(call_error)?.into_inner();
+    if !answer.executed && answer.waiting_dead_letters > 0 {
+        waiting_letters::warn(&reset.name, answer.waiting_dead_letters);
+    }
+    if answer.is_new_group {
+        output::note(&format!("note: group {} is new; a reset creates it as a consumer group", reset.name));
+    }
     match format {
         Format::Json => {
             let rows: Vec<Value> = answer.offsets.iter().map(to_json).collect();
-            output::json(&json!({ "group": reset.name, "executed": answer.executed, "offsets": rows }))
+            output::json(&json!({
+                "group": reset.name, "executed": answer.executed, "offsets": rows,
+                "waiting_dead_letters": answer.waiting_dead_letters, "new_group": answer.is_new_group,
+            }))
         }
         Format::Table => {
             table(&answer.offsets).print()?;
@@ -218,7 +249,7 @@ mod tests {
         let bad = ResetOffset { problem: Some("no".into()), new: None, ..good.clone() };
         let words = |rows: &[&ResetOffset], executed| {
             let offsets = rows.iter().copied().cloned().collect();
-            closing_line("shop", &ResetOffsetsResponse { offsets, executed })
+            closing_line("shop", &ResetOffsetsResponse { offsets, executed, ..Default::default() })
         };
         assert!(words(&[&good], false).contains("--execute sets these"));
         assert!(words(&[&good, &bad], false).contains("1 partitions have a problem"));

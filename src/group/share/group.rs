@@ -13,12 +13,12 @@ use crate::group::effect::{Attempt, Effect, Ticket};
 use crate::group::error::GroupError;
 use crate::group::settings::{COMMIT_RETRY_MS, Rules};
 use crate::group::timers::{Millis, to_millis};
-use crate::ids::TopicId;
+use crate::ids::{TopicId, TopicPartition};
 use crate::metadata::command::ConfigResource;
 use crate::metadata::group_change::*;
 use crate::metadata::image::{Image, groups};
 use crate::telemetry::limits;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -258,6 +258,16 @@ impl Group {
     pub fn describe(&self) -> Description {
         let members = self.members.iter().map(|(id, member)| (id.clone(), member.stored.clone()));
         Description { phase: self.phase(), epoch: self.epoch, members: members.collect() }
+    }
+
+    pub fn subscribes_to(&self, topic: &str) -> bool {
+        self.members.values().any(|member| member.stored.subscribed_topics.iter().any(|name| name == topic))
+    }
+
+    /// Returns the partitions that any member has.
+    pub fn assigned(&self) -> BTreeSet<TopicPartition> {
+        let topics = self.members.values().flat_map(|member| &member.stored.assigned);
+        topics.flat_map(|(topic, numbers)| numbers.iter().map(|number| TopicPartition::new(*topic, *number))).collect()
     }
 
     pub fn member_count(&self) -> usize {

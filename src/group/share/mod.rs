@@ -5,9 +5,10 @@
 //! ShareGroupHeartbeat ─→ members ─→ heartbeat ─→ group ─→ rebalance ─→ assignor
 //!                                                  └─→ committer ─→ Raft
 //! Read- and WriteShareGroupState, resets, deletions ─→ state_store ─→ states ─→ records ─→ `__consumer_offsets`
+//! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `members` and `state_store` lock and wait. The other files decide without a clock or a network.
+//! Only `members`, `state_store` and `upkeep` take locks. The other files decide without a clock or a network.
 
 mod assignor;
 #[cfg(test)]
@@ -20,3 +21,4 @@ pub mod records;
 pub mod requests;
 pub(super) mod state_store;
 pub mod states;
+mod upkeep;

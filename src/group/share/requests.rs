@@ -59,6 +59,15 @@ pub(super) fn text_bytes<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
     texts.map(|text| text.len() + 8).sum()
 }
 
+/// The treatment of dead records without letters, in a reset or a deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitingLetters {
+    /// They make the request fail.
+    Protect,
+    /// An operator has agreed to lose them.
+    GiveUp,
+}
+
 /// A share group for ShareGroupDescribe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {

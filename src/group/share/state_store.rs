@@ -2,14 +2,16 @@
 
 use super::members::share_group;
 use super::records;
-use super::requests::StateWrite;
+use super::requests::{StateWrite, WaitingLetters};
 use super::states::{PartitionState, ShareStates, StateChanges};
+use crate::config::share::DEAD_LETTER_TOPIC;
 use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::handle::GroupState;
 use crate::group::offsets_partition::OffsetsPartition;
 use crate::group::runtime::GroupRuntime;
 use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use crate::metadata::command::ConfigResource;
 use crate::metadata::image::Image;
 use crate::metadata::share_state::NO_START;
 use crate::platform::clock;
@@ -77,11 +79,20 @@ impl Coordinator {
     }
 
     /// Moves the start offsets of an empty group, all or none. Creates the group if it is missing. After a negative
-    /// offset `share.auto.offset.reset` applies again.
+    /// offset `share.auto.offset.reset` applies again. Fails while dead letters of these partitions wait.
     pub async fn reset_share_offsets(
         &self,
         group: &str,
         starts: Vec<(TopicPartition, Offset)>,
+    ) -> Result<(), GroupError> {
+        self.reset_share_offsets_with(group, starts, WaitingLetters::Protect).await
+    }
+
+    pub async fn reset_share_offsets_with(
+        &self,
+        group: &str,
+        starts: Vec<(TopicPartition, Offset)>,
+        letters: WaitingLetters,
     ) -> Result<(), GroupError> {
         let (partition, handle) = self.share_group_or_new(group).await?;
         let append = |state: &mut GroupState| -> Result<Replicated, GroupError> {
@@ -92,6 +103,7 @@ impl Coordinator {
                 let count = partition_count(&image, id)?;
                 state.offsets.shares.reset(id, count, (start.max(NO_START), state_epoch), &mut changes);
             }
+            self.runtime.check_letters(group, &state.offsets.shares, &changes, letters)?;
             self.runtime.append_share_states(&partition, group, state, changes)
         };
         // The tick stores a new group in the metadata.
@@ -100,7 +112,8 @@ impl Coordinator {
         replicated.await
     }
 
-    /// Deletes an empty group's states in these topics. Tells for each topic whether the group had any.
+    /// Deletes an empty group's states in these topics. Tells for each topic whether the group had any. Fails while
+    /// dead letters of these topics wait.
     pub async fn delete_share_offsets(&self, group: &str, topics: &[TopicId]) -> Result<Vec<bool>, GroupError> {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let (were_known, replicated) = {
@@ -109,6 +122,7 @@ impl Coordinator {
             let (states, selected) = (&state.offsets.shares, topics.iter().collect::<BTreeSet<_>>());
             let were_known: Vec<bool> = topics.iter().map(|topic| states.has_topic(*topic)).collect();
             let changes = states.deletions(|topic| selected.contains(&topic));
+            self.runtime.check_letters(group, states, &changes, WaitingLetters::Protect)?;
             (were_known, self.runtime.append_share_states(&partition, group, &mut state, changes)?)
         };
         replicated.await.map(|()| were_known)
@@ -116,6 +130,30 @@ impl Coordinator {
 }
 
 impl GroupRuntime {
+    /// Refuses changes that would give up dead letters, unless an operator has agreed. It logs both outcomes, because
+    /// Kafka's DeleteGroups cannot carry a reason.
+    pub(in crate::group) fn check_letters(
+        &self,
+        group: &str,
+        states: &ShareStates,
+        changes: &StateChanges,
+        letters: WaitingLetters,
+    ) -> Result<(), GroupError> {
+        let image = self.image();
+        let records = states.waiting_letters_in(changes.keys().filter(|id| image.topic(id.topic).is_some()));
+        if records == 0 {
+            return Ok(());
+        }
+        let configs = image.configs.of(&ConfigResource::Group(group.to_string()));
+        let has_topic = configs.get(DEAD_LETTER_TOPIC).is_some_and(|name| !name.is_empty());
+        if has_topic && letters == WaitingLetters::Protect {
+            tracing::info!(group, records, "refused to reset or delete a share group whose dead letters wait");
+            return Err(GroupError::WaitingLetters(records));
+        }
+        tracing::warn!(group, records, "a reset or deletion gives up dead letters that were not written");
+        Ok(())
+    }
+
     /// Appends the changes and applies them. The caller holds the group's lock.
     pub(in crate::group) fn append_share_states(
         &self,
@@ -157,6 +195,10 @@ impl GroupRuntime {
         image: &Image,
     ) -> bool {
         let stale = state.offsets.shares.deletions(|topic| image.topic(topic).is_none());
+        let records = state.offsets.shares.waiting_letters_in(stale.keys());
+        if records > 0 {
+            tracing::warn!(group, records, "the deletion of a topic gives up dead letters that were not written");
+        }
         !stale.is_empty() && self.append_share_states(partition, group, state, stale).is_err()
     }
 }
@@ -172,6 +214,6 @@ fn partition_count(image: &Image, id: TopicPartition) -> Result<usize, GroupErro
 }
 
 /// Returns the low bits of the log's end. A counter would start again after a deletion, and then let late writes in.
-fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
+pub(super) fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
     i32::try_from(partition.log.end().0 & i64::from(i32::MAX)).unwrap_or_default()
 }

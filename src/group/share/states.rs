@@ -7,7 +7,7 @@ use super::requests::StateWrite;
 use crate::group::error::GroupError;
 use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::metadata::image::Image;
-use crate::metadata::share_state::{NO_START, RUNS_MAX, StoredRun};
+use crate::metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -34,6 +34,12 @@ impl PartitionState {
     /// Counts the finished records above the start.
     pub fn finished(&self) -> u64 {
         self.finished_from(self.start)
+    }
+
+    /// Counts the dead records whose letters are not written yet.
+    pub fn waiting_letters(&self) -> u64 {
+        let waiting = self.runs.iter().filter(|run| run.state == RunState::Archiving);
+        waiting.map(|run| run.last.0.abs_diff(run.first.0) + 1).sum()
     }
 
     fn finished_from(&self, from: Offset) -> u64 {
@@ -74,8 +80,31 @@ impl ShareStates {
         all.filter(|partition| !self.0.contains_key(partition)).collect()
     }
 
+    /// Counts the dead records in these partitions whose letters are not written yet.
+    pub fn waiting_letters_in<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> u64 {
+        partitions.filter_map(|id| self.0.get(id)).map(PartitionState::waiting_letters).sum()
+    }
+
     pub fn has_topic(&self, topic: TopicId) -> bool {
         self.0.range(partitions_of(topic)).next().is_some()
+    }
+
+    /// Returns the partitions whose leaders have work that must not wait for a fetch. Members have the `assigned` ones.
+    pub fn to_load(&self, assigned: &BTreeSet<TopicPartition>, image: &Image) -> Vec<TopicPartition> {
+        let is_read = |state: &PartitionState| state.leader_epoch != LeaderEpoch::NONE;
+        let read_topics: BTreeSet<TopicId> =
+            self.0.iter().filter(|(_, state)| is_read(state)).map(|(id, _)| id.topic).collect();
+        let with_work = self.0.iter().filter(|&(id, state)| {
+            // The group began the topic, but its members left before they got to this partition.
+            let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
+            let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));
+            // The leader must see the shortened log before new records take the finished offsets.
+            let unclean_epoch = image.partition(*id).and_then(|partition| partition.unclean_epoch);
+            let may_be_cut = is_read(state) && unclean_epoch.is_some_and(|epoch| epoch > state.leader_epoch);
+            needs_start || may_be_cut || state.waiting_letters() > 0
+        });
+        let of_new_topics = assigned.iter().filter(|id| !self.has_topic(id.topic));
+        with_work.map(|(id, _)| id).chain(of_new_topics).copied().collect()
     }
 
     pub fn apply(&mut self, partition: TopicPartition, state: Option<PartitionState>) {

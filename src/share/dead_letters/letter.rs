@@ -1,6 +1,6 @@
-//! The format of a dead letter, which is Kafka's. Pure.
+//! The format of a dead letter, which is Kafka's with one more header. Pure.
 
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicId};
 use crate::records::builder::BatchBuilder;
 use crate::share::types::{DeadRun, DeathCause};
 use bytes::Bytes;
@@ -11,8 +11,10 @@ pub const OFFSET_HEADER: &str = "__dlq.errors.offset";
 pub const GROUP_HEADER: &str = "__dlq.errors.group";
 const DELIVERY_COUNT_HEADER: &str = "__dlq.errors.delivery.count";
 const MESSAGE_HEADER: &str = "__dlq.errors.message";
+/// Tells the record's topic from a later one with the same name. Letters of Kafka and of release 0.4 lack it.
+pub const TOPIC_ID_HEADER: &str = "__dlq.highwater.topic.id";
 
-/// The most bytes that the lengths and deltas of one record with six headers take.
+/// The most bytes that the lengths and deltas of one record with seven headers take.
 const RECORD_OVERHEAD_MAX: usize = 48;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,7 @@ impl Payload {
 pub(super) struct Origin<'a> {
     pub group: &'a str,
     pub topic: &'a str,
+    pub topic_id: TopicId,
     pub partition: i32,
 }
 
@@ -70,6 +73,7 @@ impl Origin<'_> {
         now_ms: i64,
     ) -> BatchBuilder {
         let (mut batch, partition) = (BatchBuilder::new(), self.partition.to_string());
+        let topic_id = self.topic_id.to_string();
         for (record, mut payload) in letters {
             let (offset, delivery_count) = (record.offset.0.to_string(), record.delivery_count.to_string());
             let headers = [
@@ -79,6 +83,7 @@ impl Origin<'_> {
                 (GROUP_HEADER, self.group),
                 (DELIVERY_COUNT_HEADER, delivery_count.as_str()),
                 (MESSAGE_HEADER, record.message()),
+                (TOPIC_ID_HEADER, topic_id.as_str()),
             ];
             let headers_bytes: usize = headers.iter().map(|(key, value)| key.len() + value.len()).sum();
             if batch.size() + RECORD_OVERHEAD_MAX + headers_bytes + payload.size() > bytes_max {
@@ -99,7 +104,8 @@ mod tests {
     use super::*;
     use crate::records::record::Records;
 
-    const ORIGIN: Origin<'static> = Origin { group: "a:b", topic: "jobs", partition: 3 };
+    const ORIGIN: Origin<'static> =
+        Origin { group: "a:b", topic: "jobs", topic_id: TopicId(uuid::Uuid::nil()), partition: 3 };
 
     fn batch(value_bytes: &[usize], bytes_max: usize) -> Bytes {
         let run = DeadRun { offsets: Offset(7)..Offset(99), delivery_count: 2, cause: DeathCause::Rejected };
@@ -127,6 +133,7 @@ mod tests {
                 "__dlq.errors.group=a:b",
                 "__dlq.errors.delivery.count=2",
                 "__dlq.errors.message=Offset rejected by client.",
+                &format!("__dlq.highwater.topic.id={}", ORIGIN.topic_id),
             ]
         );
     }

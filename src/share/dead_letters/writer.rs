@@ -15,7 +15,7 @@ use crate::records::error::RecordError;
 use crate::replica::error::PartitionError;
 use crate::replica::partition::Partition;
 use crate::replica::peers::{PeerError, Peers};
-use crate::share::types::{DeadLetterSink, DeadRecords};
+use crate::share::types::{DeadLetterSink, DeadRecords, LetterOutcome};
 use crate::wire::error_code::ErrorCode;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -64,12 +64,15 @@ enum WriteError {
     Peer(#[from] PeerError),
     #[error("the leader of the dead-letter partition refuses the letters with {0}")]
     Refused(ErrorCode),
+    /// No failure: the records need no letters any more.
+    #[error("{0}")]
+    Needless(&'static str),
     #[error("the broker is stopping")]
     Stopping,
 }
 
 impl DeadLetterSink for DeadLetterWriter {
-    fn write(&self, dead: DeadRecords) -> BoxFuture<'_, Result<(), String>> {
+    fn write(&self, dead: DeadRecords) -> BoxFuture<'_, Result<LetterOutcome, String>> {
         Box::pin(async move { self.write_all(&dead).await.map_err(|error| error.to_string()) })
     }
 }
@@ -83,12 +86,13 @@ impl DeadLetterWriter {
     }
 
     /// Returns once all in-sync replicas have a letter for each record, or once the group needs none any more.
-    async fn write_all(&self, dead: &DeadRecords) -> Result<(), WriteError> {
+    async fn write_all(&self, dead: &DeadRecords) -> Result<LetterOutcome, WriteError> {
         let records: Vec<DeadRecord> = dead.runs.iter().flat_map(DeadRecord::all_of).collect();
         let (mut done, mut failures) = (0, 0);
         while done < records.len() {
             match self.attempt(dead, &records[done..]).await {
                 Ok(count) => done += count,
+                Err(WriteError::Needless(reason)) => return Ok(LetterOutcome::GivenUp(reason)),
                 // After an error the caller begins again with the first record, which would repeat letters.
                 Err(_) if done > 0 && failures < RETRIES_MAX => {
                     failures += 1;
@@ -97,19 +101,19 @@ impl DeadLetterWriter {
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(LetterOutcome::Written)
     }
 
     /// Writes one batch. Returns how many of the first `records` are done.
     async fn attempt(&self, dead: &DeadRecords, records: &[DeadRecord]) -> Result<usize, WriteError> {
         let _turn = self.batches.acquire().await.map_err(|_| WriteError::Stopping)?;
         let (image, group, source) = (self.quorum.image(), &*dead.group, dead.source.id);
-        let (Some(target), Some(source_topic)) = (Target::of(&image, group), image.topic(source.topic)) else {
-            return Ok(records.len());
-        };
+        let target =
+            Target::of(&image, group).ok_or(WriteError::Needless("the group's dead-letter topic was unset"))?;
+        let source_topic = image.topic(source.topic).ok_or(WriteError::Needless("their topic was deleted"))?;
         // A group that reads its own dead-letter topic would otherwise write letters about letters for ever.
         if source_topic.name == target.topic {
-            return Ok(records.len());
+            return Err(WriteError::Needless("they are records of the dead-letter topic itself"));
         }
         let TargetTopic::Ready { topic, batch_bytes_max } = target.check(&image, &self.node)? else {
             return self.create(target.topic).await.map(|()| 0);
@@ -118,7 +122,7 @@ impl DeadLetterWriter {
             true => self.read_originals(dead.source.clone(), records, batch_bytes_max).await?,
             false => vec![Payload::default(); records.len()],
         };
-        let origin = Origin { group, topic: &source_topic.name, partition: source.partition };
+        let origin = Origin { group, topic: &source_topic.name, topic_id: source.topic, partition: source.partition };
         let batch = origin.batch(records.iter().zip(payloads), batch_bytes_max, clock::wall_ms());
         let count = batch.len();
         self.append(&topic, source.partition, batch.build()?).await?;

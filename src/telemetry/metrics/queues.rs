@@ -25,4 +25,9 @@ pub static SHARE_DEAD_LETTERS: Metric =
     counter("highwater_share_dead_letters_total", "records", "Dead letters that this node has written.");
 pub static SHARE_DEAD_LETTERS_BLOCKED: Metric =
     gauge("highwater_share_dead_letters_blocked", "records", "Dead records whose letters cannot be written now.");
+pub static SHARE_DELETED: Metric = counter(
+    "highwater_share_deleted_records_total",
+    "records",
+    "Records that retention or a purge deleted while they waited for a share group.",
+);
 pub static SHARE_SESSIONS: Metric = gauge("highwater_share_sessions", "sessions", "Open share sessions.");

@@ -66,6 +66,7 @@ fn rests_on_state(error: &GroupError) -> bool {
             | OtherTopology
             | GroupFull
             | NonEmptyGroup
+            | WaitingLetters(_)
             | GroupNotFound
             | OtherType(_)
             | FencedMemberEpoch

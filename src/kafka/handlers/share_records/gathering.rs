@@ -109,14 +109,20 @@ impl Gathering<'_> {
                     return services.shares.check_leader(entry.id).map(|()| Progress::Done).map_err(ErrorReply::from);
                 }
                 // A partition must not lose its turn while it renews its lease, or a busy one would starve it.
-                if shortage == Shortage::LeaseComing || self.fetch.is_full() {
-                    return Ok(Progress::Done);
-                }
+                let is_passed_over = shortage == Shortage::LeaseComing || self.fetch.is_full();
                 let fetch = match entry.fetch.take() {
                     Some(fetch) => fetch,
-                    None => PartitionFetch::new(services.shares.load(group, entry.id)?, &self.fetch),
+                    None => {
+                        // The load chooses the start of a new partition, so it must not wait for a fetch with room.
+                        let share = services.shares.load(group, entry.id)?;
+                        if is_passed_over {
+                            return Ok(Progress::Done);
+                        }
+                        PartitionFetch::new(share, &self.fetch)
+                    }
                 };
-                Ok(entry.fetch.insert(fetch).attempt(&mut self.fetch, &self.rules)?)
+                let fetch = entry.fetch.insert(fetch);
+                Ok(if is_passed_over { Progress::Done } else { fetch.attempt(&mut self.fetch, &self.rules)? })
             });
             match attempted {
                 Ok(Progress::Done) => {}
