@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Begins the name of a group whose offsets are the progress of `highwater group redrive`. It never has members.
+/// Begins the name of a group whose offsets are the progress of `highwater group redrive`. Only a run is its member.
 pub const REDRIVE_GROUP_PREFIX: &str = "highwater-redrive.";
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// A group counts as stalled after this time.

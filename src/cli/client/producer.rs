@@ -77,6 +77,11 @@ impl RecordToSend {
         RecordToSend { key, value: Some(value), ..RecordToSend::default() }
     }
 
+    /// Returns the size of a batch with only this record. A topic's `max.message.bytes` limits that size.
+    pub fn batch_bytes(&self) -> Result<usize, RecordError> {
+        Ok(batch(std::slice::from_ref(self), None, clock::wall_ms())?.len())
+    }
+
     fn size(&self) -> usize {
         let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
         [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten().map(|bytes| bytes.len() + 1).sum()

@@ -3,31 +3,35 @@
 //! ```text
 //! dead-letter topic ─→ letter: names a source record ─→ originals: fetch that record ─→ sender: produce it again
 //!        ↑                                                                                  ↓
-//!        └─── the next run begins at the offsets of a consumer group, committed after each step ─→ report
+//!        └─── the next run begins at the bookmark, which is stored after each step ───────────────→ report
 //! ```
 
+mod bookmark;
 mod letter;
 mod originals;
 mod report;
 mod sender;
+mod topics;
 
+use self::bookmark::Bookmark;
 use self::originals::fetch_patiently;
 use self::report::Report;
-use self::sender::{Sender, config_of};
+use self::sender::{Rules, Sender};
+use self::topics::{Topics, config_of};
 use crate::admin::doctor::REDRIVE_GROUP_PREFIX;
 use crate::cli::client::any_broker::AnyBroker;
 use crate::cli::client::consumer::{Start, start_offsets};
-use crate::cli::client::group::member::{Member, Positions};
 use crate::cli::client::leader::Leader;
 use crate::cli::client::metadata::Metadata;
 use crate::cli::cluster_access::ClusterAccess;
 use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Format;
+use crate::cli::output::{self, Format};
 use crate::cli::progress::StepProgress;
 use crate::config::share::DEAD_LETTER_TOPIC;
 use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -36,7 +40,7 @@ Each record is appended to its topic as a new record, so ALL consumers of that t
 that, send the records --to a topic that only this group reads.
 
 The command remembers its progress as the offsets of the consumer group highwater-redrive.GROUP. You can interrupt and
-repeat it. The letters stay in the dead-letter topic.
+repeat it, and runs for one group take turns. The letters stay in the dead-letter topic.
 
 Examples:
   highwater group redrive workers                       count the letters, change nothing
@@ -61,8 +65,15 @@ pub struct Redrive {
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     /// Stop after this many records
-    #[arg(long, short = 'n', value_name = "N")]
+    #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
+    /// Believe the letters about this topic, even if the group has no offsets there or the topic was recreated; may be
+    /// repeated
+    #[arg(long, value_name = "TOPIC")]
+    trust_topic: Vec<String>,
+    /// Pass letters that would stop the command, such as one whose record is too large; later runs do not return to them
+    #[arg(long)]
+    skip_refused: bool,
     /// Count the records, and change nothing; this is the default
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -72,7 +83,7 @@ pub struct Redrive {
 }
 
 pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let Redrive { name: group, to, dead_letter_topic, max, execute, .. } = redrive;
+    let Redrive { name: group, to, dead_letter_topic, max, trust_topic, skip_refused, execute, .. } = redrive;
     let mut broker = AnyBroker::new(access.bootstrap.clone(), access.settings.clone(), TOPIC_DEADLINE);
     let topic = match dead_letter_topic {
         Some(topic) => topic,
@@ -84,46 +95,44 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
     );
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &topic);
     let partitions: Vec<usize> = (0..metadata.partitions(TOPIC_DEADLINE).await?).collect();
-    let mut bookmark = Member::new(&metadata, &format!("{REDRIVE_GROUP_PREFIX}{group}"));
-    let committed = bookmark.committed(&partitions).await?;
-    let starts = start_offsets(&metadata, &partitions, Start::Earliest, TOPIC_DEADLINE).await?;
     // Records that die again meanwhile get letters beyond these ends, so the command cannot run in circles.
     let ends = start_offsets(&metadata, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
-    let unread = |(partition, start): (usize, i64)| {
-        let from = committed.get(&partition).map_or(start, |offset| start.max(*offset));
-        (partition, from..ends.get(&partition).map_or(from, |end| from.max(*end)))
+    let mut topics = Topics::new(access.clone(), broker);
+    let to = match to {
+        Some(to) => {
+            let missing = || format!("topic '{to}' does not exist; create it: highwater topic create {to}");
+            Some(topics.open(&to).await?.with_context(missing)?)
+        }
+        None => None,
     };
-    let unread: Vec<(usize, Range<i64>)> = starts.into_iter().map(unread).collect();
+    let read = topics::read_by(&group, &metadata).await?;
+    let rules = Rules { to, read, trusted: trust_topic, skips_refused: skip_refused };
 
+    let bookmark = Bookmark::open(&metadata, &group, execute).await?;
     let report = Report { group, dead_letter_topic: topic, is_executed: execute, ..Report::default() };
     let mut scan = Scan {
-        sender: Sender::open(access.clone(), broker, to, report).await?,
+        sender: Sender::new(topics, rules, report),
         metadata,
         bookmark,
-        committed,
         records_max: max.unwrap_or(u64::MAX),
         interrupt: Interrupt::catch()?,
         progress: StepProgress::new(format),
         offsets_done: 0,
-        offsets_total: unread.iter().map(|(_, range)| range.end.abs_diff(range.start)).sum(),
+        offsets_total: 0,
     };
-    let mut scanned = Ok(());
-    for (partition, range) in unread {
-        scanned = scan.partition(partition, range).await;
-        if scanned.is_err() {
-            break;
-        }
-    }
-    let Scan { sender: Sender { mut report, .. }, interrupt, progress, offsets_done, offsets_total, .. } = scan;
+    let scanned = scan.all(&partitions, &ends).await;
+    let Scan { sender: Sender { mut report, .. }, bookmark, interrupt, progress, offsets_done, offsets_total, .. } =
+        scan;
     drop(progress);
-    let resume = format!("stopped after {} records; run the command again to continue", report.sent());
-    if let Err(error) = scanned {
-        return Err(if execute { error.context(resume) } else { error });
-    }
-    report.is_interrupted = interrupt.has_come() && offsets_done < offsets_total;
+    bookmark.close().await;
+    report.has_unread = scanned.is_err() || offsets_done < offsets_total;
+    report.is_interrupted = interrupt.has_come() && report.has_unread;
     report.find_other_groups(access, REDRIVE_GROUP_PREFIX).await;
     report.print(format)?;
-    ensure!(!report.is_interrupted, "{}", if execute { resume.as_str() } else { "the count was interrupted" });
+    let stopped = format!("{} after {} records", if execute { "stopped" } else { "would stop" }, report.sent());
+    scanned.with_context(|| stopped.clone())?;
+    ensure!(!report.is_interrupted || execute, "the count was interrupted");
+    ensure!(!report.is_interrupted, "{stopped}; run the command again to continue");
     Ok(())
 }
 
@@ -141,9 +150,7 @@ async fn configured_topic(broker: &mut AnyBroker, group: &str) -> anyhow::Result
 struct Scan {
     sender: Sender,
     metadata: Metadata,
-    /// Commits offsets without joining its group.
-    bookmark: Member,
-    committed: Positions,
+    bookmark: Bookmark,
     records_max: u64,
     interrupt: Interrupt,
     progress: StepProgress,
@@ -152,6 +159,29 @@ struct Scan {
 }
 
 impl Scan {
+    async fn all(&mut self, partitions: &[usize], ends: &BTreeMap<usize, i64>) -> anyhow::Result<()> {
+        let stored = self.bookmark.positions(partitions).await?;
+        let starts = start_offsets(&self.metadata, partitions, Start::Earliest, TOPIC_DEADLINE).await?;
+        let mut unread = Vec::new();
+        for (partition, start) in starts {
+            let position = stored.get(&partition).copied().unwrap_or(start);
+            if position < start {
+                let (count, topic) = (start - position, &self.metadata.topic);
+                output::note(&format!(
+                    "warning: {count} records of {topic}-{partition} were deleted before a run read them"
+                ));
+            }
+            let from = position.max(start);
+            let end = ends.get(&partition).map_or(from, |end| from.max(*end));
+            self.offsets_total += end.abs_diff(from);
+            unread.push((partition, from..end));
+        }
+        for (partition, range) in unread {
+            self.partition(partition, range).await?;
+        }
+        Ok(())
+    }
+
     async fn partition(
         &mut self,
         partition: usize,
@@ -164,12 +194,17 @@ impl Scan {
             fetched.records.retain(|record| record.offset < end);
             let mut rest = &fetched.records[..];
             while position < fetched.next.min(end) && self.step_letters() > 0 {
-                let step;
-                (step, rest) = rest.split_at(self.step_letters().min(rest.len()));
+                self.bookmark.check_turn().await?;
+                let (step, sent_before) = (&rest[..self.step_letters().min(rest.len())], self.sender.report.sent());
+                let (done, outcome) = self.sender.send(partition, step).await;
+                rest = &rest[done..];
                 let next = rest.first().map_or(fetched.next.min(end), |record| record.offset);
-                self.check_alone(partition).await?;
-                self.sender.send(step).await?;
-                self.commit(partition, next).await?;
+                if next > position {
+                    let sent = self.sender.report.sent() - sent_before;
+                    let repeated = || format!("cannot store the progress, so the next run sends the last {sent} again");
+                    self.bookmark.store(partition, next).await.with_context(repeated)?;
+                }
+                outcome?;
                 self.offsets_done += next.abs_diff(position);
                 position = next;
                 let remark = format!("{} records", self.sender.report.sent());
@@ -183,28 +218,5 @@ impl Scan {
     fn step_letters(&self) -> usize {
         let left = self.records_max.saturating_sub(self.sender.report.sent());
         if self.interrupt.has_come() { 0 } else { STEP_LETTERS_MAX.min(usize::try_from(left).unwrap_or(usize::MAX)) }
-    }
-
-    /// Fails if another run has committed. The check before a commit ends one of two runs that keep the same pace.
-    async fn check_alone(&mut self, partition: usize) -> anyhow::Result<()> {
-        if self.sender.report.is_executed {
-            let stored = self.bookmark.committed(&[partition]).await?;
-            ensure!(
-                stored.get(&partition) == self.committed.get(&partition),
-                "another redrive of this group is running"
-            );
-        }
-        Ok(())
-    }
-
-    async fn commit(&mut self, partition: usize, next: i64) -> anyhow::Result<()> {
-        self.check_alone(partition).await?;
-        if self.sender.report.is_executed {
-            let is_stored = self.bookmark.commit_lasting(&Positions::from([(partition, next)])).await?;
-            let group = &self.sender.report.group;
-            ensure!(is_stored, "cannot store the progress; stop the consumers of group {REDRIVE_GROUP_PREFIX}{group}");
-            self.committed.insert(partition, next);
-        }
-        Ok(())
     }
 }

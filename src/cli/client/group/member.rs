@@ -5,6 +5,7 @@ use super::coordinator::Coordinator;
 use crate::cli::client::errors::code_name;
 use crate::cli::client::metadata::Metadata;
 use crate::group::embedded::{self, CONSUMER};
+use crate::platform::random;
 use crate::wire::error_code::ErrorCode;
 use anyhow::{Context, bail};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -28,6 +29,8 @@ const CENTURY_MS: i64 = 36_500 * 86_400_000;
 const FETCH_OFFSETS_VERSION: i16 = 7;
 const METADATA_VERSION: i16 = 9;
 const SESSION_TIMEOUT_MS: i32 = 45_000;
+/// A member that is alone keeps others out for this long after it is killed.
+const SOLE_SESSION_TIMEOUT_MS: i32 = 10_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A rebalance waits for the slowest member, to which Kafka's clients give five minutes.
@@ -95,6 +98,55 @@ impl Member {
                 return Ok(own.into_iter().flatten().flat_map(usize::try_from).collect());
             }
         }
+    }
+
+    /// Becomes the group's only member. Returns false if the group has another.
+    ///
+    /// It offers a protocol that nobody else knows, so the coordinator refuses all further members without a rebalance.
+    pub async fn join_alone(&mut self) -> anyhow::Result<bool> {
+        let protocol = JoinGroupRequestProtocol::default()
+            .with_name(text(&format!("alone-{}", random::uuid())))
+            .with_metadata(embedded::plain_subscription(&self.topic));
+        let mut session_ms = SOLE_SESSION_TIMEOUT_MS;
+        loop {
+            let request = JoinGroupRequest::default()
+                .with_group_id(self.group.clone())
+                .with_member_id(self.id.clone())
+                .with_session_timeout_ms(session_ms)
+                .with_rebalance_timeout_ms(session_ms)
+                .with_protocol_type(text(CONSUMER))
+                .with_protocols(vec![protocol.clone()]);
+            let joined = self.coordinator.call(JOIN_VERSION, &request, JOIN_TIMEOUT, |r| r.error_code).await?;
+            match ErrorCode::from_code(joined.error_code) {
+                Some(ErrorCode::MemberIdRequired) => self.id = joined.member_id,
+                Some(ErrorCode::InvalidSessionTimeout) if session_ms != SESSION_TIMEOUT_MS => {
+                    session_ms = SESSION_TIMEOUT_MS;
+                }
+                Some(ErrorCode::InconsistentGroupProtocol) => {
+                    // The other member's join waits for every id that was given out.
+                    self.leave().await?;
+                    self.id = StrBytes::default();
+                    return Ok(false);
+                }
+                _ if self.is_accepted("join", joined.error_code)? => {
+                    (self.id, self.generation) = (joined.member_id, joined.generation_id);
+                    let request = SyncGroupRequest::default()
+                        .with_group_id(self.group.clone())
+                        .with_member_id(self.id.clone())
+                        .with_generation_id(self.generation);
+                    let synced = self.coordinator.call(SYNC_VERSION, &request, JOIN_TIMEOUT, |r| r.error_code).await?;
+                    if self.is_accepted("join", synced.error_code)? {
+                        return Ok(true);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the same member with a connection of its own, for heartbeats beside other requests.
+    pub fn twin(&self, metadata: &Metadata) -> Member {
+        Member { id: self.id.clone(), generation: self.generation, ..Member::new(metadata, self.group.as_str()) }
     }
 
     /// Returns false if the member must join again: the group rebalances, or has partitions that nobody was given.

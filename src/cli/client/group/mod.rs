@@ -6,5 +6,5 @@
 //! ```
 
 mod assignors;
-pub(super) mod coordinator;
+pub mod coordinator;
 pub mod member;

@@ -3,20 +3,29 @@
 use crate::cli::client::consumer::ReceivedRecord;
 use crate::cli::client::producer::RecordToSend;
 use crate::controller::topic_names::check_name;
-use crate::share::dead_letters::letter::{GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER};
+use crate::share::dead_letters::letter::{
+    GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER,
+};
 use bytes::Bytes;
+use std::fmt;
 
 const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";
 const REDRIVE_OFFSET_HEADER: &str = "__dlq.redrive.offset";
-/// By default a broker refuses records whose time lies further ahead (`message.timestamp.after.max.ms`).
-const CLOCK_AHEAD_MAX_MS: i64 = 3_600_000;
 
 /// The place of a dead record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourcePlace {
     pub topic: String,
+    /// `None` in a letter of Kafka or of release 0.4.
+    pub topic_id: Option<String>,
     pub partition: usize,
     pub offset: i64,
+}
+
+impl fmt::Display for SourcePlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "offset {} of {}-{}", self.offset, self.topic, self.partition)
+    }
 }
 
 pub struct Letter<'a> {
@@ -44,6 +53,7 @@ impl<'a> Letter<'a> {
         };
         let source = SourcePlace {
             topic: header(TOPIC_HEADER).filter(|topic| check_name(topic).is_ok())?.to_string(),
+            topic_id: header(TOPIC_ID_HEADER).map(String::from),
             partition: header(PARTITION_HEADER)?.parse().ok()?,
             offset: header(OFFSET_HEADER)?.parse().ok().filter(|offset| *offset >= 0)?,
         };
@@ -64,16 +74,13 @@ impl<'a> Letter<'a> {
         Some(RecordToSend { key: record.key.clone(), value: record.value.clone(), headers, ..RecordToSend::default() })
     }
 
-    fn has_copy(&self) -> bool {
+    pub fn has_copy(&self) -> bool {
         self.record.key.is_some() || self.record.value.is_some()
     }
 
     /// A topic that was recreated under the same name has another record at the letter's offset.
     fn describes(&self, found: &ReceivedRecord) -> bool {
-        match self.has_copy() {
-            true => (&found.key, &found.value) == (&self.record.key, &self.record.value),
-            false => found.timestamp_ms <= self.record.timestamp_ms.saturating_add(CLOCK_AHEAD_MAX_MS),
-        }
+        !self.has_copy() || (&found.key, &found.value) == (&self.record.key, &self.record.value)
     }
 }
 
@@ -93,7 +100,7 @@ mod tests {
 
     #[test]
     fn only_whole_letters_of_the_group_count() {
-        let source = SourcePlace { topic: "jobs".into(), partition: 1, offset: 7 };
+        let source = SourcePlace { topic: "jobs".into(), topic_id: None, partition: 1, offset: 7 };
         assert_eq!(Letter::of(&letter(None, "7"), "g").unwrap().source, source);
         assert!(Letter::of(&letter(None, "7"), "other").is_none());
         for wrong in [letter(None, "-1"), letter(None, "x"), record(Some("a"), &[])] {
@@ -108,12 +115,12 @@ mod tests {
             Some((sent.value.unwrap(), sent.headers.len()))
         };
         let original = record(Some("a"), &[("trace", "1"), (REDRIVE_OFFSET_HEADER, "3")]);
-        let much_later = ReceivedRecord { timestamp_ms: CLOCK_AHEAD_MAX_MS + 1, ..original.clone() };
+        let much_later = ReceivedRecord { timestamp_ms: i64::MAX, ..original.clone() };
         assert_eq!(sent(None, Original::Found(&original)), Some(("a".into(), 3)));
         assert_eq!(sent(Some("a"), Original::Found(&original)), Some(("a".into(), 3)));
         assert_eq!(sent(Some("b"), Original::Found(&original)), Some(("b".into(), 2)));
         assert_eq!(sent(Some("b"), Original::Deleted), Some(("b".into(), 2)));
-        assert_eq!(sent(None, Original::Found(&much_later)), None);
+        assert_eq!(sent(None, Original::Found(&much_later)), Some(("a".into(), 3)));
         assert_eq!(sent(None, Original::Deleted), None);
         assert_eq!(sent(Some("b"), Original::Withdrawn), None);
     }

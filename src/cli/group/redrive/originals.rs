@@ -12,19 +12,22 @@ use tokio::time::Instant;
 const FETCH_BYTES_MAX: i32 = 256 << 10;
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Looks up ascending offsets of one partition. Neighbours share a fetch.
+/// Looks up offsets of one partition. Ascending neighbours share a fetch.
 pub struct Originals {
     leader: Leader,
     fetched: Option<Fetched>,
+    /// The offset at which `fetched` begins.
+    from: i64,
 }
 
 impl Originals {
     pub fn new(metadata: &Metadata, partition: usize) -> Originals {
-        Originals { leader: Leader::new(metadata.clone(), partition), fetched: None }
+        Originals { leader: Leader::new(metadata.clone(), partition), fetched: None, from: 0 }
     }
 
     pub async fn find(&mut self, offset: i64) -> anyhow::Result<Original<'_>> {
-        if self.fetched.as_ref().is_none_or(|fetched| offset >= fetched.next) {
+        if self.fetched.as_ref().is_none_or(|fetched| !(self.from..fetched.next).contains(&offset)) {
+            self.from = offset;
             self.fetched = match fetch_patiently(&mut self.leader, offset, FETCH_BYTES_MAX).await {
                 Err(error) if error.is::<OutOfRange>() => None,
                 fetched => Some(fetched?),

@@ -15,12 +15,16 @@ pub struct Report {
     pub dead_letter_topic: String,
     pub is_executed: bool,
     pub is_interrupted: bool,
+    /// The run ended before its last letter: by a failure, an interruption or `--max`.
+    pub has_unread: bool,
     /// Letters that repeat an earlier one.
     pub duplicates: u64,
     /// Letters whose record or topic is gone.
     pub missing: u64,
     /// Records of the dead-letter topic that are no letters of this group.
     pub foreign: u64,
+    /// Letters that `--skip-refused` passed.
+    pub refused: u64,
     pub topics: BTreeMap<String, TopicReport>,
 }
 
@@ -86,16 +90,20 @@ impl Report {
                 ));
             }
         }
-        if self.topics.is_empty() {
+        if self.topics.is_empty() && !self.has_unread && self.refused == 0 {
             lines.push(format!("group {} has no new records to send in {}", self.group, self.dead_letter_topic));
         }
         let skipped = [
             (self.missing, "letters whose record or topic is gone"),
+            (self.refused, "letters that were refused"),
             (self.duplicates, "letters that repeat an earlier one"),
             (self.foreign, "records that are no letters of this group"),
         ];
         let skipped = skipped.into_iter().filter(|(count, _)| *count > 0);
         lines.extend(skipped.map(|(count, kind)| format!("skipped {} {kind}", thousands(count))));
+        if self.has_unread {
+            lines.push(format!("{} has further records that this run did not get to", self.dead_letter_topic));
+        }
         if !self.is_executed && !self.topics.is_empty() {
             lines.push("nothing was changed; --execute sends these records".to_string());
         }
@@ -112,6 +120,7 @@ impl Report {
         json!({
             "group": self.group, "dead_letter_topic": self.dead_letter_topic, "executed": self.is_executed,
             "interrupted": self.is_interrupted, "sent": self.sent(), "duplicates": self.duplicates,
+            "refused": self.refused, "complete": !self.has_unread,
             "missing": self.missing, "foreign": self.foreign, "topics": self.topics.iter().map(topic).collect::<Value>(),
         })
     }

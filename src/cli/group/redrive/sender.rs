@@ -1,158 +1,224 @@
 //! Produces the records of some letters, and counts the outcome.
+//!
+//! Each letter is checked before its record is queued. So a letter that cannot be sent ends a step exactly before
+//! itself, and the next run repeats nothing.
 
 use super::letter::{Letter, Original, SourcePlace};
 use super::originals::Originals;
 use super::report::Report;
-use crate::cli::client::any_broker::AnyBroker;
+use super::topics::{Denied, OpenTopic, Topics};
 use crate::cli::client::consumer::ReceivedRecord;
-use crate::cli::client::errors::code_name;
-use crate::cli::client::metadata::Metadata;
-use crate::cli::client::producer::{Acks, Options, Producer};
-use crate::cli::cluster_access::ClusterAccess;
-use crate::wire::error_code::ErrorCode;
+use crate::cli::client::producer::{Acks, Options, Producer, RecordToSend};
+use crate::cli::output;
 use anyhow::{Context, bail};
-use kafka_protocol::messages::DescribeConfigsRequest;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::protocol::StrBytes;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-const DESCRIBE_CONFIGS_VERSION: i16 = 4;
-const TOPIC_RESOURCE: i8 = 2;
 const DEADLINE: Duration = Duration::from_secs(30);
 /// A broker repeats a letter soon after the first one, so the newest places are enough to find duplicates.
 const REMEMBERED_MAX: usize = 100_000;
+/// The most source partitions whose last fetch is kept. Each has a connection.
+const SOURCES_MAX: usize = 64;
+/// The most skipped letters that are named.
+const NAMED_MAX: u64 = 20;
+
+/// The operator's choices about letters.
+pub struct Rules {
+    /// The topic that gets all records, in place of their own.
+    pub to: Option<Arc<OpenTopic>>,
+    /// The topics in which the group has offsets.
+    pub read: BTreeSet<String>,
+    /// The topics whose letters need no check of their origin.
+    pub trusted: Vec<String>,
+    pub skips_refused: bool,
+}
 
 pub struct Sender {
     pub report: Report,
-    access: ClusterAccess,
-    broker: AnyBroker,
-    /// The topic that gets all records, in place of their own.
-    to: Option<OpenTopic>,
-    /// The source topics by name; `None` if the topic does not exist.
-    sources: BTreeMap<String, Option<OpenTopic>>,
+    rules: Rules,
+    topics: Topics,
+    sources: BTreeMap<(String, usize), Originals>,
     seen: HashSet<SourcePlace>,
 }
 
-#[derive(Clone)]
-struct OpenTopic {
-    metadata: Metadata,
-    partitions: usize,
-    is_compacted: bool,
+enum Choice {
+    Send(Arc<OpenTopic>, RecordToSend),
+    /// Neither the record nor a copy exists.
+    Missing,
+    Refused(Refusal),
+}
+
+/// The reason why a letter needs a decision of the operator.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error(
+        "the group has no offsets in that topic, so a client may have written the letter. If the group did read the \
+         topic, add --trust-topic {0}"
+    )]
+    NeverRead(String),
+    #[error(
+        "the letter has no copy, and is about another topic of that name. If this one has the same records at the same \
+         offsets, add --trust-topic {0}"
+    )]
+    Recreated(String),
+    #[error("that topic does not exist any more. Send the letter's copy elsewhere with --to")]
+    TopicGone,
+    #[error(
+        "the record takes {bytes} bytes, and topic {topic} allows {bytes_max}. Raise the limit: highwater topic config \
+         set {topic} max.message.bytes={bytes}"
+    )]
+    TooLarge { topic: String, bytes: usize, bytes_max: usize },
+    #[error("the record has no key, and topic {0} is compacted. Send it elsewhere with --to")]
+    NoKey(String),
+}
+
+/// The records of one step, which all go to one topic.
+struct Output {
+    target: Arc<OpenTopic>,
+    /// `None` in a run that only counts.
+    producer: Option<Producer>,
+    records: u64,
 }
 
 impl Sender {
-    pub async fn open(
-        access: ClusterAccess,
-        broker: AnyBroker,
-        to: Option<String>,
-        report: Report,
-    ) -> anyhow::Result<Sender> {
-        let mut sender = Sender { report, access, broker, to: None, sources: BTreeMap::new(), seen: HashSet::new() };
-        if let Some(to) = to {
-            let missing = || format!("topic '{to}' does not exist; create it: highwater topic create {to}");
-            sender.to = Some(sender.topic(&to).await?.with_context(missing)?);
-        }
-        Ok(sender)
+    pub fn new(topics: Topics, rules: Rules, report: Report) -> Sender {
+        Sender { report, rules, topics, sources: BTreeMap::new(), seen: HashSet::new() }
     }
 
-    /// Returns once all in-sync replicas have the records of these letters.
-    pub async fn send(&mut self, records: &[ReceivedRecord]) -> anyhow::Result<()> {
-        let group = self.report.group.clone();
-        let mut letters: Vec<Letter<'_>> = records.iter().filter_map(|record| Letter::of(record, &group)).collect();
-        self.report.foreign += (records.len() - letters.len()) as u64;
+    /// Sends the records of the first letters. Returns how many letters are done, and the failure of the next one. All
+    /// in-sync replicas have the records of those that are done.
+    pub async fn send(&mut self, partition: usize, letters: &[ReceivedRecord]) -> (usize, anyhow::Result<()>) {
         if self.seen.len() > REMEMBERED_MAX {
             self.seen.clear();
         }
-        let count = letters.len();
-        letters.retain(|letter| self.seen.insert(letter.source.clone()));
-        self.report.duplicates += (count - letters.len()) as u64;
-        letters.sort_by(|a, b| a.source.cmp(&b.source));
-        for letters in letters.chunk_by(|a, b| a.source.topic == b.source.topic) {
-            let topic = &letters[0].source.topic;
-            self.send_of_topic(topic, letters).await.with_context(|| format!("cannot redrive topic '{topic}'"))?;
-        }
-        Ok(())
-    }
-
-    async fn send_of_topic(&mut self, name: &str, letters: &[Letter<'_>]) -> anyhow::Result<()> {
-        let source = self.topic(name).await?;
-        let Some(target) = self.to.clone().or(source.clone()) else {
-            self.report.missing += letters.len() as u64;
-            return Ok(());
-        };
-        let options = Options { acks: Acks::All, linger: Duration::ZERO, deadline: Some(DEADLINE) };
-        let acked = mpsc::channel(1).0;
-        let mut producer = match self.report.is_executed {
-            true => Some(Producer::start(&target.metadata, target.partitions, options, acked).await?),
-            false => None,
-        };
-        let mut sent = 0;
-        'letters: for letters in letters.chunk_by(|a, b| a.source.partition == b.source.partition) {
-            let partition = letters[0].source.partition;
-            let source = source.as_ref().filter(|source| partition < source.partitions);
-            let mut originals = source.map(|source| Originals::new(&source.metadata, partition));
-            for letter in letters {
-                let original = match &mut originals {
-                    Some(originals) => originals.find(letter.source.offset).await?,
-                    None => Original::Deleted,
-                };
-                let Some(mut record) = letter.record_to_send(original) else {
-                    self.report.missing += 1;
-                    continue;
-                };
-                record.partition = Some(partition).filter(|_| self.to.is_none() && source.is_some());
-                if let Some(producer) = &mut producer
-                    && !producer.send(record).await
-                {
-                    break 'letters;
+        let (mut output, mut done, mut outcome) = (None, 0, Ok(()));
+        for letter in letters {
+            match self.queue(partition, letter, &mut output).await {
+                Ok(true) => done += 1,
+                ended => {
+                    outcome = ended.map(drop);
+                    break;
                 }
-                sent += 1;
             }
         }
-        if let Some(producer) = producer {
-            producer.finish().await?;
+        let Some(Output { target, producer, records }) = output else { return (done, outcome) };
+        let topic = &target.metadata.topic;
+        if let Some(producer) = producer
+            && let Err(error) = producer.finish().await
+        {
+            let left =
+                format!("topic {topic} may have up to {records} further records, which the next run sends again");
+            return (0, Err(error.context(left)));
         }
-        self.report.add(&target.metadata.topic, sent, target.is_compacted);
-        Ok(())
+        self.report.add(topic, records, target.is_compacted);
+        (done, outcome)
     }
 
-    async fn topic(&mut self, name: &str) -> anyhow::Result<Option<OpenTopic>> {
-        if let Some(known) = self.sources.get(name) {
-            return Ok(known.clone());
+    /// Queues or skips the record of one letter. Returns false if the step must end before this letter.
+    async fn queue(
+        &mut self,
+        partition: usize,
+        record: &ReceivedRecord,
+        output: &mut Option<Output>,
+    ) -> anyhow::Result<bool> {
+        let group = self.report.group.clone();
+        let Some(letter) = Letter::of(record, &group) else {
+            self.report.foreign += 1;
+            return Ok(true);
+        };
+        if self.seen.contains(&letter.source) {
+            self.report.duplicates += 1;
+            return Ok(true);
         }
-        let mut topic = None;
-        if let Some(policy) = config_of(&mut self.broker, TOPIC_RESOURCE, name, "cleanup.policy").await? {
-            let metadata = Metadata::open(self.access.bootstrap.clone(), self.access.settings.clone(), name);
-            let partitions = metadata.partitions(DEADLINE).await?;
-            topic = Some(OpenTopic { metadata, partitions, is_compacted: policy.contains("compact") });
+        let dead_letter_topic = self.report.dead_letter_topic.clone();
+        let name = || format!("letter {} of {dead_letter_topic}-{partition}, for {}", record.offset, letter.source);
+        match self.choose(&letter).await.with_context(|| format!("cannot send {}", name()))? {
+            Choice::Missing => self.report.missing += 1,
+            Choice::Refused(refusal) if self.rules.skips_refused => {
+                self.report.refused += 1;
+                if self.report.refused <= NAMED_MAX {
+                    output::note(&format!("skipping {}: {refusal}", name()));
+                }
+            }
+            Choice::Refused(refusal) => bail!("cannot send {}: {refusal}. To pass it, add --skip-refused", name()),
+            Choice::Send(target, to_send) => {
+                let open = match output.take() {
+                    Some(open) => output.insert(open),
+                    None => output.insert(Output::start(target.clone(), self.report.is_executed).await?),
+                };
+                if open.target.id != target.id || to_send.partition.is_some_and(|index| index >= open.target.partitions)
+                {
+                    return Ok(false);
+                }
+                if let Some(producer) = &mut open.producer
+                    && !producer.send(to_send).await
+                {
+                    return Ok(false);
+                }
+                open.records += 1;
+            }
         }
-        self.sources.insert(name.to_string(), topic.clone());
-        Ok(topic)
+        self.seen.insert(letter.source);
+        Ok(true)
+    }
+
+    async fn choose(&mut self, letter: &Letter<'_>) -> anyhow::Result<Choice> {
+        let SourcePlace { topic: name, topic_id, partition, offset } = &letter.source;
+        let is_trusted = self.rules.trusted.contains(name);
+        let is_read = is_trusted || self.rules.read.contains(name);
+        let source = match self.topics.open(name).await {
+            // A forged letter may name a topic that the operator may not describe.
+            Err(error) if !is_read && error.is::<Denied>() => {
+                return Ok(Choice::Refused(Refusal::NeverRead(name.clone())));
+            }
+            source => source?,
+        };
+        if let Some(source) = &source {
+            if !is_trusted && !letter.has_copy() && topic_id.as_ref().is_some_and(|id| *id != source.id) {
+                return Ok(Choice::Refused(Refusal::Recreated(name.clone())));
+            }
+            if !is_read {
+                return Ok(Choice::Refused(Refusal::NeverRead(name.clone())));
+            }
+        }
+        let Some(target) = self.rules.to.clone().or(source.clone()) else {
+            return Ok(if letter.has_copy() { Choice::Refused(Refusal::TopicGone) } else { Choice::Missing });
+        };
+        let source = source.filter(|source| *partition < source.partitions);
+        if self.sources.len() > SOURCES_MAX {
+            self.sources.clear();
+        }
+        let original = match &source {
+            Some(source) => {
+                let originals = self.sources.entry((name.clone(), *partition));
+                originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await?
+            }
+            None => Original::Deleted,
+        };
+        let Some(mut record) = letter.record_to_send(original) else { return Ok(Choice::Missing) };
+        record.partition = Some(*partition).filter(|_| self.rules.to.is_none() && source.is_some());
+        let (topic, bytes, bytes_max) =
+            (target.metadata.topic.to_string(), record.batch_bytes()?, target.batch_bytes_max);
+        Ok(if bytes > bytes_max {
+            Choice::Refused(Refusal::TooLarge { topic, bytes, bytes_max })
+        } else if target.is_compacted && record.key.is_none() {
+            Choice::Refused(Refusal::NoKey(topic))
+        } else {
+            Choice::Send(target, record)
+        })
     }
 }
 
-/// Returns one config of a topic or group; `None` if it has no value, or the topic does not exist.
-pub async fn config_of(
-    broker: &mut AnyBroker,
-    kind: i8,
-    name: &str,
-    config: &'static str,
-) -> anyhow::Result<Option<String>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_string(name.to_string()))
-        .with_configuration_keys(Some(vec![StrBytes::from_static_str(config)]));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = broker.call(DESCRIBE_CONFIGS_VERSION, &request).await?;
-    let result = response.results.first().context("the broker's response names no config")?;
-    match ErrorCode::from_code(result.error_code) {
-        Some(ErrorCode::None) => {
-            let found = result.configs.iter().find(|found| found.name.as_str() == config);
-            Ok(found.and_then(|found| found.value.as_ref()).map(ToString::to_string))
-        }
-        Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
-        _ => bail!("cannot read {config} of '{name}': {}", code_name(result.error_code)),
+impl Output {
+    async fn start(target: Arc<OpenTopic>, is_executed: bool) -> anyhow::Result<Output> {
+        let options = Options { acks: Acks::All, linger: Duration::ZERO, deadline: Some(DEADLINE) };
+        let acked = mpsc::channel(1).0;
+        let producer = match is_executed {
+            true => Some(Producer::start(&target.metadata, target.partitions, options, acked).await?),
+            false => None,
+        };
+        Ok(Output { target, producer, records: 0 })
     }
 }

@@ -1,0 +1,81 @@
+//! The progress of a redrive, as the offsets of a consumer group.
+//!
+//! A run that sends records is that group's only member. So runs take turns, and the coordinator refuses the commits of
+//! a run that has lost its turn.
+
+use crate::admin::doctor::REDRIVE_GROUP_PREFIX;
+use crate::cli::client::group::member::{Member, Positions};
+use crate::cli::client::metadata::Metadata;
+use crate::cli::output;
+use anyhow::ensure;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Longer than the session of a run that was killed.
+const TURN_WAIT: Duration = Duration::from_secs(20);
+const JOIN_PAUSE: Duration = Duration::from_millis(250);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+const TURN_LOST: &str = "this run was cut off for too long, and another one may have taken its turn";
+
+pub struct Bookmark {
+    member: Member,
+    /// `None` in a run that only counts, and so stores nothing.
+    heartbeats: Option<JoinHandle<()>>,
+}
+
+impl Bookmark {
+    /// With `is_executed`, waits until no other run of this share group is under way.
+    pub async fn open(letters: &Metadata, group: &str, is_executed: bool) -> anyhow::Result<Bookmark> {
+        let name = format!("{REDRIVE_GROUP_PREFIX}{group}");
+        let mut member = Member::new(letters, &name);
+        if !is_executed {
+            return Ok(Bookmark { member, heartbeats: None });
+        }
+        let mut until = None;
+        while !member.join_alone().await? {
+            let until = *until.get_or_insert_with(|| {
+                output::note("another redrive of this group is running, or was just killed; waiting for it to end");
+                Instant::now() + TURN_WAIT
+            });
+            ensure!(
+                Instant::now() < until,
+                "nothing was sent: another redrive of this group is running; `highwater group describe {name}` shows \
+                 its host"
+            );
+            sleep(JOIN_PAUSE).await;
+        }
+        let mut twin = member.twin(letters);
+        let heartbeats = tokio::spawn(async move {
+            while let Ok(true) = twin.heartbeat().await {
+                sleep(HEARTBEAT_INTERVAL).await;
+            }
+        });
+        Ok(Bookmark { member, heartbeats: Some(heartbeats) })
+    }
+
+    pub async fn positions(&mut self, partitions: &[usize]) -> anyhow::Result<Positions> {
+        self.member.committed(partitions).await
+    }
+
+    /// Fails if this run is no longer the group's member.
+    pub async fn check_turn(&mut self) -> anyhow::Result<()> {
+        ensure!(self.heartbeats.is_none() || self.member.heartbeat().await?, "{TURN_LOST}");
+        Ok(())
+    }
+
+    pub async fn store(&mut self, partition: usize, next: i64) -> anyhow::Result<()> {
+        let positions = Positions::from([(partition, next)]);
+        ensure!(self.heartbeats.is_none() || self.member.commit_lasting(&positions).await?, "{TURN_LOST}");
+        Ok(())
+    }
+
+    /// Gives the turn to the next run. If that fails, the session ends by itself.
+    pub async fn close(mut self) {
+        if let Some(heartbeats) = self.heartbeats {
+            heartbeats.abort();
+            drop(timeout(LEAVE_TIMEOUT, self.member.leave()).await);
+        }
+    }
+}
