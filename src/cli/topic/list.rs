@@ -18,7 +18,9 @@ pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format)
     let measured = measured.map(tonic::Response::into_inner).unwrap_or_default();
     let sizes: BTreeMap<&str, &TopicTraffic> =
         measured.topics.iter().filter_map(|size| Some((size.topic.as_ref()?.id.as_str(), size))).collect();
-    let rows = found.iter().map(|topic| (topic, sizes.get(topic.id.as_str()).copied()));
+    // Only leaders report sizes, so the sum of a topic with a leaderless partition would be too low.
+    let size_of = |topic: &TopicSummary| sizes.get(topic.id.as_str()).copied().filter(|_| topic.without_leader == 0);
+    let rows = found.iter().map(|topic| (topic, size_of(topic)));
     if format == Format::Json {
         let topics: Vec<Value> = rows.map(|(topic, size)| to_json(topic, size)).collect();
         return output::json(&json!({ "topics": topics, "silent_brokers": measured.silent_nodes }));

@@ -1,12 +1,15 @@
 //! `highwater topic reassign`: moves the partitions of a topic to other brokers.
 
-use crate::admin::proto::{DescribeTopicRequest, ListReassignmentsRequest, Reassignment};
+use crate::admin::proto::{
+    DescribeTopicRequest, ListReassignmentsRequest, Partition, Reassignment, ReassignmentChange,
+};
 use crate::cli::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
 use crate::cli::output::{self, Format, Table, list, or_dash};
 use crate::cli::progress::MoveProgress;
 use crate::cli::reassignments::{alter, change};
 use clap::Args;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -35,7 +38,7 @@ pub struct Reassign {
     #[arg(long)]
     cancel: bool,
     /// Do not wait until the moves are complete
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["status", "cancel"])]
     no_wait: bool,
 }
 
@@ -50,6 +53,10 @@ fn rotated_replicas(replicas: &[i32], partition: i32) -> Vec<i32> {
 pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Reassign { name, partition, replicas, status, cancel, no_wait } = reassign;
     let mut client = access.reassignments().await?;
+    let partitions = partitions(access, &name).await?;
+    if let Some(number) = partition.filter(|number| partitions.iter().all(|known| known.partition != *number)) {
+        anyhow::bail!("topic '{name}' has no partition {number}; it has {}", partitions.len());
+    }
     if status {
         let moving = moving(&mut client, &name, partition).await?;
         return match format {
@@ -67,24 +74,54 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
             Format::Table => output::line(format!("cancelled {} moves of topic {name}", moving.len())),
         };
     }
-    let changes = match partition {
+    let changes: Vec<_> = match partition {
         Some(partition) => vec![change(&name, partition, replicas)],
         None => {
-            let request = DescribeTopicRequest { name: name.clone(), local_only: true };
-            let described = access.topics().await?.describe(request).await.map_err(call_error)?;
-            let numbers = described.into_inner().partitions.into_iter().map(|p| p.partition);
+            let numbers = partitions.iter().map(|p| p.partition);
             numbers.map(|number| change(&name, number, rotated_replicas(&replicas, number))).collect()
         }
     };
     let count = changes.len();
-    alter(&mut client, changes).await?;
+    let refusal = "some moves were refused; any others have begun, see --status";
+    alter(&mut client, changes.clone())
+        .await
+        .map_err(|error| if count > 1 { error.context(refusal) } else { error })?;
     if no_wait {
         return match format {
             Format::Json => output::json(&json!({"topic": name, "moving": count})),
             Format::Table => output::line(format!("{count} partitions of topic {name} began to move; see --status")),
         };
     }
-    wait(&mut client, &name, partition, format).await
+    wait(&mut client, &name, partition, format).await?;
+    check_arrival(access, &name, &changes).await?;
+    match format {
+        Format::Json => output::json_line(&json!({"topic": name, "partitions_left": 0})),
+        Format::Table => output::line(format!("all moves of topic {name} are complete")),
+    }
+}
+
+async fn partitions(access: &ClusterAccess, name: &str) -> anyhow::Result<Vec<Partition>> {
+    let request = DescribeTopicRequest { name: name.to_string(), local_only: true };
+    Ok(access.topics().await?.describe(request).await.map_err(call_error)?.into_inner().partitions)
+}
+
+/// Fails unless the partitions are on the wanted brokers. A move also ends when somebody cancels or replaces it.
+async fn check_arrival(access: &ClusterAccess, name: &str, changes: &[ReassignmentChange]) -> anyhow::Result<()> {
+    let present = partitions(access, name).await?;
+    let has_arrived = |change: &ReassignmentChange| {
+        let found = usize::try_from(change.partition).ok().and_then(|index| present.get(index));
+        // The balancer may choose another preferred leader at any time.
+        found.is_some_and(|found| BTreeSet::from_iter(&found.replicas) == BTreeSet::from_iter(&change.replicas))
+    };
+    let astray: Vec<i32> =
+        changes.iter().filter(|change| !has_arrived(change)).map(|change| change.partition).collect();
+    anyhow::ensure!(
+        astray.is_empty(),
+        "partitions {} of topic {name} are not on the wanted brokers: their moves were cancelled or replaced; see \
+         `highwater topic describe {name}`",
+        list(&astray)
+    );
+    Ok(())
 }
 
 /// Shows the progress each second until no partition moves. Ctrl-C ends the watching; the moves continue.
@@ -101,11 +138,7 @@ async fn wait(
         ticks.tick().await;
         let moving = moving(client, name, partition).await?;
         if moving.is_empty() {
-            drop(progress);
-            return match format {
-                Format::Json => output::json_line(&json!({"topic": name, "partitions_left": 0})),
-                Format::Table => output::line(format!("all moves of topic {name} are complete")),
-            };
+            return Ok(());
         }
         progress.show(moving.len(), &moving)?;
     }
