@@ -8,6 +8,10 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+mod flags;
+mod losses;
+mod redrive;
+
 const DEADLINE: Duration = Duration::from_secs(90);
 /// No session or lock ends because the machine stalls.
 const SETTINGS: [&str; 5] = [

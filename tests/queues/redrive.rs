@@ -1,0 +1,74 @@
+//! `group redrive` with letters that it cannot send, and beside another run.
+
+use super::*;
+
+/// Starts a cluster in which the group `workers` has rejected the `count` records that `script` wrote to `jobs`.
+fn with_dead_records(name: &str, configs: &[&str], script: &str, count: u64) -> Cluster {
+    let cluster = Cluster::start(name, 1, &[&SETTINGS[..], &["group.initial.rebalance.delay.ms=0"]].concat());
+    cluster.create_topic("jobs", 1, 1, configs);
+    cluster.create_topic("dlq.jobs", 1, 1, &[ACCEPTS_LETTERS]);
+    configure(&cluster, "workers", "errors.deadletterqueue.topic.name=dlq.jobs");
+    run(&cluster, script);
+    records(&cluster, &format!("jobs --share workers --max {count} --ack reject"));
+    wait_for_letters(&cluster, "workers", count);
+    cluster
+}
+
+fn end_of(cluster: &Cluster, topic: &str) -> Value {
+    json_of(cluster, &format!("topic describe {topic}"))["partitions"][0]["offsets"]["log_end"].clone()
+}
+
+#[test]
+fn an_oversized_record_stops_each_run_without_repeating_the_others() {
+    let script = r"for width in 1 1 1 1900 1; do printf '%0*d\n' $width 0 | highwater produce jobs; done";
+    let cluster = with_dead_records("redrive-oversized", &["max.message.bytes=2000"], script, 5);
+    assert_refused(&cluster, "group redrive workers --execute", "stopped after 3 records");
+    assert_refused(&cluster, "group redrive workers --execute", "letter 3 of dlq.jobs-0");
+    assert_refused(&cluster, "group redrive workers", "max.message.bytes");
+    assert_eq!(end_of(&cluster, "jobs"), 8);
+    let skipping = json_of(&cluster, "group redrive workers --skip-refused");
+    assert_eq!((&skipping["sent"], &skipping["refused"]), (&json!(1), &json!(1)));
+    run(&cluster, "highwater topic config set jobs max.message.bytes=3000");
+    assert_eq!(json_of(&cluster, "group redrive workers --execute")["sent"], 2);
+    assert_eq!(end_of(&cluster, "jobs"), 10);
+}
+
+#[test]
+fn runs_at_the_same_time_send_each_record_once() {
+    let cluster = with_dead_records("redrive-twice", &[], "seq 1200 | highwater produce jobs", 1_200);
+    run(&cluster, "for n in 1 2 3; do highwater group redrive workers --execute & done; wait");
+    assert_eq!(end_of(&cluster, "jobs"), 2_400);
+}
+
+#[test]
+fn a_letter_counts_only_for_a_topic_that_the_group_read() {
+    let cluster = with_dead_records("redrive-forged", &[], "echo job | highwater produce jobs", 1);
+    cluster.create_topic("payments", 1, 1, &[]);
+    let headers = [("topic", "payments"), ("partition", "0"), ("offset", "0"), ("group", "workers")];
+    let headers = headers.map(|(key, value)| json!({"key": format!("__dlq.errors.{key}"), "value": value}));
+    run(
+        &cluster,
+        &format!("echo '{}' | highwater produce dlq.jobs --json", json!({"value": "pay", "headers": headers})),
+    );
+    assert_refused(&cluster, "group redrive workers --execute", "no offsets in that topic");
+    assert_eq!(json_of(&cluster, "group redrive workers --trust-topic payments")["topics"][0]["topic"], "payments");
+    assert_eq!(json_of(&cluster, "group redrive workers --skip-refused --execute")["refused"], 1);
+    assert_eq!([end_of(&cluster, "jobs"), end_of(&cluster, "payments")], [2, 0]);
+}
+
+#[test]
+fn the_topic_id_and_no_timestamp_tells_whether_a_letter_names_a_record() {
+    let tomorrow_ms = highwater::platform::clock::wall_ms() + 86_400_000;
+    let line = json!({"value": "job", "timestamp_ms": tomorrow_ms});
+    let script = format!("for n in 1 2; do echo '{line}'; done | highwater produce jobs --json");
+    let cluster = with_dead_records("redrive-times", &["message.timestamp.after.max.ms=999999999"], &script, 2);
+    let first = json_of(&cluster, "group redrive workers --max 1 --execute");
+    assert_eq!((&first["sent"], &first["missing"], &first["complete"]), (&json!(1), &json!(0), &json!(false)));
+
+    run(&cluster, "highwater topic delete jobs");
+    cluster.create_topic("jobs", 1, 1, &[]);
+    run(&cluster, "seq 2 | highwater produce jobs");
+    records(&cluster, "jobs --share workers --max 2");
+    assert_refused(&cluster, "group redrive workers --execute", "another topic of that name");
+    assert_eq!(end_of(&cluster, "jobs"), 2);
+}
