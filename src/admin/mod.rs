@@ -52,7 +52,7 @@ mod reassignments;
 mod records;
 mod router;
 pub mod server;
-mod tier;
+pub mod tier;
 mod topics;
 mod traffic;
 mod transactions;

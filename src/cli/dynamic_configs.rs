@@ -97,6 +97,9 @@ pub async fn run<T: Args + Into<Target>>(
     for (name, value) in set {
         ensure!(values.insert(name.clone(), value).is_none(), "{name} is given more than once");
     }
+    if let Target::Topic(topic) = &target {
+        super::tier::disable::confirm_deletion(access, topic, &values, &unset, validate_only).await?;
+    }
     let ListConfigsRequest { topic, group, broker, .. } = target.request();
     client
         .alter(AlterConfigsRequest { topic, group, broker, set: values, unset, validate_only })

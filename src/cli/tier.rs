@@ -3,7 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::progress::StepProgress;
-use super::{amounts, confirmation, times};
+use super::{amounts, times};
 use crate::admin::doctor::finding::counted;
 use crate::admin::proto::*;
 use anyhow::{bail, ensure};
@@ -11,9 +11,13 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+mod claim;
+pub mod disable;
+mod ranges;
+mod repair;
 mod status;
 
-/// Show tiered storage, back up the running cluster, and check the bucket.
+/// Show tiered storage, back up the running cluster, and check and repair the bucket.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -22,6 +26,8 @@ Examples:
   highwater tier status orders               show each partition
   highwater tier sync                        upload everything up to now
   highwater tier verify --deep               read every record in the bucket
+  highwater tier repair                      write missing objects again from the disks
+  highwater tier disable orders              bring the records back to the disks, and end the tiering
   highwater cluster restore --dry-run        show what a restore would bring back")]
 pub struct Tier {
     #[command(subcommand)]
@@ -41,7 +47,7 @@ enum Command {
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = times::duration_ms)]
         wait: i64,
     },
-    /// Check that the bucket has all objects; exit code 1 if one is missing or damaged
+    /// Check that the bucket has all objects; exit code 1 if one is missing or damaged, or if there is none
     Verify {
         /// Check only this topic
         topic: Option<String>,
@@ -49,12 +55,18 @@ enum Command {
         #[arg(long)]
         deep: bool,
     },
-    /// Take the bucket back from a cluster that was restored from it, or begin with a new, empty bucket
-    Claim {
-        /// Do not ask for confirmation
-        #[arg(long)]
-        yes: bool,
+    /// Write missing and damaged objects again, from the replicas' disks and from the other objects
+    Repair(repair::Repair),
+    /// Bring all records of a topic back to its replicas' disks, and then turn its tiering off
+    Disable {
+        /// The name of the topic
+        topic: String,
+        /// Stop waiting after this time, such as 30s or 1h; the downloads go on [default: no limit]
+        #[arg(long, value_name = "DURATION", value_parser = times::duration_ms)]
+        wait: Option<i64>,
     },
+    /// Take the bucket back from a cluster that was restored from it, or begin with a new, empty bucket
+    Claim(claim::Claim),
 }
 
 pub async fn run(tier: Tier, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -64,7 +76,11 @@ pub async fn run(tier: Tier, access: &ClusterAccess, format: Format) -> anyhow::
         Command::Verify { topic, deep } => {
             verify(VerifyTierRequest { topic: topic.unwrap_or_default(), deep }, access, format).await
         }
-        Command::Claim { yes } => claim(yes, access, format).await,
+        Command::Repair(repair) => repair::run(repair, access, format).await,
+        Command::Disable { topic, wait } => {
+            disable::run(topic, wait.map(|ms| Duration::from_millis(ms.unsigned_abs())), access, format).await
+        }
+        Command::Claim(claim) => claim::run(claim, access, format).await,
     }
 }
 
@@ -108,31 +124,44 @@ async fn verify(request: VerifyTierRequest, access: &ClusterAccess, format: Form
     ensure!(last.is_complete, "the node ended the check early; run it again");
     if format == Format::Json {
         let problems = problems.iter().map(|one| {
-            json!({ "topic": one.topic, "partition": one.partition, "object": one.object, "problem": one.problem })
+            json!({
+                "topic": one.topic, "partition": one.partition, "object": one.object, "problem": one.problem,
+                "start": one.offsets.as_ref().map(|it| it.start), "end": one.offsets.as_ref().map(|it| it.end),
+            })
         });
         output::json(&json!({
             "partitions": last.partitions, "objects": last.objects, "bytes": last.bytes,
             "unreferenced_objects": last.unreferenced_objects, "problems": Value::from_iter(problems),
+            "warnings": last.warnings,
         }))?;
     } else {
         print_verdict(&last, &problems, is_deep)?;
     }
     ensure!(
         problems.is_empty(),
-        "found {}; bring the objects back from the store's own versions, or purge their records",
-        counted(problems.len() as u64, "problem")
+        "found {}; `highwater tier repair{}` writes the objects of partitions again, and names the records that are lost",
+        counted(problems.len() as u64, "problem"),
+        if is_deep { " --deep" } else { "" }
     );
     Ok(())
 }
 
 fn print_verdict(totals: &VerifyTierResponse, problems: &[TierProblem], is_deep: bool) -> anyhow::Result<()> {
     if !problems.is_empty() {
-        let mut table = Table::new(&["topic", "partition", "object", "problem"]);
+        let mut table = Table::new(&["topic", "partition", "offsets", "object", "problem"]);
         for one in problems {
-            table.row(vec![one.topic.clone(), or_dash(one.partition), one.object.clone(), one.problem.clone()]);
+            let offsets = or_dash(one.offsets.as_ref().map(|it| ranges::offsets(it.start, it.end)));
+            table.row(vec![
+                one.topic.clone(),
+                or_dash(one.partition),
+                offsets,
+                one.object.clone(),
+                one.problem.clone(),
+            ]);
         }
         table.print()?;
     }
+    totals.warnings.iter().for_each(|warning| output::note(&format!("warning: {warning}")));
     output::line(format!(
         "checked {} of {}, with {}{}",
         counted(totals.objects, "object"),
@@ -143,19 +172,5 @@ fn print_verdict(totals: &VerifyTierResponse, problems: &[TierProblem], is_deep:
     match totals.unreferenced_objects {
         0 => Ok(()),
         count => output::line(format!("being uploaded, or waiting for deletion: {}", counted(count, "object"))),
-    }
-}
-
-async fn claim(is_confirmed: bool, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    if !is_confirmed {
-        output::note("This cluster will delete all objects that another cluster has written to the bucket.");
-        confirmation::ask("claim", "the bucket was not claimed")?;
-    }
-    let url = access.tier().await?.claim(ClaimBucketRequest {}).await.map_err(call_error)?.into_inner().url;
-    match format {
-        Format::Json => output::json(&json!({ "url": url })),
-        Format::Table => {
-            output::line(format!("this cluster owns {url}; check its objects with `highwater tier verify`"))
-        }
     }
 }

@@ -122,6 +122,14 @@ const DEFINITIONS: &[Definition] = &[
         "When a replica counts a record as held: after fdatasync (sync), or once in the page cache.",
     ),
     define(
+        topic_tiering::DOWNLOAD,
+        "false",
+        Kind::Boolean,
+        None,
+        "Makes every replica of a tiered topic download all its records from the bucket, and keep them. \
+         `highwater tier disable` sets it.",
+    ),
+    define(
         "index.interval.bytes",
         "4096",
         Kind::Int { min: 0, max: I32 },

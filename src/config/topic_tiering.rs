@@ -5,6 +5,7 @@ use super::definition::ConfigError;
 pub const ENABLE: &str = "remote.storage.enable";
 pub const COPY_DISABLE: &str = "remote.log.copy.disable";
 pub const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
+pub const DOWNLOAD: &str = "highwater.tier.download";
 
 /// The value of a local retention that stands for the topic's whole retention.
 const AS_RETENTION: i64 = -2;
@@ -18,6 +19,8 @@ pub struct Tiering {
     pub copy_lag_ms: i64,
     pub copy_lag_bytes: i64,
     pub is_copy_disabled: bool,
+    /// Every replica gets all records back from the bucket, and keeps them.
+    pub downloads: bool,
 }
 
 impl Tiering {
@@ -32,6 +35,7 @@ impl Tiering {
             copy_lag_ms: within(int("remote.copy.lag.ms"), local_retention_ms),
             copy_lag_bytes: within(int("remote.copy.lag.bytes"), local_retention_bytes),
             is_copy_disabled,
+            downloads: false,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::config::broker::BrokerConfigs;
 use crate::config::definition::find_known;
 use crate::config::topic_tiering::{self, COPY_DISABLE, DELETE_ON_DISABLE, ENABLE};
 use crate::config::{tier, topic};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, TopicPartition};
 use crate::metadata::command::{Command, ConfigResource};
 use crate::metadata::group_partition::is_internal;
 use crate::metadata::image::Image;
@@ -50,16 +50,13 @@ pub fn check_configs<'a>(
     let was_tiered = image.configs.is_tiered(name);
     let is_compacted = own("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     if !is_set(ENABLE) {
-        if was_tiered && is_compacted && !is_set(DELETE_ON_DISABLE) {
-            return refuse(format!(
-                "turning {ENABLE} off deletes the records in the bucket, and so every key of this compacted topic \
-                 that was not written again: set {DELETE_ON_DISABLE}=true to agree"
-            ));
-        }
         if was_tiered && !is_set(DELETE_ON_DISABLE) {
+            let keys = if is_compacted { ", and so every key that was not written again" } else { "" };
             return refuse(format!(
-                "turning {ENABLE} off deletes the records in the bucket: set {DELETE_ON_DISABLE}=true to agree, or \
-                 keep it on with {COPY_DISABLE}=true"
+                "turning {ENABLE} off deletes the records in the bucket{}{keys}. `highwater tier disable {name}` \
+                 brings them back to the disks first. To give up those that the disks lack, set \
+                 {DELETE_ON_DISABLE}=true",
+                stored_offsets(image, name)
             ));
         }
         return Ok(());
@@ -95,6 +92,19 @@ pub fn check_configs<'a>(
         number(own(config)).or(fallback).unwrap_or(-1)
     };
     topic_tiering::validate(int, is_set(COPY_DISABLE)).or_else(|error| refuse(error.to_string()))
+}
+
+/// Returns words such as " (offsets 0 to 99 of partition 0)", or none if the bucket has no records of the topic.
+fn stored_offsets(image: &Image, name: &str) -> String {
+    let Some(topic) = image.topic_by_name(name) else { return String::new() };
+    let all = TopicPartition::new(topic.id, 0)..=TopicPartition::new(topic.id, i32::MAX);
+    let mut stored = image.tiers.partitions.range(all).filter(|(_, entry)| entry.has_records());
+    let Some((id, entry)) = stored.next() else { return String::new() };
+    let others = match stored.count() {
+        0 => String::new(),
+        count => format!(", and records of {count} more"),
+    };
+    format!(" (offsets {} to {} of partition {}{others})", entry.start, entry.end() + -1, id.partition)
 }
 
 /// Plans one result for each change. `apply` checks their epochs and revisions.

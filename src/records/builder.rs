@@ -193,6 +193,15 @@ impl BatchBuilder {
     }
 }
 
+/// Returns a batch without records at `offset`. It moves a reader behind that offset.
+pub fn empty_batch(offset: Offset, leader_epoch: LeaderEpoch) -> (BatchHeader, [u8; HEADER_BYTES]) {
+    let batch_length = (HEADER_BYTES - LENGTH_OVERHEAD) as i32;
+    let plain = BatchBuilder::new().header;
+    let mut header = BatchHeader { base_offset: offset, batch_length, leader_epoch, last_offset_delta: 0, ..plain };
+    header.crc = batch::compute_crc(&header.encode());
+    (header, header.encode())
+}
+
 /// Joins header and body to one batch, and sets its length and CRC.
 pub(super) fn assemble(mut header: BatchHeader, body: &[u8]) -> Result<Bytes, RecordError> {
     header.batch_length = i32::try_from(HEADER_BYTES - LENGTH_OVERHEAD + body.len())

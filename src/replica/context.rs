@@ -111,9 +111,14 @@ impl ReplicaContext {
     /// Returns whether an empty follower may leave records to the bucket although its leader has them. A probe that is
     /// still under way does not forbid that, or every new node would copy whole logs.
     pub fn may_skip_to_tiered_end(&self) -> bool {
-        use crate::tier::bucket::BucketError::{Foreign, Lost, OtherStore};
+        use crate::tier::bucket::BucketError::{Foreign, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData};
         let checked = self.config.bucket.as_ref().map(|bucket| bucket.check_writable(&self.image.load()));
-        checked.is_some_and(|checked| !matches!(checked, Err(Lost(_) | Foreign(_) | OtherStore(_))))
+        checked.is_some_and(|checked| {
+            !matches!(
+                checked,
+                Err(Lost(_) | StaleData | Foreign(_) | OtherStore(_) | OlderCopy { .. } | NoNewCheckpoint(_))
+            )
+        })
     }
 
     pub fn note_fetch(&self, broker: BrokerId, now: Instant) {

@@ -126,8 +126,8 @@ impl LocalPartitions {
     }
 
     /// Returns the cache and the counters of tiered storage, if this node has a bucket.
-    pub fn remote(&self) -> Option<&Remote> {
-        self.registry.node.remote.as_deref()
+    pub fn remote(&self) -> Option<&Arc<Remote>> {
+        self.registry.node.remote.as_ref()
     }
 
     pub fn folders(&self) -> &FolderSet {

@@ -47,6 +47,7 @@ mod roles;
 pub(super) mod state;
 pub(super) mod suspicion;
 mod tier;
+pub mod tier_copy;
 pub(super) mod tier_plan;
 pub mod tier_read;
 mod transactions;

@@ -40,6 +40,10 @@ pub struct TierStatus {
     pub is_copy_disabled: bool,
     /// The error of the last step, if it has failed.
     pub problem: Option<String>,
+    /// The first offset on the disk. It is below the local start while compacted records wait to be dropped.
+    pub log_start: Offset,
+    /// The replica gets all records back from the bucket, and keeps them.
+    pub downloads: bool,
 }
 
 /// The role of a partition at one moment, to compare it before and after a change.

@@ -1,7 +1,7 @@
 //! A node's handle of the bucket: the store, its settings, and whether this node may write to it.
 
 use crate::config::tier::TierConfig;
-use crate::ids::ClusterId;
+use crate::ids::{BrokerId, ClusterId, RaftIndex};
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
 use crate::platform::clock;
@@ -10,8 +10,11 @@ use crate::platform::store::{Location, Store, StoreError};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use uuid::Uuid;
+
+/// A node that has started waits this long for the next checkpoint before it reports a problem.
+const FIRST_CHECKPOINT_WAIT: Duration = Duration::from_secs(180);
 
 /// The reason why a node must not write to the bucket, nor rely on it for records that it drops.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,12 +29,35 @@ pub enum BucketError {
     )]
     Lost(ClusterId),
     #[error(
+        "the bucket is ahead of this cluster, which runs on an old copy of its data directories, or has a twin that \
+         runs on a copy; stop it, and get the newer records back with `highwater cluster restore` in a new cluster \
+         with empty data directories"
+    )]
+    StaleData,
+    #[error(
         "the bucket belongs to cluster {0}; rebuild that cluster here with `highwater cluster restore`, or give this \
          cluster a prefix of its own in highwater.tier.url"
     )]
     Foreign(ClusterId),
-    #[error("this node has not read the bucket's probe object yet")]
+    #[error("this node has not seen the bucket's probe object and a new checkpoint yet")]
     NotProbed,
+    #[error(
+        "{0} has got no checkpoint since this node started; either the controller cannot write one, or this node's \
+         highwater.tier.url leads to a copy of the bucket"
+    )]
+    NoNewCheckpoint(String),
+    #[error(
+        "{url} lacks this cluster's checkpoint {expected}, so it is a copy of the bucket that is not up to date; give all \
+         nodes the same highwater.tier.url, and copy all objects while they are stopped. `highwater tier claim \
+         --dry-run` shows what going on with this store would lose"
+    )]
+    OlderCopy { url: String, expected: u64 },
+    #[error(
+        "{url} lacks records of {partitions} of this cluster's partitions, so it may be an incomplete copy of the \
+         bucket; copy the missing objects, or correct highwater.tier.url. `highwater tier claim --dry-run` names the \
+         records"
+    )]
+    PartialCopy { url: String, partitions: u64 },
     #[error(
         "{0} lacks this cluster's probe object, so it is not the store that the cluster uses; all nodes need the same \
          highwater.tier.url, and a directory must be shared between their machines"
@@ -41,6 +67,38 @@ pub enum BucketError {
     Store(#[from] StoreError),
 }
 
+impl BucketError {
+    /// Returns the error of a cluster that has lost its bucket to `owner`.
+    pub fn lost(image: &Image, owner: ClusterId) -> BucketError {
+        if owner == image.cluster_id { BucketError::StaleData } else { BucketError::Lost(owner) }
+    }
+}
+
+/// The facts that a node has read in its store.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sighting {
+    /// The id in the probe object.
+    pub store_id: Uuid,
+    pub node: BrokerId,
+    /// The number of the newest checkpoint in the store, and the one that the image named before that listing.
+    pub newest: u64,
+    pub expected: u64,
+    /// The Raft index of a checkpoint in the store that this cluster wrote.
+    pub index: RaftIndex,
+}
+
+impl Sighting {
+    pub fn is_behind(&self) -> bool {
+        self.newest < self.expected
+    }
+
+    /// Whether the store has a checkpoint from after this broker's registration. A copy from before its start has none.
+    pub fn is_since_start(&self, image: &Image) -> bool {
+        let registered_at = image.brokers.get(&self.node).map_or(0, |broker| broker.epoch.0);
+        self.index.0 >= u64::try_from(registered_at).unwrap_or(0)
+    }
+}
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Bucket(Arc<Shared>);
@@ -48,8 +106,9 @@ pub struct Bucket(Arc<Shared>);
 struct Shared {
     store: Store,
     config: TierConfig,
-    /// The id that this node last read from the probe object, or why it has none.
-    probed: Mutex<Result<Uuid, BucketError>>,
+    /// The result of this node's last look at the store.
+    probed: Mutex<Result<Sighting, BucketError>>,
+    opened_at: Instant,
     /// False only for tests that have no controller.
     needs_claim: bool,
     damaged_objects: AtomicU64,
@@ -82,6 +141,7 @@ impl Bucket {
             store,
             config,
             probed,
+            opened_at: clock::now(),
             needs_claim,
             damaged_objects,
             damage_log,
@@ -101,26 +161,48 @@ impl Bucket {
     /// Checks that this cluster owns the bucket, and that this node's store is that bucket.
     pub fn check_writable(&self, image: &Image) -> Result<(), BucketError> {
         match image.tiers.bucket.ownership {
-            Ownership::Lost { to } => Err(BucketError::Lost(to)),
+            Ownership::Lost { to } => Err(BucketError::lost(image, to)),
             _ if !self.0.needs_claim => Ok(()),
             Ownership::Unclaimed => Err(BucketError::Unclaimed),
             Ownership::Restoring => Err(BucketError::Restoring),
             Ownership::Foreign { owner } => Err(BucketError::Foreign(owner)),
-            Ownership::Owned => self.check_probed(image),
+            Ownership::Owned => self.check_current(image),
         }
     }
 
-    /// Checks that this node has read the probe object that the image names.
+    /// Checks that this node has read the probe object that the image names, and has missed no checkpoint.
     pub fn check_probed(&self, image: &Image) -> Result<(), BucketError> {
-        let probed = self.0.probed.lock().clone()?;
-        if probed == image.tiers.bucket.store_id { Ok(()) } else { Err(self.other_store()) }
+        self.sighting(image).map(drop)
+    }
+
+    /// As [`Bucket::check_probed`]. A cluster that owns the bucket must also have written to it since this node started.
+    pub(super) fn check_current(&self, image: &Image) -> Result<(), BucketError> {
+        if self.sighting(image)?.is_since_start(image) || image.tiers.bucket.ownership != Ownership::Owned {
+            return Ok(());
+        }
+        Err(match clock::now() < self.0.opened_at + FIRST_CHECKPOINT_WAIT {
+            true => BucketError::NotProbed,
+            false => BucketError::NoNewCheckpoint(self.store().url().to_string()),
+        })
+    }
+
+    fn sighting(&self, image: &Image) -> Result<Sighting, BucketError> {
+        match self.0.probed.lock().clone()? {
+            seen if seen.store_id != image.tiers.bucket.store_id => Err(self.other_store()),
+            seen if seen.is_behind() => Err(self.older_copy(seen.expected)),
+            seen => Ok(seen),
+        }
+    }
+
+    pub fn older_copy(&self, expected: u64) -> BucketError {
+        BucketError::OlderCopy { url: self.store().url().to_string(), expected }
     }
 
     pub fn other_store(&self) -> BucketError {
         BucketError::OtherStore(self.store().url().to_string())
     }
 
-    pub(super) fn note_probed(&self, outcome: Result<Uuid, BucketError>) {
+    pub(super) fn note_probed(&self, outcome: Result<Sighting, BucketError>) {
         *self.0.probed.lock() = outcome;
     }
 

@@ -6,9 +6,9 @@ use crate::platform::store::{StoreError, StoreErrorKind};
 pub enum TierError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the object {0} is missing in the bucket; restore it, or delete its records; see `highwater tier verify`")]
+    #[error("the object {0} is missing in the bucket; run `highwater tier repair`")]
     Missing(String),
-    #[error("the object {name} in the bucket cannot be used: {reason}; see `highwater tier verify`")]
+    #[error("the object {name} in the bucket cannot be used: {reason}; run `highwater tier repair --deep`")]
     Damaged { name: String, reason: FormatError },
     #[error("the bucket did not respond in time")]
     TimedOut,

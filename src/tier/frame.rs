@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const MAGIC: &[u8; 4] = b"HWTR";
+pub(super) const MAGIC: &[u8; 4] = b"HWTR";
 const VERSION: u8 = 1;
 
 fn options() -> impl Options {

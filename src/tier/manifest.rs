@@ -7,6 +7,7 @@ use crate::ids::*;
 use crate::metadata::image::tiers::{ObjectId, OldestSegment, TierCompaction, TierSummary};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// The segments in a full page.
 pub const PAGE_SEGMENTS: usize = 1_024;
@@ -145,6 +146,16 @@ impl PageRef {
 }
 
 impl SegmentRef {
+    /// Returns a row for offsets whose object is unknown. No object has this id, so readers report it as missing.
+    pub fn absent(id: ObjectId, offsets: Range<Offset>, newest_ms: i64) -> SegmentRef {
+        SegmentRef { id, base: offsets.start, end: offsets.end, bytes: 0, trailer_bytes: 1, newest_ms }
+    }
+
+    /// Tells whether [`SegmentRef::absent`] made this row. No trailer is that short.
+    pub fn is_absent(&self) -> bool {
+        self.trailer_bytes == 1
+    }
+
     pub fn object_bytes(&self) -> u64 {
         self.bytes + self.trailer_bytes
     }

@@ -15,7 +15,7 @@
 //! | `remote`, `cache`, `rate_limit`, `counts` | the memory, limits and counters that all partitions share |
 //! | `fetches`, `read`, `search` | reads by offset and by time |
 //! | `checkpoint` | the metadata from which a cluster is restored |
-//! | `revision`, `compaction` | the next list of segments |
+//! | `revision`, `compaction`, `rebuild` | the next list of segments |
 
 pub mod bucket;
 mod cache;
@@ -31,6 +31,7 @@ pub mod objects;
 pub mod probe;
 pub mod rate_limit;
 pub mod read;
+pub mod rebuild;
 pub mod remote;
 pub mod revision;
 pub mod search;

@@ -1,9 +1,16 @@
-//! The probe object, which proves that all nodes see one store.
+//! Proves that all nodes see one store.
 //!
-//! The first controller writes a random id into the object and into the image. A node writes to the bucket, and drops
-//! records that the bucket has, only while it reads the same id there.
+//! The first controller writes a random id into the probe object and into the image. A copy of the bucket has that id
+//! too, but it lacks the checkpoints that were written since. So a node writes to the bucket, and drops records that the
+//! bucket has, only while it reads the id there, and sees the checkpoints that the controller writes.
 
-use super::bucket::{Bucket, BucketError};
+use super::bucket::{Bucket, BucketError, Sighting};
+use super::checkpoint::error::CheckpointError;
+use super::checkpoint::storage;
+use super::frame;
+use crate::ids::{BrokerId, RaftIndex};
+use crate::metadata::image::Image;
+use crate::metadata::image::bucket::Ownership;
 use crate::metadata::quorum::Quorum;
 use crate::platform::random;
 use crate::platform::store::{Store, StoreError, StoreErrorKind};
@@ -13,6 +20,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 const NAME: &str = "highwater-store";
+const LOCATION_NAME: &str = "highwater-location";
 const FIRST_LINE: &str = "highwater store 1\n";
 const BYTES_MAX: u64 = 1_024;
 /// How often a node looks whether the image names a store.
@@ -50,36 +58,86 @@ fn contents(id: Uuid) -> Vec<Bytes> {
     vec![format!("{FIRST_LINE}{id}\n").into()]
 }
 
-/// Reads the probe object once the image names one, and again in every checkpoint interval.
+/// Tells whether the controller has checked the bucket under this node's URL. A copy names the URL of its original.
+pub async fn is_checked_location(bucket: &Bucket) -> Result<bool, StoreError> {
+    match bucket.store().get(LOCATION_NAME, BYTES_MAX).await {
+        Ok(bytes) => Ok(bytes == location(bucket)),
+        Err(error) if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::WrongSize) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+pub async fn note_checked_location(bucket: &Bucket) -> Result<(), StoreError> {
+    bucket.store().put(LOCATION_NAME, vec![location(bucket)]).await
+}
+
+/// Returns a checksum, because an endpoint may hold credentials.
+fn location(bucket: &Bucket) -> Bytes {
+    let address = format!("{} {}", bucket.store().url(), bucket.config().store.endpoint);
+    format!("highwater location 1\n{:08x}\n", frame::checksum(address.as_bytes())).into()
+}
+
+/// Reads the probe object once the image names one, and again in every checkpoint interval. Looks for each checkpoint
+/// that the image tells of.
 pub async fn follow(bucket: Bucket, quorum: Quorum, mut stop: watch::Receiver<bool>) {
+    let node = quorum.me().node;
+    let expected = || {
+        let image = quorum.image();
+        let (state, epoch) = (&image.tiers.bucket, image.brokers.get(&node).map(|broker| broker.epoch));
+        (state.store_id, state.ownership, state.accepted_checkpoint, epoch)
+    };
     let probing = async {
-        let mut was_failing = false;
+        let (mut was_failing, mut sighting) = (false, None);
         loop {
-            let wanted = quorum.image().tiers.bucket.store_id;
-            let mut pause = bucket.config().checkpoint_interval;
-            if !wanted.is_nil() {
-                let found = read(bucket.store()).await.map_err(BucketError::from);
-                bucket.note_probed(found.and_then(|id| id.ok_or_else(|| bucket.other_store())));
-                let outcome = bucket.check_probed(&quorum.image());
+            let (wanted, mut pause) = (expected(), bucket.config().checkpoint_interval);
+            if !wanted.0.is_nil() {
+                let found = look(&bucket, &quorum.image(), node, sighting).await;
+                sighting = found.as_ref().ok().copied().or(sighting);
+                bucket.note_probed(found);
+                let outcome = bucket.check_current(&quorum.image());
+                let is_failing = outcome.as_ref().is_err_and(|error| *error != BucketError::NotProbed);
                 match &outcome {
-                    Err(error) if !was_failing => tracing::warn!(%error, "this node cannot use the bucket"),
+                    Err(error) if is_failing && !was_failing => {
+                        tracing::warn!(%error, "this node cannot use the bucket");
+                    }
                     Ok(()) if was_failing => tracing::info!("this node can use the bucket again"),
                     _ => {}
                 }
-                was_failing = outcome.is_err();
-                pause = if was_failing { pause.min(RETRY_PAUSE_MAX) } else { pause };
+                was_failing = is_failing;
+                pause = if outcome.is_err() { pause.min(RETRY_PAUSE_MAX) } else { pause };
             }
-            let other_store_named = async {
-                while quorum.image().tiers.bucket.store_id == wanted {
+            let image_changed = async {
+                while expected() == wanted {
                     tokio::time::sleep(IMAGE_POLL).await;
                 }
             };
             // Either outcome leads to the next probe.
-            let _ = tokio::time::timeout(pause, other_store_named).await;
+            let _ = tokio::time::timeout(pause, image_changed).await;
         }
     };
     tokio::select! {
         () = probing => {}
         _ = stop.wait_for(|stop| *stop) => {}
     }
+}
+
+/// Reads the probe object, and the checkpoints unless `last` has seen all that the image expects.
+async fn look(bucket: &Bucket, image: &Image, node: BrokerId, last: Option<Sighting>) -> Result<Sighting, BucketError> {
+    let store_id = read(bucket.store()).await?.ok_or_else(|| bucket.other_store())?;
+    let (state, last) = (&image.tiers.bucket, last.filter(|last| last.store_id == store_id));
+    let mut seen = last.unwrap_or(Sighting { store_id, node, newest: 0, expected: 0, index: RaftIndex(0) });
+    let is_known = seen.expected == state.accepted_checkpoint && !seen.is_behind() && seen.is_since_start(image);
+    if (last.is_some() && is_known) || store_id != state.store_id || state.ownership != Ownership::Owned {
+        return Ok(seen);
+    }
+    let listing = storage::list(bucket).await?;
+    (seen.newest, seen.expected) = (storage::newest_number(&listing), state.accepted_checkpoint);
+    if !seen.is_since_start(image) {
+        match storage::newest_header(bucket, &listing).await {
+            Ok(Some((_, header))) if state.writers.contains(&header.writer) => seen.index = header.index,
+            Err(CheckpointError::Store(error)) => return Err(error.into()),
+            _ => {}
+        }
+    }
+    Ok(seen)
 }

@@ -87,6 +87,12 @@ impl NextRevision {
         Ok(removed_end)
     }
 
+    /// Checks a list that was put together from several sources, as a reader of its manifest will.
+    pub fn check_list(&self) -> Result<(), TierError> {
+        let checked = Manifest::decode(&self.manifest.encode()).map(drop);
+        checked.map_err(|reason| self.objects.uncached().damaged(self.new_id(), name::ObjectKind::Manifest, reason))
+    }
+
     /// Moves the older segments into pages, and uploads the manifest.
     pub async fn finish(mut self) -> Result<TierSummary, TierError> {
         let paged = self.manifest.segments.len().saturating_sub(1) / PAGE_SEGMENTS * PAGE_SEGMENTS;

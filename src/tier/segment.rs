@@ -61,6 +61,16 @@ impl Trailer {
         if is_valid { Ok(trailer) } else { Err(FormatError::new("its index does not fit its size")) }
     }
 
+    /// Finds the trailer in the last bytes of an object, which begin at `position`.
+    pub fn find(tail: &[u8], position: u64) -> Option<Trailer> {
+        // A trailer holds its own position, behind the frame's head and two offsets. Records may hold the magic too.
+        let is_start = |at: &usize| {
+            let own = (position + *at as u64).to_be_bytes();
+            tail[*at..].starts_with(frame::MAGIC) && tail.get(at + 22..at + 30) == Some(&own[..])
+        };
+        (0..tail.len()).rev().find(is_start).and_then(|at| Trailer::decode(&tail[at..]).ok())
+    }
+
     /// Decodes the trailer of this segment.
     pub fn of(segment: &SegmentRef, bytes: &[u8]) -> Result<Trailer, FormatError> {
         let trailer = Trailer::decode(bytes)?;

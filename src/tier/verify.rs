@@ -1,11 +1,89 @@
-//! Checks one segment in the bucket.
+//! Looks whether the bucket has the objects of a partition. No check uses the cache, which outlives a lost object.
 
 use super::error::{FormatError, TierError};
 use super::manifest::SegmentRef;
-use super::name::ObjectKind;
+use super::name::{self, ObjectKind};
 use super::objects::Objects;
-use super::segment::check_batches;
-use crate::ids::Offset;
+use super::remote::CachedObjects;
+use super::segment::{CHUNK_BYTES, check_batches};
+use crate::ids::{Offset, TopicPartition};
+use crate::metadata::image::Image;
+use crate::metadata::image::tiers::{ObjectId, TieredPartition};
+use crate::platform::store::Store;
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// Segments or partitions that are checked at a time.
+pub const CHECKS_AT_ONCE: usize = 16;
+/// A deep check holds each of its segments in memory.
+const DEEP_CHECKS_AT_ONCE: usize = 2;
+
+/// Offsets that cannot be read, and the reason.
+#[derive(Clone, Debug)]
+pub struct Unreadable {
+    pub offsets: Range<Offset>,
+    pub error: TierError,
+}
+
+/// The objects that one manifest leads to.
+#[derive(Default)]
+pub struct Inventory {
+    pub objects: BTreeSet<(ObjectId, ObjectKind)>,
+    /// The segments that end above the log start, the oldest first.
+    pub segments: Vec<SegmentRef>,
+    /// The offsets of the manifest, or of its pages, if these are missing or damaged.
+    pub unlisted: Vec<Unreadable>,
+}
+
+/// Reads a manifest and its pages. A damaged page does not hide the others. Fails only if the store does.
+pub async fn inventory(objects: &Objects, entry: &TieredPartition) -> Result<Inventory, TierError> {
+    inventory_of(objects, entry, entry.start..entry.covered_end()).await
+}
+
+/// As [`inventory`], without the pages outside of `offsets`.
+async fn inventory_of(
+    objects: &Objects,
+    entry: &TieredPartition,
+    offsets: Range<Offset>,
+) -> Result<Inventory, TierError> {
+    let mut found = Inventory::default();
+    let Some(id) = entry.manifest() else { return Ok(found) };
+    found.objects.insert((id, ObjectKind::Manifest));
+    let manifest = match objects.manifest(id).await {
+        Ok(manifest) => manifest,
+        Err(error) => return Ok(Inventory { unlisted: vec![Unreadable::of(offsets, error)?], ..found }),
+    };
+    found.objects.extend(manifest.direct_objects());
+    for page in &manifest.pages {
+        if page.end <= offsets.start || page.base >= offsets.end {
+            continue;
+        }
+        match objects.page(page).await {
+            Ok(page) => found.segments.extend(page.segments),
+            Err(error) => found.unlisted.push(Unreadable::of(page.base.max(offsets.start)..page.end, error)?),
+        }
+    }
+    found.segments.extend(manifest.segments);
+    found.objects.extend(found.segments.iter().map(|segment| (segment.id, ObjectKind::Segment)));
+    found.segments.retain(|segment| segment.end > offsets.start && segment.base < offsets.end);
+    Ok(found)
+}
+
+/// Checks segments, and yields the results in their order.
+pub fn check_segments(
+    objects: &Objects,
+    segments: Vec<SegmentRef>,
+    deep: bool,
+) -> BoxStream<'static, (SegmentRef, Result<(), TierError>)> {
+    let objects = objects.clone();
+    let check = move |segment: SegmentRef| {
+        let objects = objects.clone();
+        async move { (segment, check_segment(&objects, &segment, deep).await) }
+    };
+    stream::iter(segments).map(check).buffered(if deep { DEEP_CHECKS_AT_ONCE } else { CHECKS_AT_ONCE }).boxed()
+}
 
 /// Checks that the segment has its trailer in the listed place. With `deep` it downloads the segment, and checks every
 /// chunk and every batch.
@@ -21,4 +99,98 @@ pub async fn check_segment(objects: &Objects, segment: &SegmentRef, deep: bool) 
         false => Err(FormatError(format!("its batches end at offset {next}, not at {}", segment.end))),
     });
     checked.map_err(|reason| objects.damaged(segment.id, ObjectKind::Segment, reason))
+}
+
+/// Returns the segments that hold `offsets`, the oldest first.
+pub async fn segments_of(
+    objects: &Objects,
+    entry: &TieredPartition,
+    offsets: Range<Offset>,
+) -> Result<Vec<SegmentRef>, TierError> {
+    let mut found = inventory_of(objects, entry, offsets).await?;
+    found.unlisted.pop().map_or(Ok(found.segments), |unlisted| Err(unlisted.error))
+}
+
+/// Checks that the bucket has `offsets` right now. With `deep` it also downloads them, and compares their checksums.
+/// The error begins at the first offset that was not seen.
+pub async fn check_offsets(
+    cached: &CachedObjects,
+    entry: &TieredPartition,
+    offsets: Range<Offset>,
+    deep: bool,
+) -> Result<(), Unreadable> {
+    let objects = cached.uncached();
+    let listed = segments_of(&objects, entry, offsets.clone()).await;
+    for segment in listed.map_err(|error| Unreadable { offsets: offsets.clone(), error })? {
+        let part = segment.base.max(offsets.start)..segment.end.min(offsets.end);
+        let checked = match deep {
+            true => check_part(cached, &segment, part.clone()).await,
+            false => check_segment(&objects, &segment, false).await,
+        };
+        checked.map_err(|error| Unreadable { offsets: part, error })?;
+    }
+    Ok(())
+}
+
+/// Downloads the chunks of a segment that hold `offsets`, one at a time.
+async fn check_part(cached: &CachedObjects, segment: &SegmentRef, offsets: Range<Offset>) -> Result<(), TierError> {
+    let (objects, limit) = (cached.uncached(), &cached.remote.download_limit);
+    if segment.bytes <= CHUNK_BYTES {
+        limit.take(segment.bytes).await;
+        return objects.whole_segment(segment).await.map(drop);
+    }
+    let trailer = objects.trailer(segment).await?;
+    let from = trailer.position_of(trailer.block_of(offsets.start));
+    let to = trailer.position_of(trailer.block_of(offsets.end + -1) + 1);
+    for number in from / CHUNK_BYTES..to.div_ceil(CHUNK_BYTES) {
+        limit.take(CHUNK_BYTES).await;
+        objects.chunk(segment, &trailer, number).await?;
+    }
+    Ok(())
+}
+
+/// Yields the offsets of each partition with records whose objects the store lacks. It compares names and sizes with a
+/// listing, so it needs no request for each segment.
+pub fn absent_records(
+    store: &Store,
+    image: &Image,
+) -> BoxStream<'static, Result<(TopicPartition, Vec<Range<Offset>>), TierError>> {
+    let entries = image.tiers.partitions.iter().filter(|(_, entry)| entry.has_records());
+    let (entries, store): (Vec<_>, _) = (entries.map(|(id, entry)| (*id, *entry)).collect(), store.clone());
+    let look = move |(id, entry): (TopicPartition, TieredPartition)| absent_in(store.clone(), id, entry);
+    stream::iter(entries).map(look).buffered(CHECKS_AT_ONCE).boxed()
+}
+
+async fn absent_in(
+    store: Store,
+    id: TopicPartition,
+    entry: TieredPartition,
+) -> Result<(TopicPartition, Vec<Range<Offset>>), TierError> {
+    let found = inventory(&Objects::new(&store, id), &entry).await?;
+    let listing = store.list(&name::directory(id), None).await?;
+    let sizes: BTreeMap<_, _> = listing.iter().filter_map(|one| Some((name::parse(&one.name)?, one.bytes))).collect();
+    let is_absent = |one: &&SegmentRef| sizes.get(&(one.id, ObjectKind::Segment)) != Some(&one.object_bytes());
+    let absent = found.segments.iter().filter(is_absent).map(|one| one.base.max(entry.start)..one.end);
+    Ok((id, joined(absent.chain(found.unlisted.into_iter().map(|unlisted| unlisted.offsets)))))
+}
+
+/// Sorts ranges, and joins those that adjoin.
+pub fn joined(ranges: impl IntoIterator<Item = Range<Offset>>) -> Vec<Range<Offset>> {
+    let mut ranges: Vec<_> = ranges.into_iter().filter(|range| !range.is_empty()).collect();
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let adjoins = next.start <= last.end;
+        if adjoins {
+            last.end = last.end.max(next.end);
+        }
+        adjoins
+    });
+    ranges
+}
+
+impl Unreadable {
+    /// Returns the error itself unless it names a missing or damaged object.
+    pub fn of(offsets: Range<Offset>, error: TierError) -> Result<Unreadable, TierError> {
+        if error.damaged_object().is_some() { Ok(Unreadable { offsets, error }) } else { Err(error) }
+    }
 }

@@ -1,9 +1,13 @@
 //! Tiered storage on real nodes, with a directory or an S3 server as their bucket.
 
+mod copies;
 mod data;
+mod disable;
 mod faults;
+mod files;
 mod garbage;
 mod proxy;
+mod repair;
 mod restore;
 mod s3;
 pub mod support;

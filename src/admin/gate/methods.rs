@@ -105,6 +105,7 @@ fn listed(path: &str) -> Option<Method> {
         "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
         "Tier/Describe" => read(Viewer, None),
+        "Tier/DescribeCopies" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "Tier/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "ClientMetrics/ListInstances" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "ClientMetrics/ListSubscriptions" => read(Viewer, None),
@@ -146,6 +147,10 @@ fn listed(path: &str) -> Option<Method> {
         "Tier/Sync" | "Tier/Upload" | "Tier/WriteCheckpoint" => change(Operator, Some(|_| Some(json!({})))),
         // A check costs requests to the store.
         "Tier/Verify" => read(Operator, fields!(VerifyTierRequest: topic, deep)),
+        "Tier/Repair" => change(Operator, Some(tier_repair)),
+        "Tier/RepairPartition" => change(Operator, fields!(RepairPartitionRequest: topic, partition, deep)),
+        "Tier/UploadCopy" => change(Operator, fields!(UploadCopyRequest: revision)),
+        "Tier/Disable" => change(Operator, fields!(DisableTierRequest: topic)),
         "Tier/RestoreOffsets" => change(Operator, Some(restored_offsets)),
         "Mirrors/FindDifferences" => read(Operator, fields!(FindMirrorDifferencesRequest: name, topic, partition)),
         "Mirrors/Pause" | "Mirrors/Resume" | "Mirrors/Failover" => {
@@ -168,6 +173,7 @@ fn listed(path: &str) -> Option<Method> {
         "Users/Delete" => change(Admin, fields!(DeleteUserRequest: name)),
         "Tier/Restore" => change(Admin, fields!(RestoreRequest: dry_run, checkpoint, max_replicas, without_secrets)),
         "Tier/Claim" => change(Admin, Some(|_| Some(json!({})))),
+        "Tier/TakeBucket" => change(Admin, fields!(TakeBucketRequest: dry_run, accept_loss)),
         "Acls/Add" | "Acls/Remove" => change(Admin, Some(acls)),
         // These make the node dial an address with its credentials, and let that cluster grant permissions here.
         "Mirrors/Check" | "Mirrors/Create" => change(Admin, Some(link_creation)),
@@ -183,6 +189,12 @@ fn reassignments(bytes: &[u8]) -> Option<Value> {
     let changes = AlterReassignmentsRequest::decode(bytes).ok()?.changes;
     let show = |change: &ReassignmentChange| format!("{}-{} to {:?}", change.topic, change.partition, change.replicas);
     Some(json!({ "count": changes.len(), "moves": Value::from_iter(changes.iter().take(ITEMS_MAX).map(show)) }))
+}
+
+fn tier_repair(bytes: &[u8]) -> Option<Value> {
+    let RepairTierRequest { topic, deep, skip } = Message::decode(bytes).ok()?;
+    let show = |one: &TierRange| format!("{}-{} {}..{}", one.topic, one.partition, one.start, one.end);
+    Some(json!({ "topic": topic, "deep": deep, "skip": Value::from_iter(skip.iter().take(ITEMS_MAX).map(show)) }))
 }
 
 fn restored_offsets(bytes: &[u8]) -> Option<Value> {

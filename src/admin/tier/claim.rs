@@ -1,9 +1,8 @@
-//! Takes a bucket from another cluster: for a restore, or back after one.
+//! Takes a bucket from another cluster for a restore.
 
 use super::cluster::TierCluster;
 use super::progress::refused;
 use crate::admin::intents;
-use crate::controller::bucket::ownership::prepare_empty;
 use crate::ids::RaftIndex;
 use crate::metadata::bucket_change::BucketChange;
 use crate::metadata::image::Image;
@@ -71,32 +70,4 @@ pub async fn for_restore(cluster: &TierCluster, source: &Source) -> Result<(), S
     let header = Header { owner, writer, index: RaftIndex(0), ..source.checkpoint.header };
     let claim = Arc::new(Checkpoint { header, ..Checkpoint::clone(&source.checkpoint) });
     storage::create(bucket, source.highest_number() + 1, claim).await.map(drop).map_err(refused)
-}
-
-/// Makes this cluster the owner of the bucket that it had before, or of an empty one.
-pub async fn take_over(cluster: &TierCluster) -> Result<(), Status> {
-    let bucket = cluster.local.bucket()?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let state = cluster.quorum.image().tiers.bucket.clone();
-    if state.ownership.is_new() {
-        return Err(refused(
-            "this cluster never owned a bucket. It claims an empty one by itself, and takes another cluster's only with \
-             `highwater cluster restore`",
-        ));
-    }
-    let listing = storage::list(bucket).await.map_err(refused)?;
-    let newest = storage::newest_header(bucket, &listing).await.map_err(refused)?;
-    let store_id = match probe::read(bucket.store()).await.map_err(refused)? {
-        Some(id) if id == state.store_id => id,
-        None if newest.is_some_and(|(_, header)| state.writers.contains(&header.writer)) => {
-            probe::replace(bucket.store(), state.store_id).await.map_err(refused)?
-        }
-        _ if newest.is_some() => {
-            return Err(refused(
-                "the bucket holds another cluster, and was never this one's; correct highwater.tier.url",
-            ));
-        }
-        _ => prepare_empty(bucket, &listing).await.map_err(refused)?,
-    };
-    submit(cluster, BucketChange::TakeOver { store_id, newest_checkpoint: storage::newest_number(&listing) }).await
 }

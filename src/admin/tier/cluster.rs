@@ -1,6 +1,7 @@
 //! Sends the calls between nodes of the `Tier` service, or serves them on this node.
 
 use super::local::LocalTier;
+use super::progress::refused;
 use crate::admin::nodes::{Nodes, failure_of};
 use crate::admin::parts::{AdminParts, LocalGroups};
 use crate::admin::peers::MESSAGE_BYTES_MAX;
@@ -9,12 +10,16 @@ use crate::admin::proto::*;
 use crate::ids::BrokerId;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
+use crate::platform::clock;
+use crate::tier::bucket::BucketError;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 use tonic::transport::Channel;
 
-const DESCRIBE_WAIT: Duration = Duration::from_secs(5);
+pub const DESCRIBE_WAIT: Duration = Duration::from_secs(5);
+const PROBE_WAIT: Duration = Duration::from_secs(30);
+const PROBE_POLL: Duration = Duration::from_millis(100);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -38,6 +43,17 @@ impl TierCluster {
 
     pub fn controller_node(&self) -> Option<BrokerId> {
         self.quorum.leadership().borrow().leader.map(|leader| leader.node)
+    }
+
+    /// Fails unless this node may write to the bucket. A node that has just started first gets time for its probe.
+    pub async fn until_writable(&self) -> Result<(), Status> {
+        let deadline = clock::now() + PROBE_WAIT;
+        loop {
+            match self.local.bucket()?.check_writable(&self.quorum.image()) {
+                Err(BucketError::NotProbed) if clock::now() < deadline => tokio::time::sleep(PROBE_POLL).await,
+                checked => return checked.map_err(refused),
+            }
+        }
     }
 
     pub async fn describe_node(&self, node: BrokerId, topic: String) -> Result<TierNode, Status> {

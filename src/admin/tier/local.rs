@@ -14,6 +14,8 @@ use crate::telemetry::metrics as names;
 use crate::telemetry::metrics_page::Page;
 use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::error::TierError;
+use crate::tier::remote::CachedObjects;
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
@@ -42,6 +44,14 @@ impl LocalTier {
         self.keeper.as_ref().map(|keeper| &keeper.bucket).ok_or_else(|| refused(TierError::NoBucket))
     }
 
+    pub(super) fn partition(&self, id: TopicPartition) -> Option<Arc<Partition>> {
+        self.local_partitions.get(id)
+    }
+
+    pub(super) fn objects(&self, id: TopicPartition) -> Result<CachedObjects, Status> {
+        Ok(self.local_partitions.remote().ok_or_else(|| refused(TierError::NoBucket))?.of(id))
+    }
+
     /// Returns the reason why this node cannot do its work on the bucket.
     pub fn problem(&self) -> Option<String> {
         let image = self.quorum.image();
@@ -60,9 +70,6 @@ impl LocalTier {
 
     /// As [`LocalTier::problem`], without the states through which every start passes.
     pub fn failure(&self) -> Option<String> {
-        let is_start = |problem: &str| {
-            [BucketError::Unclaimed, BucketError::NotProbed].iter().any(|state| state.to_string() == problem)
-        };
         self.problem().filter(|problem| !is_start(problem))
     }
 
@@ -101,14 +108,27 @@ impl LocalTier {
         })
     }
 
+    /// Returns the problem of a partition that this node follows, such as records that it cannot drop. Reads the disk.
+    fn follower_problem(&self) -> Option<String> {
+        self.keeper.as_ref()?;
+        self.local_partitions.all().iter().filter(|partition| !partition.status().is_leader).find_map(|partition| {
+            Some(format!("{}-{}: {}", partition.topic, partition.id.partition, partition.tier_status()?.problem?))
+        })
+    }
+
     /// `topic` is empty for all topics.
     pub(super) async fn describe(&self, topic: String) -> Result<TierNode, Status> {
-        self.describe_with(move |own| {
+        let describing = self.describe_with(move |own| {
             let mut partitions = own.led_partitions();
             partitions.retain(|partition| topic.is_empty() || partition.topic == topic);
             partitions
-        })
-        .await
+        });
+        let (mut node, own) = (describing.await?, self.clone());
+        if node.problem.is_empty() {
+            node.problem =
+                threads::spawn_blocking(move || own.follower_problem()).await.ok().flatten().unwrap_or_default();
+        }
+        Ok(node)
     }
 
     /// Starts the uploads, and describes their partitions.
@@ -143,6 +163,7 @@ impl LocalTier {
                 Operation::ALL.map(|operation| (operation.name().into(), counts.requests(operation))).into();
             node.errors = StoreErrorKind::ALL.into_iter().filter(is_failure).map(|kind| counts.errors(kind)).sum();
             node.checkpoint = keeper.status().checkpoint.map(|(number, time_ms)| TierCheckpoint { number, time_ms });
+            node.url = keeper.bucket.store().url().to_string();
             node.has_encryption_key = keeper.bucket.config().encryption_key.is_some();
         }
         Ok(node)
@@ -176,4 +197,9 @@ impl LocalTier {
         page.set(&names::TIER_PENDING_BYTES, copying().map(|log| log.pending_bytes).sum());
         page.set(&names::TIER_FAILING_PARTITIONS, led.iter().filter(|led| !led.problem.is_empty()).count() as u64);
     }
+}
+
+/// Tells whether a node's problem is a state through which every start passes.
+pub(super) fn is_start(problem: &str) -> bool {
+    [BucketError::Unclaimed, BucketError::NotProbed].iter().any(|state| state.to_string() == problem)
 }

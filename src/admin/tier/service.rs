@@ -2,7 +2,7 @@
 
 use super::cluster::TierCluster;
 use super::progress::{self, ProgressStream};
-use super::{claim, offsets, restore, status, sync, verify};
+use super::{copies, disable, offsets, repair, restore, status, sync, takeover, verify};
 use crate::admin::nodes::Nodes;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::tier_server::Tier;
@@ -39,6 +39,9 @@ async fn holding<T>(_permit: OwnedSemaphorePermit, work: impl Future<Output = T>
 impl Tier for TierService {
     type SyncStream = ProgressStream<SyncTierResponse>;
     type VerifyStream = ProgressStream<VerifyTierResponse>;
+    type TakeBucketStream = ProgressStream<TakeBucketResponse>;
+    type RepairStream = ProgressStream<RepairTierResponse>;
+    type DisableStream = ProgressStream<DisableTierResponse>;
     type RestoreStream = ProgressStream<RestoreResponse>;
 
     async fn describe(&self, request: Request<DescribeTierRequest>) -> Result<Response<DescribeTierResponse>, Status> {
@@ -60,9 +63,47 @@ impl Tier for TierService {
         Ok(progress::start(|progress| holding(permit, restore::run(cluster, request.into_inner(), progress))))
     }
 
+    async fn take_bucket(
+        &self,
+        request: Request<TakeBucketRequest>,
+    ) -> Result<Response<Self::TakeBucketStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|_| holding(permit, takeover::run(cluster, request.into_inner()))))
+    }
+
     async fn claim(&self, _request: Request<ClaimBucketRequest>) -> Result<Response<ClaimBucketResponse>, Status> {
-        claim::take_over(&self.cluster).await?;
-        Ok(Response::new(ClaimBucketResponse { url: self.cluster.local.bucket()?.store().url().to_string() }))
+        let (cluster, _permit) = self.admit()?;
+        Ok(Response::new(ClaimBucketResponse { url: takeover::run(cluster, TakeBucketRequest::default()).await?.url }))
+    }
+
+    async fn repair(&self, request: Request<RepairTierRequest>) -> Result<Response<Self::RepairStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, repair::all::run(cluster, request.into_inner(), progress))))
+    }
+
+    async fn disable(&self, request: Request<DisableTierRequest>) -> Result<Response<Self::DisableStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, disable::run(cluster, request.into_inner(), progress))))
+    }
+
+    async fn repair_partition(
+        &self,
+        request: Request<RepairPartitionRequest>,
+    ) -> Result<Response<RepairTierResponse>, Status> {
+        let (cluster, _permit) = self.admit()?;
+        repair::leader::run(cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn describe_copies(
+        &self,
+        request: Request<DescribeCopiesRequest>,
+    ) -> Result<Response<DescribeCopiesResponse>, Status> {
+        copies::describe(&self.cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn upload_copy(&self, request: Request<UploadCopyRequest>) -> Result<Response<UploadedCopy>, Status> {
+        let (cluster, _permit) = self.admit()?;
+        copies::upload(&cluster, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_node(&self, request: Request<DescribeTierRequest>) -> Result<Response<TierNode>, Status> {

@@ -1,6 +1,7 @@
 //! Describes tiered storage in the whole cluster.
 
 use super::cluster::TierCluster;
+use super::local::is_start;
 use crate::admin::errors;
 use crate::admin::proto::{DescribeTierResponse, TierNode, TierPartition};
 use crate::ids::TopicPartition;
@@ -62,11 +63,16 @@ pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTier
     }
 
     let controller = cluster.controller_node().and_then(|id| nodes.iter().find(|node| node.node == id.0));
-    let problem = first_problem(controller, &nodes, &partitions);
+    let mut problem = first_problem(controller, &nodes, &partitions);
+    let is_starting = nodes.iter().any(|node| is_start(&node.problem) && problem.ends_with(&node.problem));
+    if controller.is_none() && problem.is_empty() {
+        problem = "the cluster has no controller, so nothing is uploaded".to_string();
+    }
     let has_failed = controller.is_some_and(|node| node.errors > 0);
     let state = match image.tiers.bucket.ownership {
         Ownership::Unclaimed if !has_failed => "starting",
         Ownership::Owned if problem.is_empty() => "owner",
+        Ownership::Owned if is_starting => "starting",
         Ownership::Unclaimed | Ownership::Owned => "failing",
         Ownership::Foreign { .. } => "foreign",
         Ownership::Restoring => "restoring",
@@ -101,9 +107,10 @@ fn from_image(image: &Image, topic: &Topic, number: i32, leader: Option<i32>) ->
 /// is the doctor's concern.
 fn first_problem(controller: Option<&TierNode>, nodes: &[TierNode], partitions: &[TierPartition]) -> String {
     let responded = nodes.iter().filter(|node| !node.is_silent);
-    let of_node = controller.into_iter().chain(responded).find(|node| !node.problem.is_empty());
+    let troubled = controller.into_iter().chain(responded).filter(|node| !node.problem.is_empty());
     let of_partition = partitions.iter().find(|partition| !partition.problem.is_empty());
-    match (of_node, of_partition) {
+    let of_node = troubled.min_by_key(|node| is_start(&node.problem));
+    match (of_node.filter(|node| of_partition.is_none() || !is_start(&node.problem)), of_partition) {
         (Some(node), _) => format!("node {}: {}", node.node, node.problem),
         (None, Some(one)) => format!("{}-{}: {}", one.topic, one.partition, one.problem),
         (None, None) => String::new(),

@@ -2,31 +2,30 @@
 
 use super::cluster::TierCluster;
 use super::progress::{Progress, refused};
+use super::ranges;
 use super::status::tiered_topics;
 use crate::admin::intents;
 use crate::admin::proto::{TierProblem, VerifyTierRequest, VerifyTierResponse};
 use crate::controller::bucket::ownership::TOPICS_DIRECTORY;
-use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::ObjectId;
+use crate::ids::{Offset, TopicPartition};
+use crate::metadata::image::Image;
+use crate::metadata::image::bucket::Ownership;
+use crate::metadata::image::tiers::TieredPartition;
 use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
 use crate::platform::store::StoreErrorKind;
-use crate::tier::bucket::Bucket;
+use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::checkpoint::error::CheckpointError;
 use crate::tier::checkpoint::storage;
 use crate::tier::error::TierError;
-use crate::tier::manifest::SegmentRef;
-use crate::tier::name::{self, ObjectKind};
+use crate::tier::name;
 use crate::tier::objects::Objects;
-use crate::tier::verify::check_segment;
+use crate::tier::verify::{self, Unreadable};
+use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
 use tonic::Status;
 
-/// Segments that are checked at a time. A deep check holds each of them in memory.
-const SEGMENTS_AT_ONCE: usize = 16;
-const DEEP_SEGMENTS_AT_ONCE: usize = 2;
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Problems of one partition that are reported.
 const PROBLEMS_MAX: usize = 1_000;
@@ -40,14 +39,6 @@ struct Verifier {
     reported_at: Instant,
 }
 
-/// The objects that one manifest leads to.
-#[derive(Default)]
-struct Inventory {
-    objects: BTreeSet<(ObjectId, ObjectKind)>,
-    segments: Vec<SegmentRef>,
-    errors: Vec<TierError>,
-}
-
 pub async fn run(
     cluster: TierCluster,
     request: VerifyTierRequest,
@@ -59,8 +50,25 @@ pub async fn run(
     let topics = tiered_topics(&image, &request.topic)?;
     let wanted: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let entries = image.tiers.partitions.iter().filter(|(id, _)| wanted.contains(&id.topic));
-    let segments_total = entries.filter_map(|(_, entry)| entry.stored).map(|stored| stored.segments).sum();
-    let report = VerifyTierResponse { segments_total, ..VerifyTierResponse::default() };
+    let stored: Vec<_> = entries.filter_map(|(_, entry)| entry.stored).collect();
+    if stored.is_empty() {
+        return Err(refused(format!("nothing was checked, because {}", why_nothing(&image, topics.is_empty()))));
+    }
+    let segments_total = stored.iter().map(|stored| stored.segments).sum();
+    let mut report = VerifyTierResponse { segments_total, ..VerifyTierResponse::default() };
+    let mut warnings = Vec::new();
+    match topics.iter().map(|topic| topic.partitions.len()).sum::<usize>().saturating_sub(stored.len()) {
+        0 => {}
+        count => warnings.push(format!("{count} of the partitions have uploaded nothing yet")),
+    }
+    match bucket.check_writable(&image) {
+        Ok(()) | Err(BucketError::NotProbed) => {}
+        // The objects in this store say nothing about those in the cluster's bucket.
+        Err(error) if image.tiers.bucket.ownership == Ownership::Owned && !matches!(error, BucketError::Store(_)) => {
+            report.problems.push(TierProblem { problem: error.to_string(), ..TierProblem::default() });
+        }
+        Err(error) => warnings.push(error.to_string()),
+    }
     let (quorum, is_deep) = (cluster.quorum.clone(), request.deep);
     let mut verifier =
         Verifier { quorum, bucket: bucket.clone(), is_deep, report, progress, reported_at: clock::now() };
@@ -79,49 +87,63 @@ pub async fn run(
                 }
             }
         }
-        Ok(VerifyTierResponse { is_complete: true, ..verifier.report })
+        Ok(VerifyTierResponse { is_complete: true, warnings, ..verifier.report })
     };
     bucket.store().run(verifying).await.unwrap_or_else(|| Err(Status::unavailable("the node is stopping")))
 }
 
+fn why_nothing(image: &Image, has_no_topics: bool) -> &'static str {
+    match image.tiers.bucket.ownership {
+        Ownership::Foreign { .. } => {
+            "the bucket belongs to another cluster; `highwater cluster restore --dry-run` shows it"
+        }
+        _ if has_no_topics => "no topic is tiered",
+        _ => "no records were uploaded yet; `highwater tier sync` uploads them",
+    }
+}
+
 impl Verifier {
     async fn check_partition(&mut self, topic: &str, id: TopicPartition) -> Result<(), Status> {
-        let (objects, manifest) = (Objects::new(self.bucket.store(), id), self.manifest_of(id));
-        let mut found = inventory(&objects, manifest).await;
-        let (mut checks, mut segments) = (JoinSet::new(), found.segments.into_iter());
-        loop {
-            while checks.len() < if self.is_deep { DEEP_SEGMENTS_AT_ONCE } else { SEGMENTS_AT_ONCE } {
-                let Some(segment) = segments.next() else { break };
-                let (objects, is_deep) = (objects.clone(), self.is_deep);
-                checks.spawn(async move { (segment.object_bytes(), check_segment(&objects, &segment, is_deep).await) });
-            }
-            let Some(checked) = checks.join_next().await else { break };
-            let (bytes, outcome) = checked.map_err(refused)?;
-            match outcome {
-                Err(error) if error.damaged_object().is_none() => return Err(refused(error)),
-                outcome => found.errors.extend(outcome.err().filter(|_| found.errors.len() < PROBLEMS_MAX)),
+        let (objects, mut entry) = (Objects::new(self.bucket.store(), id), self.entry_of(id));
+        let mut found = verify::inventory(&objects, &entry).await.map_err(refused)?;
+        if !found.unlisted.is_empty() && self.entry_of(id) != entry {
+            // A lost list would hide all its segments from the check, and the next one may be whole.
+            entry = self.entry_of(id);
+            found = verify::inventory(&objects, &entry).await.map_err(refused)?;
+        }
+        let mut unreadable = found.unlisted;
+        if let Some(state) = entry.stored.and_then(|stored| stored.state)
+            && let Err(error) = objects.state(state).await
+        {
+            unreadable.push(Unreadable::of(Offset::ZERO..Offset::ZERO, error).map_err(refused)?);
+        }
+        let mut checks = verify::check_segments(&objects, found.segments, self.is_deep);
+        while let Some((segment, outcome)) = checks.next().await {
+            if let Err(error) = outcome {
+                let damage = Unreadable::of(segment.base.max(entry.start)..segment.end, error).map_err(refused)?;
+                unreadable.extend(Some(damage).filter(|_| unreadable.len() < PROBLEMS_MAX));
             }
             self.report.segments += 1;
-            self.report.bytes += bytes;
+            self.report.bytes += segment.object_bytes();
             self.report_if_due().await;
         }
 
         // Retention may have removed objects during a long check.
-        let present = self.manifest_of(id);
-        let needed = match found.errors.is_empty() || present == manifest {
+        let present = self.entry_of(id);
+        let needed = match unreadable.is_empty() || present.manifest() == entry.manifest() {
             true => None,
-            false => Some(inventory(&objects, present).await.objects),
+            false => Some(verify::inventory(&objects, &present).await.map_err(refused)?.objects),
         };
-        for error in found.errors {
+        for Unreadable { offsets, error } in unreadable {
             let object = error.damaged_object().ok_or_else(|| refused(&error))?;
             if needed.as_ref().is_none_or(|needed| name::parse(object).is_some_and(|object| needed.contains(&object))) {
                 self.bucket.note_damage(object);
-                let (topic, partition) = (topic.to_string(), Some(id.partition));
                 self.report.problems.push(TierProblem {
-                    topic,
-                    partition,
+                    topic: topic.to_string(),
+                    partition: Some(id.partition),
                     object: object.into(),
                     problem: problem_of(&error),
+                    offsets: ranges::rows(topic, id.partition, Some(offsets).filter(|it| !it.is_empty())).pop(),
                 });
             }
         }
@@ -135,7 +157,12 @@ impl Verifier {
     }
 
     async fn check_checkpoints(&mut self) -> Result<(), Status> {
-        for listed in storage::list(&self.bucket).await.map_err(refused)? {
+        let listing = storage::list(&self.bucket).await.map_err(refused)?;
+        if listing.is_empty() {
+            let problem = "the bucket has no checkpoint, so no cluster can be restored from it".to_string();
+            self.report.problems.push(TierProblem { problem, ..TierProblem::default() });
+        }
+        for listed in listing {
             match storage::read(&self.bucket, listed.number).await {
                 Ok(_) => self.report.objects += 1,
                 // The checkpoint has just expired.
@@ -150,8 +177,8 @@ impl Verifier {
         Ok(())
     }
 
-    fn manifest_of(&self, id: TopicPartition) -> Option<ObjectId> {
-        self.quorum.image().tiers.partitions.get(&id)?.manifest()
+    fn entry_of(&self, id: TopicPartition) -> TieredPartition {
+        self.quorum.image().tiers.partitions.get(&id).copied().unwrap_or_default()
     }
 
     async fn report_if_due(&mut self) {
@@ -161,30 +188,6 @@ impl Verifier {
             self.reported_at = clock::now();
         }
     }
-}
-
-/// Reads a manifest, its state and its pages. A damaged page does not hide the others.
-async fn inventory(objects: &Objects, id: Option<ObjectId>) -> Inventory {
-    let mut found = Inventory::default();
-    let Some(id) = id else { return found };
-    found.objects.insert((id, ObjectKind::Manifest));
-    let manifest = match objects.manifest(id).await {
-        Ok(manifest) => manifest,
-        Err(error) => return Inventory { errors: vec![error], ..found },
-    };
-    found.objects.extend(manifest.direct_objects());
-    if let Some(state) = manifest.state {
-        found.errors.extend(objects.state(state).await.err());
-    }
-    for page in &manifest.pages {
-        match objects.page(page).await {
-            Ok(page) => found.segments.extend(page.segments),
-            Err(error) => found.errors.push(error),
-        }
-    }
-    found.segments.extend(manifest.segments);
-    found.objects.extend(found.segments.iter().map(|segment| (segment.id, ObjectKind::Segment)));
-    found
 }
 
 fn problem_of(error: &TierError) -> String {

@@ -31,6 +31,9 @@ pub async fn run(topic: Option<String>, access: &ClusterAccess, format: Format) 
 
 fn print_bucket(status: &DescribeTierResponse) -> anyhow::Result<()> {
     output::line(format!("bucket      {}", status.url))?;
+    for node in status.nodes.iter().filter(|node| !node.url.is_empty() && node.url != status.url) {
+        output::line(format!("            but node {} uses {}", node.node, node.url))?;
+    }
     output::line(format!("state       {}", status.state))?;
     if !status.problem.is_empty() {
         output::line(format!("problem     {}", status.problem))?;
@@ -63,11 +66,12 @@ fn by_topic(partitions: &[TierPartition]) -> impl Iterator<Item = &[TierPartitio
     partitions.chunk_by(|a, b| a.topic == b.topic)
 }
 
-/// Returns the bytes on the leaders' disks, in the bucket, and not yet in the bucket.
-fn sizes(partitions: &[TierPartition]) -> [u64; 3] {
-    let of_logs = |bytes: fn(TierLog) -> u64| partitions.iter().filter_map(|one| one.log).map(bytes).sum();
+/// Returns the bytes on the leaders' disks, in the bucket, and not yet in the bucket. The first and the last are unknown
+/// while a leader does not respond.
+fn sizes(partitions: &[TierPartition]) -> [Option<u64>; 3] {
+    let of_logs = |bytes: fn(TierLog) -> u64| partitions.iter().map(|one| one.log.map(bytes)).sum();
     let remote = partitions.iter().map(|one| one.remote_bytes).sum();
-    [of_logs(|log| log.local_bytes), remote, of_logs(|log| log.pending_bytes)]
+    [of_logs(|log| log.local_bytes), Some(remote), of_logs(|log| log.pending_bytes)]
 }
 
 const SIZE_HEADS: [&str; 3] = ["local", "remote", "to upload"];
@@ -76,7 +80,10 @@ fn size_cells(partitions: &[TierPartition]) -> impl Iterator<Item = String> + us
     let is_silent = partitions.iter().any(|one| one.log.is_none());
     let problem = partitions.iter().map(|one| one.problem.as_str()).find(|problem| !problem.is_empty());
     let problem = problem.unwrap_or(if is_silent { "a leader does not respond" } else { "" });
-    sizes(partitions).map(|bytes| amounts::bytes(bytes as f64)).into_iter().chain([problem.to_string()])
+    sizes(partitions)
+        .map(|bytes| or_dash(bytes.map(|bytes| amounts::bytes(bytes as f64))))
+        .into_iter()
+        .chain([problem.to_string()])
 }
 
 fn topic_table(partitions: &[TierPartition]) -> Table {
@@ -107,7 +114,7 @@ fn partition_table(partitions: &[TierPartition]) -> Table {
 
 fn to_json(status: &DescribeTierResponse) -> Value {
     let nodes = status.nodes.iter().map(
-        |node| json!({ "node": node.node, "problem": node.problem, "requests": node.requests, "errors": node.errors }),
+        |node| json!({ "node": node.node, "url": node.url, "problem": node.problem, "requests": node.requests, "errors": node.errors }),
     );
     let partition = |one: &TierPartition| {
         json!({

@@ -5,6 +5,7 @@ use super::peers::BucketPeers;
 use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
 use crate::controller::releases::check_all_know_mirrors_and_tiers;
 use crate::controller::tiers::FEATURE;
+use crate::ids::BrokerEpoch;
 use crate::metadata::bucket_change::BucketChange;
 use crate::metadata::command::{Answer, Command};
 use crate::metadata::image::Image;
@@ -13,7 +14,8 @@ use crate::metadata::quorum::Quorum;
 use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::checkpoint::format::Header;
 use crate::tier::checkpoint::storage::{self, Listed};
-use crate::tier::probe;
+use crate::tier::{probe, verify};
+use futures::StreamExt;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -22,7 +24,7 @@ pub const TOPICS_DIRECTORY: &str = "topics";
 
 /// Tells whether `image` may follow a checkpoint. It may not if another cluster wrote it, nor if it is ahead of the
 /// image, as after a return to old data directories.
-fn may_follow(image: &Image, number: u64, header: &Header) -> bool {
+pub fn may_follow(image: &Image, number: u64, header: &Header) -> bool {
     let state = &image.tiers.bucket;
     number <= state.accepted_checkpoint || (state.writers.contains(&header.writer) && header.index <= image.index)
 }
@@ -70,11 +72,14 @@ pub(super) async fn claim(
     let state = &image.tiers.bucket;
     let store_id = match (state.ownership, newest) {
         (Ownership::Restoring, _) => return Err(BucketError::Restoring.into()),
-        (Ownership::Lost { to }, _) => return Err(BucketError::Lost(to).into()),
+        (Ownership::Lost { to }, _) => return Err(BucketError::lost(&image, to).into()),
         (Ownership::Owned, _) if probed != Some(state.store_id) => return Err(bucket.other_store().into()),
         (Ownership::Owned, Some((number, header))) if !may_follow(&image, number, &header) => {
             commit(quorum, BucketChange::Yield { to: header.owner }).await?;
-            return Err(BucketError::Lost(header.owner).into());
+            return Err(BucketError::lost(&image, header.owner).into());
+        }
+        (Ownership::Owned, _) if storage::newest_number(listing) < state.accepted_checkpoint => {
+            return Err(bucket.older_copy(state.accepted_checkpoint).into());
         }
         (Ownership::Owned, _) => state.store_id,
         (Ownership::Unclaimed | Ownership::Foreign { .. }, Some((_, Header { owner, .. }))) => {
@@ -85,7 +90,41 @@ pub(super) async fn claim(
         }
         (Ownership::Unclaimed | Ownership::Foreign { .. }, None) => prepare_empty(bucket, listing).await?,
     };
+    check_location(bucket, &image).await?;
     commit(quorum, BucketChange::Claim { store_id, writer, newest_checkpoint: storage::newest_number(listing) }).await
+}
+
+/// Checks that a bucket under a new URL has all records. In a bucket that has stayed in its place, a lost object must
+/// not stop the other partitions.
+async fn check_location(bucket: &Bucket, image: &Image) -> Result<(), KeeperError> {
+    if probe::is_checked_location(bucket).await? {
+        return Ok(());
+    }
+    // After a restore or a takeover, an operator has just been told what the bucket lacks.
+    let state = &image.tiers.bucket;
+    if state.inherited_checkpoint == 0 || state.inherited_checkpoint != state.accepted_checkpoint {
+        let (mut absent, mut partitions) = (verify::absent_records(bucket.store(), image), 0);
+        while let Some(found) = absent.next().await {
+            partitions += u64::from(!found?.1.is_empty());
+        }
+        if partitions > 0 {
+            return Err(BucketError::PartialCopy { url: bucket.store().url().to_string(), partitions }.into());
+        }
+    }
+    // After a failure, such as a full store, the next claim only repeats the check.
+    let _ = probe::note_checked_location(bucket).await;
+    Ok(())
+}
+
+/// Tells all nodes of a new checkpoint, so that each looks for it in its own store.
+pub(super) async fn announce(quorum: &Quorum, writer: Uuid, newest_checkpoint: u64) -> Result<(), KeeperError> {
+    let store_id = quorum.image().tiers.bucket.store_id;
+    commit(quorum, BucketChange::Claim { store_id, writer, newest_checkpoint }).await
+}
+
+/// Returns the epoch of the broker that has started last. That broker waits for a checkpoint from after its start.
+pub(super) fn newest_registration(image: &Image) -> Option<BrokerEpoch> {
+    image.brokers.values().map(|broker| broker.epoch).max()
 }
 
 /// Checks that the bucket holds nothing of another cluster, and gives it a probe object. Returns the store's id.

@@ -29,6 +29,8 @@ pub(super) struct Writer {
     bucket: Bucket,
     peers: Arc<dyn BucketPeers>,
     id: Uuid,
+    /// The checkpoints that this writer has announced. Each raises the revision of the tiers, but changes no fact.
+    announced: u64,
     /// The last checkpoint that this writer certainly wrote.
     pub written: Option<Written>,
     /// Why the last attempt lacked the present offsets of some groups.
@@ -44,7 +46,7 @@ pub(super) struct Written {
 
 impl Writer {
     pub fn new(quorum: Quorum, bucket: Bucket, peers: Arc<dyn BucketPeers>) -> Writer {
-        Writer { quorum, bucket, peers, id: random::uuid(), written: None, offsets_problem: None }
+        Writer { quorum, bucket, peers, id: random::uuid(), announced: 0, written: None, offsets_problem: None }
     }
 
     /// Brings the bucket up to date, which costs one listing if nothing has changed. Returns the checkpoints.
@@ -52,7 +54,7 @@ impl Writer {
         ownership::check_releases(&self.quorum, &*self.peers).await?;
         match self.quorum.image().tiers.bucket.ownership {
             Ownership::Restoring => return Err(BucketError::Restoring.into()),
-            Ownership::Lost { to } => return Err(BucketError::Lost(to).into()),
+            Ownership::Lost { to } => return Err(BucketError::lost(&self.quorum.image(), to).into()),
             _ => {}
         }
         let mut listing = storage::list(&self.bucket).await?;
@@ -85,6 +87,8 @@ impl Writer {
             return Err(KeeperError::NumberTaken);
         }
         tracing::debug!(number, index = %header.index, "wrote a checkpoint");
+        ownership::announce(&self.quorum, self.id, number).await?;
+        self.announced += 1;
         self.written = Some(Written { number, checkpoint, digest, at: clock::now() });
         listing.push(Listed { number, modified_ms: clock::wall_ms() });
         Ok(listing)
@@ -99,10 +103,11 @@ impl Writer {
         known_digest: Option<u64>,
     ) -> Result<Option<(Arc<Checkpoint>, u64)>, KeeperError> {
         let key = self.bucket.config().encryption_key.clone();
+        let revision = image.tiers.revision.saturating_sub(self.announced);
         let building = storage::off_thread(move || {
             let (contents, secrets) = (Contents::of(&image, offsets), Secrets::of(&image));
             // The revision also tells of a topic that came and went since the last checkpoint, and left objects behind.
-            let digest = digest(&(&contents, &secrets, image.tiers.revision));
+            let digest = digest(&(&contents, &secrets, revision, ownership::newest_registration(&image)));
             if known_digest == Some(digest) {
                 return Ok(None);
             }

@@ -77,6 +77,10 @@ impl PendingLogStart {
         PendingLogStart { checkpoint, generation, offset }
     }
 
+    pub fn offset(&self) -> Offset {
+        self.offset
+    }
+
     /// Writes the new log start down, unless a truncation came between. The caller may ignore an error, because the
     /// change itself tries again.
     pub fn note(&self) -> io::Result<()> {

@@ -115,6 +115,12 @@ impl SegmentList {
         self.start = self.start.max(start);
     }
 
+    /// Lowers the log start, after segments were put in front.
+    pub fn lower_start(&mut self, start: Offset) {
+        assert!(start >= self.segments[0].base, "a log starts in its first segment");
+        self.start = self.start.min(start);
+    }
+
     /// Takes out the `count` oldest segments. The log then starts at the first segment left, or later.
     pub fn remove_oldest(&mut self, count: usize) -> Vec<Arc<Segment>> {
         assert!(count < self.segments.len(), "the active segment is never removed");

@@ -20,6 +20,7 @@ use std::io;
 pub struct DetachedProducers(Producers);
 
 /// Reads a log for an upload, without the log's lock.
+#[derive(Clone)]
 pub struct UploadSource {
     reader: LogReader,
     snapshots: Snapshots,

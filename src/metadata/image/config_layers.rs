@@ -14,7 +14,7 @@ use super::configs::{Configs, DURABILITY, DURABILITY_PAGE_CACHE, MIN_INSYNC_REPL
 use crate::config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
 use crate::config::definition::{self, Definition};
 use crate::config::topic::{self, Durability, INTERNAL_SEGMENT_BYTES, TopicConfig};
-use crate::config::topic_tiering::{COPY_DISABLE, Tiering};
+use crate::config::topic_tiering::{COPY_DISABLE, DOWNLOAD, Tiering};
 use crate::ids::BrokerId;
 use crate::metadata::command::ConfigResource;
 use imbl::OrdMap;
@@ -151,7 +151,10 @@ impl<'a> ConfigLayers<'a> {
             flush_ms: int("flush.ms"),
             producer_id_expiration_ms: self.int("producer.id.expiration.ms"),
             producers_max: usize::try_from(self.int("highwater.partition.producers.max")).unwrap_or(usize::MAX),
-            tiering: self.stored.is_tiered(topic).then(|| Tiering::resolve(int, text(COPY_DISABLE) == "true")),
+            tiering: self.stored.is_tiered(topic).then(|| Tiering {
+                downloads: text(DOWNLOAD) == "true",
+                ..Tiering::resolve(int, text(COPY_DISABLE) == "true")
+            }),
         }
     }
 }

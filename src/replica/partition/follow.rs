@@ -88,8 +88,10 @@ impl Partition {
             }
             let (is_page_cache, asked) = (state.durability == Durability::PageCache, state.fetch_offset);
             let mut flush = false;
-            // A tiered replica in sync keeps its own local retention, even if the leader began at the tiered end.
-            let kept_from = state.tier.as_ref().filter(|_| state.in_sync).map(|tier| tier.obsolete_end());
+            // A tiered replica keeps its committed records until it has seen them in the bucket itself.
+            let is_committed = state.unclean_epoch.is_none() && state.high_watermark >= fetched.log_start;
+            let kept_from =
+                state.tier.as_ref().filter(|_| state.in_sync || is_committed).map(|tier| tier.deleted_end());
             let leader_start = kept_from.map_or(fetched.log_start, |kept| kept.min(fetched.log_start));
             let log = following(state, epoch)?;
             let (start_before, before) = (log.log_start(), log.log_end());

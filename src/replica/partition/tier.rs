@@ -32,6 +32,8 @@ impl Partition {
             let state = self.state.lock();
             let (tier, log) = (state.tier.as_ref()?, state.log.as_ref()?);
             let entry = tier.entry.unwrap_or_default();
+            // A follower that failed to take the shortcut fetches from its leader instead.
+            let is_retried = matches!(state.role, Role::Leader(_)) || matches!(tier.restart, Restart::Needed(_));
             let status = TierStatus {
                 start: tier.log_start(log),
                 local_start: tier.local_start(log),
@@ -41,7 +43,9 @@ impl Partition {
                 pending_bytes: 0,
                 pending_since_ms: tier.pending_since_ms,
                 is_copy_disabled: tier.tiering.is_copy_disabled,
-                problem: tier.problem.clone(),
+                problem: tier.problem.clone().filter(|_| is_retried).or_else(|| tier.copy_problem.clone()),
+                log_start: log.log_start(),
+                downloads: tier.tiering.downloads,
             };
             (status, log.reader(), entry.covered_end())
         };
@@ -69,12 +73,17 @@ impl Partition {
         self.update(|_, actions| actions.suspect = Some(offsets));
     }
 
-    /// Drops the local records that are obsolete, and applies the local retention. Waits for the disk.
+    /// Drops the local records that are deleted, and applies the local retention. Waits for the disk.
     pub(in crate::replica) fn trim_to_tier(&self, now_ms: i64) -> io::Result<()> {
-        let target = |state: &PartitionState| self.trim_target(state);
+        self.state.lock().tier.iter_mut().for_each(|tier| tier.is_trim_due = false);
+        self.raise_local_start(trim_target)?;
+        self.apply_local_retention(now_ms, Offset::ZERO).map(drop)
+    }
+
+    /// Drops the local records below the offset that `target` returns. Waits for the disk.
+    pub(super) fn raise_local_start(&self, target: impl Fn(&PartitionState) -> Option<Offset>) -> io::Result<()> {
         let pending = {
-            let mut state = self.state.lock();
-            state.tier.iter_mut().for_each(|tier| tier.is_trim_due = false);
+            let state = self.state.lock();
             let log = state.log.as_ref().filter(|log| !log.is_offline());
             log.zip(target(&state))
                 .filter(|(log, start)| *start > log.log_start())
@@ -93,17 +102,7 @@ impl Partition {
             // The leader's deletion of records waits to hear of the new start.
             let _no_fetcher = self.node.compacted.send(self.id);
         }
-        self.apply_local_retention(now_ms).map(drop)
-    }
-
-    /// Returns the offset below which the disk's records are obsolete. That includes damaged records which the bucket
-    /// has, if no other replica can repair them.
-    pub(super) fn trim_target(&self, state: &PartitionState) -> Option<Offset> {
-        let (tier, log) = (state.tier.as_ref()?, state.log.as_ref()?);
-        let damage = log.damage().filter(|damage| !damage.is_cut() && state.integrity.alone);
-        let damaged_end = damage.map(|damage| damage.to.min(tier.droppable_end(self.node.trusts_bucket())));
-        let damaged_end = damaged_end.filter(|end| damage.is_some_and(|damage| *end > damage.from));
-        Some(tier.obsolete_end().max(damaged_end.unwrap_or_default()).min(state.high_watermark))
+        Ok(())
     }
 
     /// Handles a leader that has the records at this log's end only in the bucket.
@@ -176,6 +175,11 @@ impl Partition {
     }
 }
 
+/// Returns the offset below which the disk's records are deleted.
+pub(super) fn trim_target(state: &PartitionState) -> Option<Offset> {
+    Some(state.tier.as_ref()?.deleted_end().min(state.high_watermark))
+}
+
 /// Returns whether a replica that was elected must first begin again at the tiered end, and notes that. The bucket
 /// wins, because consumers may have read it, and other replicas have dropped their copies.
 pub(super) fn must_restart_to_lead(state: &mut PartitionState, view: &PartitionImage) -> bool {
@@ -197,6 +201,7 @@ pub(super) fn must_restart_to_follow(state: &mut PartitionState, node: &ReplicaC
         Restart::Needed(start) => Restart::Needed(start),
         _ if tier.differs_from(log, state.in_sync, state.unclean_epoch) => Restart::Needed(Offset::ZERO),
         Restart::Declined => Restart::Declined,
+        _ if tier.tiering.downloads => Restart::No,
         _ if has_records && is_empty && tier.is_ahead_of(log) && node.may_skip_to_tiered_end() => Restart::Shortcut,
         _ => Restart::No,
     };

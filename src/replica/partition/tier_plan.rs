@@ -3,6 +3,7 @@
 use super::Partition;
 use super::state::tier::{Restart, TierState};
 use super::state::{PartitionState, Role};
+use super::tier::trim_target;
 use crate::config::tier::TierConfig;
 use crate::ids::*;
 use crate::log::partition::log::PartitionLog;
@@ -30,7 +31,7 @@ impl Partition {
     /// Returns the next step that writes no object.
     pub(in crate::replica) fn next_local_step(&self, now_ms: i64) -> Option<LocalStep> {
         let state = &mut *self.state.lock();
-        let trim_target = self.trim_target(state)?;
+        let trim_target = trim_target(state)?;
         let (tier, log) = (state.tier.as_mut()?, state.log.as_ref().filter(|log| !log.is_offline())?);
         let epoch = state.leader_epoch;
         if tier.is_trim_due || trim_target > log.log_start() {
@@ -69,7 +70,7 @@ impl Partition {
     pub(in crate::replica) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
         let state = &mut *self.state.lock();
         let epoch = state.leading(LeaderEpoch::NONE).ok()?.1.epoch();
-        let entry = state.tier.as_ref()?.entry?;
+        let entry = state.tier.as_ref().filter(|tier| tier.pause.strong_count() == 0)?.entry?;
         let upkeep = upkeep(state, &entry, circumstances);
         let work = match upkeep {
             Some(work) if circumstances.has_just_uploaded => work,

@@ -1,11 +1,11 @@
 //! The task that asks the tiered partitions of this node for their next steps, and runs them.
 //!
 //! It asks a partition when that has changed or a step of it has ended, and all of them at the task interval. Each
-//! partition has two lanes, with one step under way in each: one for [`LocalStep`]s and one for [`BucketStep`]s.
+//! partition has three lanes, with one step under way in each: for [`LocalStep`]s, [`CopyStep`]s and [`BucketStep`]s.
 
 use super::commits::Commits;
 use super::jobs::Jobs;
-use super::steps::{BucketStep, BucketWork, LocalStep};
+use super::steps::{BucketStep, BucketWork, CopyStep, LocalStep};
 use crate::config::tier::{COPY_RATE, FETCH_RATE};
 use crate::ids::TopicPartition;
 use crate::metadata::image::config_layers::ConfigLayers;
@@ -29,10 +29,17 @@ const COMPACTION_RETRY_MAX: Duration = Duration::from_secs(600);
 const INTERVAL_WITHOUT_BUCKET: Duration = Duration::from_secs(1);
 /// The local steps that may wait for the disk at a time.
 const DISK_STEPS_MAX: usize = 4;
+/// The looks at the bucket that run at a time. Each holds one chunk in memory.
+const RELEASES_MAX: usize = 8;
+/// The downloads that run at a time. Each holds one segment of the bucket in memory.
+const DOWNLOADS_MAX: usize = 2;
+const DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StepKind {
     Local,
+    Release,
+    Download,
     Upload,
     Expiry,
     Compaction,
@@ -49,6 +56,7 @@ struct Lane {
 struct Tracked {
     partition: Weak<Partition>,
     local: Lane,
+    copy: Lane,
     bucket: Lane,
     /// Rests apart from `bucket`, so that a failing pass delays no upload.
     compaction: Lane,
@@ -58,7 +66,14 @@ struct Tracked {
 struct Planned {
     id: TopicPartition,
     /// `None` if the partition is gone, or no longer tiered.
-    steps: Option<(Arc<Partition>, Option<LocalStep>, Option<BucketStep>)>,
+    steps: Option<Steps>,
+}
+
+struct Steps {
+    partition: Arc<Partition>,
+    local: Option<LocalStep>,
+    copy: Option<CopyStep>,
+    bucket: Option<BucketStep>,
 }
 
 struct Driver {
@@ -67,6 +82,8 @@ struct Driver {
     /// The steps under way. Each returns whether it has succeeded.
     running: JoinSet<(TopicPartition, StepKind, bool)>,
     disk_turns: Arc<Semaphore>,
+    release_turns: Arc<Semaphore>,
+    download_turns: Arc<Semaphore>,
     compactions: usize,
 }
 
@@ -77,6 +94,8 @@ pub async fn run(registry: Arc<PartitionRegistry>) {
         tracked: BTreeMap::new(),
         running: JoinSet::new(),
         disk_turns: Arc::new(Semaphore::new(DISK_STEPS_MAX)),
+        release_turns: Arc::new(Semaphore::new(RELEASES_MAX)),
+        download_turns: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
         compactions: 0,
     };
     tokio::join!(sending, driver.run());
@@ -127,15 +146,18 @@ impl Driver {
         let asked: Vec<_> = due.into_iter().filter_map(|id| Some((id, self.tracked.get(&id)?.clone()))).collect();
         let planned = threads::spawn_blocking(move || plan(&registry, asked, room)).await;
         for Planned { id, steps } in planned.unwrap_or_default() {
-            let Some((partition, local, bucket)) = steps else {
+            let Some(Steps { partition, local, copy, bucket }) = steps else {
                 // The lanes stay while a step is under way, because the partition may come back.
-                if self.tracked.get(&id).is_some_and(|known| !known.local.is_busy && !known.bucket.is_busy) {
+                if self.tracked.get(&id).is_some_and(|it| !(it.local.is_busy || it.copy.is_busy || it.bucket.is_busy)) {
                     self.tracked.remove(&id);
                 }
                 continue;
             };
             if let Some(step) = local {
                 self.begin_local(partition.clone(), step);
+            }
+            if let Some(step) = copy {
+                self.begin_copy(partition.clone(), step);
             }
             if let Some(step) = bucket {
                 self.begin_in_bucket(partition, step, &settings);
@@ -150,6 +172,19 @@ impl Driver {
             let _turn = if step == LocalStep::Trim { disk_turns.acquire().await.ok() } else { None };
             let outcome = jobs.run_local(&partition, step).await;
             (partition.id, StepKind::Local, outcome.inspect_err(|error| jobs.report(&partition, error)).is_ok())
+        });
+    }
+
+    fn begin_copy(&mut self, partition: Arc<Partition>, step: CopyStep) {
+        self.tracked.entry(partition.id).or_default().copy.is_busy = true;
+        let (kind, turns) = match step {
+            CopyStep::Release { .. } => (StepKind::Release, self.release_turns.clone()),
+            CopyStep::Download { .. } => (StepKind::Download, self.download_turns.clone()),
+        };
+        let jobs = self.jobs.clone();
+        self.running.spawn(async move {
+            let _turn = turns.acquire().await;
+            (partition.id, kind, jobs.run_copy(&partition, step).await)
         });
     }
 
@@ -176,6 +211,8 @@ impl Driver {
         let tracked = self.tracked.entry(id).or_default();
         match kind {
             StepKind::Local => tracked.local.end(has_succeeded, RETRY_MAX),
+            StepKind::Release => tracked.copy.end(has_succeeded, RETRY_MAX),
+            StepKind::Download => tracked.copy.end(has_succeeded, DOWNLOAD_RETRY_MAX),
             StepKind::Upload | StepKind::Expiry => tracked.bucket.end(has_succeeded, RETRY_MAX),
             StepKind::Compaction => {
                 tracked.bucket.is_busy = false;
@@ -193,6 +230,7 @@ fn plan(registry: &PartitionRegistry, asked: Vec<(TopicPartition, Tracked)>, mut
     let mut steps_of = |tracked: Tracked| {
         let partition = tracked.partition.upgrade().filter(|partition| partition.is_tiered())?;
         let local = tracked.local.is_free(now).then(|| partition.next_local_step(now_ms)).flatten();
+        let copy = tracked.copy.is_free(now).then(|| partition.next_copy_step(now_ms)).flatten();
         let bucket = registry.node.config.bucket.as_ref().filter(|_| tracked.bucket.is_free(now)).and_then(|bucket| {
             let (may_compact, has_just_uploaded) =
                 (compactions > 0 && tracked.compaction.is_free(now), tracked.has_just_uploaded);
@@ -204,7 +242,7 @@ fn plan(registry: &PartitionRegistry, asked: Vec<(TopicPartition, Tracked)>, mut
             })
         });
         compactions -= usize::from(bucket.as_ref().is_some_and(|step| matches!(step.work, BucketWork::Compact)));
-        Some((partition, local, bucket))
+        Some(Steps { partition, local, copy, bucket })
     };
     asked.into_iter().map(|(id, tracked)| Planned { id, steps: steps_of(tracked) }).collect()
 }

@@ -1,8 +1,8 @@
 //! Carries out one step of a partition, and commits its result.
 
 use super::commits::Commits;
-use super::steps::{BucketStep, BucketWork, LocalStep, StepError};
-use super::{changes, local};
+use super::steps::{BucketStep, BucketWork, CopyStep, LocalStep, StepError};
+use super::{changes, copies, local};
 use crate::ids::{LeaderEpoch, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::tier_change::TierChange;
@@ -10,9 +10,11 @@ use crate::platform::log_limit::LogLimit;
 use crate::platform::{clock, threads};
 use crate::replica::partition::Partition;
 use crate::replica::registry::PartitionRegistry;
+use crate::tier::bucket::BucketError;
 use crate::tier::error::TierError;
 use crate::tier::remote::CachedObjects;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -28,12 +30,19 @@ pub struct Jobs {
     commits: Commits,
     uploads: Semaphore,
     failure_log: LogLimit,
+    has_asked_for_checkpoint: AtomicBool,
 }
 
 impl Jobs {
     pub fn new(registry: Arc<PartitionRegistry>, commits: Commits) -> Arc<Jobs> {
         let uploads = Semaphore::new(UPLOAD_SHARES as usize);
-        Arc::new(Jobs { registry, commits, uploads, failure_log: LogLimit::default() })
+        Arc::new(Jobs {
+            registry,
+            commits,
+            uploads,
+            failure_log: LogLimit::default(),
+            has_asked_for_checkpoint: false.into(),
+        })
     }
 
     pub async fn run_local(&self, partition: &Arc<Partition>, step: LocalStep) -> Result<(), StepError> {
@@ -49,6 +58,10 @@ impl Jobs {
             }
             LocalStep::Restart { epoch, entry, is_elected } => {
                 let objects = self.objects(partition).ok();
+                // An elected replica does not wait for the store, because the partition would stay without a leader.
+                if let Some(objects) = objects.as_ref().filter(|_| !is_elected) {
+                    copies::check_held(partition, objects, &entry).await?;
+                }
                 // An object is missing in the wrong store too.
                 let is_right_store =
                     node.config.bucket.as_ref().is_some_and(|bucket| bucket.check_probed(&node.image.load()).is_ok());
@@ -63,6 +76,32 @@ impl Jobs {
                 local::end_transactions(partition.clone(), self.objects(partition)?, epoch, state).await
             }
         }
+    }
+
+    /// Returns whether the step has succeeded.
+    pub async fn run_copy(&self, partition: &Arc<Partition>, step: CopyStep) -> bool {
+        let (CopyStep::Release { entry, .. } | CopyStep::Download { entry, .. }) = step;
+        let outcome = match self.objects(partition) {
+            Ok(objects) => copies::run(partition.clone(), objects, step).await,
+            Err(error) => Err(error.into()),
+        };
+        if let Err(StepError::Tier(error) | StepError::Kept { error, .. }) = &outcome {
+            // The objects of an older revision may have been deleted as garbage.
+            let revision = self.registry.quorum.image().tiers.partitions.get(&partition.id).map(|now| now.revision);
+            if error.is_missing() && revision != Some(entry.revision) {
+                return false;
+            }
+            self.registry.node.remote.iter().for_each(|remote| remote.note_damage(error));
+        }
+        match &outcome {
+            Ok(()) => partition.note_copy_problem(None),
+            Err(StepError::Outdated) => {}
+            Err(error) => {
+                partition.note_copy_problem(Some(error.to_string()));
+                self.log_failure(partition, error);
+            }
+        }
+        outcome.is_ok()
     }
 
     pub async fn run_in_bucket(
@@ -83,6 +122,7 @@ impl Jobs {
             BucketWork::Compact => (0, None),
         };
         let is_compaction = matches!(step.work, BucketWork::Compact);
+        self.ask_for_first_checkpoint(partition, &step).await?;
         let room = self.uploads.acquire_many(shares).await;
         remote.bucket.check_writable(&self.registry.quorum.image())?;
         let (epoch, revision) = (step.epoch, step.entry.revision);
@@ -116,13 +156,31 @@ impl Jobs {
         Ok(())
     }
 
+    /// A controller of release 0.4 writes no checkpoint for a broker's start. It writes one after any commit, also after
+    /// one that changes nothing.
+    async fn ask_for_first_checkpoint(&self, partition: &Partition, step: &BucketStep) -> Result<(), StepError> {
+        let checked = self.objects(partition)?.remote.bucket.check_writable(&self.registry.quorum.image());
+        let is_waiting = matches!(checked, Err(BucketError::NotProbed | BucketError::NoNewCheckpoint(_)));
+        if is_waiting && !self.has_asked_for_checkpoint.swap(true, Ordering::Relaxed) {
+            let (leader_epoch, start) = (step.epoch, step.entry.start);
+            let change = TierChange { partition: partition.id, leader_epoch, start, stored: None };
+            let outcome = self.commit(partition, change).await;
+            self.has_asked_for_checkpoint.store(outcome.is_ok(), Ordering::Relaxed);
+        }
+        Ok(checked?)
+    }
+
     /// Shows a failure in the partition's status and in the log.
     pub fn report(&self, partition: &Partition, error: &StepError) {
-        if matches!(error, StepError::Outdated) {
+        if matches!(error, StepError::Outdated | StepError::NotWritable(BucketError::NotProbed)) {
             return;
         }
         partition.note_tier_problem(Some(error.to_string()));
         self.registry.node.remote.iter().for_each(|remote| remote.counts.upload_errors.add(1));
+        self.log_failure(partition, error);
+    }
+
+    fn log_failure(&self, partition: &Partition, error: &StepError) {
         if let Some(suppressed) = self.failure_log.admit() {
             tracing::warn!(?partition, %error, suppressed, "a step of tiered storage failed, and is tried again");
         }

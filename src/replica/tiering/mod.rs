@@ -1,7 +1,8 @@
 //! Moves the records of tiered partitions to the bucket, and keeps their lists there in order.
 //!
 //! ```text
-//! driver ─→ partition/tier_plan: the next step ─┬→ local: commit a log start, drop segments, begin at the tiered end
+//! driver ─→ partition/tier_plan: the next step ─┬→ local: commit a log start, drop deleted records, begin at the tiered end
+//!                                               ├→ copies: look at the bucket and drop segments, or download them
 //!                                               └→ changes: upload, expire or compact ─→ objects ─→ commits: CommitTier
 //! ```
 //!
@@ -10,10 +11,11 @@
 
 mod changes;
 mod commits;
+mod copies;
 pub(super) mod driver;
 mod jobs;
 mod local;
 pub(super) mod steps;
 #[cfg(test)]
 mod tests;
-mod upload;
+pub(super) mod upload;

@@ -14,7 +14,7 @@ use std::ops::Range;
 /// A step that writes no object. It never waits for a [`BucketStep`], so a hanging upload delays no deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalStep {
-    /// Drops the local segments that the entry allows.
+    /// Drops the local records that are deleted, and finds those that local retention has passed.
     Trim,
     /// Commits a log start. The first one creates the partition's entry.
     RaiseStart { epoch: LeaderEpoch, start: Offset },
@@ -22,6 +22,15 @@ pub enum LocalStep {
     Restart { epoch: LeaderEpoch, entry: TieredPartition, is_elected: bool },
     /// Appends the markers that a log lacks after such a restart.
     EndTransactions { epoch: LeaderEpoch, state: ObjectId },
+}
+
+/// A step that reads the bucket, and then changes the disk's copy of the uploaded records.
+#[derive(Clone, Debug)]
+pub enum CopyStep {
+    /// Drops `offsets` from the disk, as far as the bucket has them. With `is_deep` their checksums are compared too.
+    Release { entry: TieredPartition, offsets: Range<Offset>, is_deep: bool, unconfirmed_at: Option<Offset> },
+    /// Puts about `bytes` of older records in front of the log.
+    Download { entry: TieredPartition, log_start: Offset, bytes: u64 },
 }
 
 /// A step that leads to the next revision. A partition has one under way at a time.
@@ -75,7 +84,9 @@ pub enum StepError {
     Tier(#[from] TierError),
     #[error(transparent)]
     NotWritable(#[from] BucketError),
-    #[error("the log cannot be read for its upload: {0}")]
+    #[error("the disk keeps the records from offset {from} on, because they cannot be read in the bucket: {error}")]
+    Kept { from: Offset, error: TierError },
+    #[error("the log cannot be read: {0}")]
     Read(#[from] ReadError),
     #[error("the log cannot be changed: {0}")]
     Disk(#[from] io::Error),

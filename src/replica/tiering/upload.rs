@@ -3,7 +3,10 @@
 use super::steps::{StepError, Upload};
 use crate::ids::*;
 use crate::log::config::LogConfig;
-use crate::log::partition::tiering::DetachedProducers;
+use crate::log::error::ReadError;
+use crate::log::partition::tiering::{DetachedProducers, UploadSource};
+use crate::log::partition::transactions::reader::AbortedReader;
+use crate::log::partition::transactions::types::AbortedTransaction;
 use crate::metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
 use crate::platform::{clock, threads};
 use crate::tier::remote::CachedObjects;
@@ -12,6 +15,7 @@ use crate::tier::segment::{NewSegment, SegmentBuilder};
 use crate::tier::state::{EndState, OpenTransaction};
 use futures::FutureExt;
 use futures::future::{OptionFuture, try_join3};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The bytes of one read from the log.
@@ -99,7 +103,17 @@ fn build(
     }
 
     let aborted = upload.aborted.overlapping(from..end)?;
-    let producers = producers.unwrap_or_default();
+    let state = end_state(producers.unwrap_or_default(), end, before, &aborted, config);
+    Ok(Built { segment: builder.finish(id, end, &aborted, now_ms), last_epoch, state })
+}
+
+fn end_state(
+    producers: DetachedProducers,
+    end: Offset,
+    before: Option<&EndState>,
+    aborted: &[AbortedTransaction],
+    config: &LogConfig,
+) -> Option<EndState> {
     let open = producers.open_transactions().map(|(first_offset, producer)| {
         let is_same = |open: &&OpenTransaction| (open.producer, open.first_offset) == (producer, first_offset);
         let known = before.and_then(|state| state.open.iter().find(is_same)).map(|open| open.is_aborted);
@@ -107,6 +121,37 @@ fn build(
         OpenTransaction { producer, first_offset, is_aborted: known.unwrap_or_else(is_aborted) }
     });
     let open = open.collect();
-    let state = producers.into_snapshot(config, now_ms).map(|producers| EndState { end, open, producers });
-    Ok(Built { segment: builder.finish(id, end, &aborted, now_ms), last_epoch, state })
+    producers.into_snapshot(config, clock::wall_ms()).map(|producers| EndState { end, open, producers })
+}
+
+/// Builds a segment from the first `bytes_max` of offsets that were uploaded before.
+pub fn build_again(
+    source: &UploadSource,
+    aborted: &AbortedReader,
+    id: ObjectId,
+    offsets: Range<Offset>,
+    bytes_max: u64,
+) -> Result<NewSegment, ReadError> {
+    let (mut builder, mut end) = (SegmentBuilder::new(offsets.start, 0), offsets.start);
+    while end < offsets.end && builder.bytes() < bytes_max {
+        let bytes = (bytes_max - builder.bytes()).min(READ_BYTES) as usize;
+        let next = source.read(end, bytes, offsets.end, |header, batch| {
+            builder.add(header, batch);
+            Ok(())
+        })?;
+        // A log that was compacted before its tiering may have a gap up to the end.
+        end = if next > end { next } else { offsets.end };
+    }
+    Ok(builder.finish(id, end, &aborted.overlapping(offsets.start..end)?, clock::wall_ms()))
+}
+
+/// Reads the producers at the tiered end from the log, in place of a lost state object.
+pub fn state_again(
+    source: &UploadSource,
+    aborted: &AbortedReader,
+    end: Offset,
+    config: &LogConfig,
+) -> Result<Option<EndState>, ReadError> {
+    let producers = source.producers_at(end, clock::wall_ms())?;
+    Ok(end_state(producers, end, None, &aborted.overlapping(end + -1..end)?, config))
 }

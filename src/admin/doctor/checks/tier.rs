@@ -29,7 +29,7 @@ pub fn bucket(facts: &Facts) -> Vec<Finding> {
                 ),
             )
             .because("Consumers cannot read the records in those objects.")
-            .mend("List the objects. Bring them back from the store's own versions, or purge their records.")
+            .mend("List the objects, and write them again with `highwater tier repair --deep`.")
             .run("highwater tier verify --deep"),
         );
     }

@@ -31,6 +31,7 @@
 //! | `swap` | new files take the place of old ones, whatever a crash interrupts |
 //! | `state` | what the log remembers of its compaction |
 //! | `detached` | a pass over batches in the bucket |
+//! | `prepend` | records from the bucket go in front of the log, by a swap |
 //! | `error` | the reasons for which a pass ends early |
 
 mod aborted;
@@ -41,6 +42,7 @@ mod output;
 mod owner;
 pub mod pass;
 pub mod plan;
+pub mod prepend;
 mod source;
 pub mod state;
 mod survivors;

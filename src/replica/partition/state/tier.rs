@@ -13,6 +13,7 @@ use crate::log::partition::log::PartitionLog;
 use crate::metadata::image::Image;
 use crate::metadata::image::tiers::TieredPartition;
 use crate::replica::config::untiered_log_config;
+use std::sync::Weak;
 
 /// The time for a follower to begin at the tiered end and to catch up from there.
 const FOLLOWER_WAIT_MS: i64 = 30_000;
@@ -41,6 +42,14 @@ pub struct TierState {
     follower_wait_since_ms: Option<i64>,
     /// The error of the last attempt to change the bucket or to begin from it.
     pub problem: Option<String>,
+    /// Local retention removes the segments below this offset, once the bucket is seen to have their records.
+    pub expired_local_end: Offset,
+    /// The first offset that stays on the disk because its object is missing or damaged.
+    pub unconfirmed_at: Option<Offset>,
+    /// The error of the last attempt to drop or to download records.
+    pub copy_problem: Option<String>,
+    /// No new revision is begun while a repair holds this token.
+    pub pause: Weak<()>,
 }
 
 /// Whether the log is to begin again at the tiered end. The replica neither leads nor fetches meanwhile.
@@ -76,6 +85,10 @@ impl TierState {
                 restart: Restart::No,
                 follower_wait_since_ms: None,
                 problem: None,
+                expired_local_end: Offset::ZERO,
+                unconfirmed_at: None,
+                copy_problem: None,
+                pause: Weak::new(),
             },
         }))
     }
@@ -150,6 +163,11 @@ impl TierState {
         log.log_start().max(self.obsolete_end())
     }
 
+    /// Returns the offset below which retention or a client has deleted the records.
+    pub fn deleted_end(&self) -> Offset {
+        self.entry.map_or(Offset::ZERO, |entry| entry.start)
+    }
+
     /// Returns the offset below which the disk's records are deleted, or compacted in the bucket.
     pub fn obsolete_end(&self) -> Offset {
         let Some(entry) = self.entry else { return Offset::ZERO };
@@ -157,8 +175,8 @@ impl TierState {
     }
 
     /// Returns the offset up to which local retention may remove segments.
-    pub fn droppable_end(&self, trusts_bucket: bool) -> Offset {
-        self.entry.map_or(Offset::ZERO, |entry| if trusts_bucket { entry.covered_end() } else { entry.start })
+    pub fn droppable_end(&self, may_drop_uploaded: bool) -> Offset {
+        self.entry.map_or(Offset::ZERO, |entry| if may_drop_uploaded { entry.covered_end() } else { entry.start })
     }
 
     /// Whether the log ends below offsets that were uploaded or deleted.

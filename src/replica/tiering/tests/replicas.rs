@@ -151,7 +151,7 @@ async fn a_follower_restarts_once_although_uploads_go_on() {
         assert_eq!(world.replica(3).end(), 100);
         if !is_wiped {
             assert_eq!(local_start(&world), start_before, "the leader has waited");
-            world.partition(1).apply_retention(clock::wall_ms() + 31_000).unwrap();
+            world.partition(1).release(world.entry().end(), clock::wall_ms() + 31_000).unwrap();
             assert!(local_start(&world) > Offset(50), "and not for ever");
         }
     }

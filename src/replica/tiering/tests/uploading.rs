@@ -231,3 +231,24 @@ async fn uploads_can_be_delayed_stopped_and_given_up() {
     world.apply(&Command::DeleteTopics { topics: vec![id().topic] });
     assert!(world.image.tiers.partitions.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_disk_drops_records_that_the_bucket_has_lost() {
+    for configs in
+        [&[("local.retention.bytes", "-2")][..], &[("local.retention.bytes", "-2"), ("cleanup.policy", "compact")]]
+    {
+        let mut world = World::new(configs).await;
+        world.produce(0..100).await;
+        while let Some(change) = world.write().await.unwrap() {
+            assert!(world.commit(1, change));
+        }
+        let objects = world.store.list("topics", None).await.unwrap().into_iter().map(|object| object.name);
+        world.store.delete(objects.filter(|name| name.ends_with(".segment")).collect()).await.unwrap();
+        world.configure(&[("local.retention.bytes", "0")]);
+        for broker in 1..=3 {
+            assert!(world.step_locally(broker).await.is_err());
+            world.replicate().await;
+            assert_eq!(world.partition(broker).held_offsets()[0], Offset(0)..Offset(100));
+        }
+    }
+}

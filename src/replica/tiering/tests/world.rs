@@ -22,7 +22,7 @@ use crate::replica::partition::tier_plan::Circumstances;
 use crate::replica::request::{OffsetSpec, ReadRequest};
 use crate::replica::testing::{Replica, id, image, marker};
 use crate::replica::tiering::steps::{LocalStep, StepError};
-use crate::replica::tiering::{changes, local};
+use crate::replica::tiering::{changes, copies, local};
 use crate::tier::bucket::Bucket;
 use crate::tier::remote::CachedObjects;
 use std::ops::Range;
@@ -210,6 +210,13 @@ impl World {
                 LocalStep::EndTransactions { epoch, state } => {
                     local::end_transactions(partition.clone(), objects.clone(), epoch, state).await?;
                 }
+            }
+        }
+        // A download may have to wait for a flush.
+        while let Some(step) = partition.next_copy_step(clock::wall_ms()) {
+            match copies::run(partition.clone(), objects.clone(), step).await {
+                Err(StepError::Outdated) => tokio::task::yield_now().await,
+                outcome => outcome?,
             }
         }
         Ok(())

@@ -1,0 +1,94 @@
+//! The two ways to turn the tiering of a topic off: `highwater tier disable` keeps its records, and a change of its
+//! configs deletes those in the bucket.
+
+use crate::admin::doctor::finding::operand;
+use crate::admin::proto::{DescribeTierRequest, DisableTierRequest, DisableTierResponse, TierRange};
+use crate::admin::tier::ranges::in_words;
+use crate::cli::cluster_access::{ClusterAccess, call_error};
+use crate::cli::confirmation;
+use crate::cli::output::{self, Format};
+use crate::cli::progress::StepProgress;
+use crate::config::topic_tiering::{DELETE_ON_DISABLE, DOWNLOAD, ENABLE};
+use anyhow::ensure;
+use serde_json::json;
+use std::collections::HashMap;
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+pub async fn run(topic: String, wait: Option<Duration>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    let request = DisableTierRequest { topic: topic.clone() };
+    let mut stream = access.tier().await?.disable(request).await.map_err(call_error)?.into_inner();
+    let (mut progress, mut last) = (StepProgress::new(format), DisableTierResponse::default());
+    let following = async {
+        while let Some(report) = stream.message().await.map_err(call_error)? {
+            progress.show("replicas with all records", report.replicas_done, report.replicas, &report.waiting_for);
+            last = report;
+        }
+        anyhow::Ok(())
+    };
+    let followed = tokio::time::timeout(wait.unwrap_or(Duration::MAX), following).await;
+    drop(progress);
+    followed.unwrap_or(Ok(()))?;
+    ensure!(
+        last.is_complete,
+        "topic {topic} is still tiered, and {} of {} replicas have all records ({}). The downloads go on; run the \
+         command again, or end them by unsetting the topic's {DOWNLOAD}",
+        last.replicas_done,
+        last.replicas,
+        last.waiting_for
+    );
+    match format {
+        Format::Json => output::json(&json!({ "topic": topic, "changed": last.was_tiered })),
+        Format::Table if last.was_tiered => {
+            output::line(format!("topic {topic} is no longer tiered, and each replica has all its records"))
+        }
+        Format::Table => output::line(format!("topic {topic} is not tiered")),
+    }
+}
+
+/// Names the records that a change of configs would delete by turning the tiering off, and asks unless `is_trial`.
+/// Without a terminal, the change itself must agree to the deletion.
+pub async fn confirm_deletion(
+    access: &ClusterAccess,
+    topic: &str,
+    set: &HashMap<String, String>,
+    unset: &[String],
+    is_trial: bool,
+) -> anyhow::Result<()> {
+    let is_set_to = |name: &str, wanted: &str| set.get(name).is_some_and(|it| it.trim().eq_ignore_ascii_case(wanted));
+    if !is_set_to(ENABLE, "false") && !unset.iter().any(|name| name == ENABLE) {
+        return Ok(());
+    }
+    let partitions = match access.tier().await?.describe(DescribeTierRequest { topic: topic.to_string() }).await {
+        Ok(status) => status.into_inner().partitions,
+        // The topic is not tiered, or does not exist.
+        Err(status) if is_final(status.code()) => return Ok(()),
+        Err(status) => return Err(call_error(status)),
+    };
+    let lost = partitions.into_iter().map(|one| {
+        // A leader that does not respond may lack all of them.
+        let end = one.log.map_or(one.tiered_end, |log| log.local_start.min(one.tiered_end));
+        TierRange { topic: one.topic, partition: one.partition, start: one.start, end }
+    });
+    let lost: Vec<TierRange> = lost.filter(|range| range.start < range.end).collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    output::note(&format!(
+        "warning: turning the tiering off deletes {}, which only the bucket has. `highwater tier disable {}` keeps them.",
+        in_words(&lost),
+        operand(topic)
+    ));
+    if !is_trial && io::stdin().is_terminal() {
+        return confirmation::ask("delete", "the topic stays tiered");
+    }
+    ensure!(
+        is_trial || is_set_to(DELETE_ON_DISABLE, "true"),
+        "the topic stays tiered; to delete these records, set {ENABLE}=false and {DELETE_ON_DISABLE}=true in one command"
+    );
+    Ok(())
+}
+
+fn is_final(code: tonic::Code) -> bool {
+    matches!(code, tonic::Code::FailedPrecondition | tonic::Code::NotFound | tonic::Code::Unimplemented)
+}

@@ -1,0 +1,32 @@
+//! Shows records by their partition and offsets.
+
+use crate::admin::proto::TierRange;
+use crate::cli::output::Table;
+use serde_json::{Value, json};
+
+/// Returns words such as "0 to 99". The last offset is included.
+pub fn offsets(start: i64, end: i64) -> String {
+    format!("{start} to {}", end.saturating_sub(1))
+}
+
+/// Prints one table of all lists, unless they are empty. Each list comes with the words for its rows.
+pub fn print(head: &'static str, lists: &[(&[TierRange], &str)]) -> anyhow::Result<()> {
+    let mut table = Table::new(&["topic", "partition", "offsets", head]);
+    for (ranges, words) in lists {
+        for one in *ranges {
+            table.row(vec![
+                one.topic.clone(),
+                one.partition.to_string(),
+                offsets(one.start, one.end),
+                words.to_string(),
+            ]);
+        }
+    }
+    if lists.iter().all(|(ranges, _)| ranges.is_empty()) { Ok(()) } else { table.print() }
+}
+
+pub fn to_json(ranges: &[TierRange]) -> Value {
+    let row =
+        |one: &TierRange| json!({ "topic": one.topic, "partition": one.partition, "start": one.start, "end": one.end });
+    ranges.iter().map(row).collect()
+}

@@ -1,0 +1,152 @@
+//! Finds the segments of a lost manifest or page again, by their trailers.
+//!
+//! The listing also has the objects of failed uploads, and those that compaction has replaced. Of the segments that end
+//! at one offset, the one with the highest revision counts.
+
+use super::error::TierError;
+use super::frame;
+use super::manifest::SegmentRef;
+use super::name::{self, ObjectKind};
+use super::objects::Objects;
+use super::revision::NextRevision;
+use super::segment::{NewSegment, Trailer};
+use super::verify::{self, CHECKS_AT_ONCE};
+use crate::ids::Offset;
+use crate::metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use crate::platform::store::{ObjectInfo, Store};
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The first guess at the size of a trailer.
+const TAIL_BYTES_FIRST: u64 = 32 << 10;
+/// A trailer of this size lists ten million aborted transactions.
+const TAIL_BYTES_MAX: u64 = 256 << 20;
+
+/// Returns segments that fill `gaps` exactly. Offsets without an object get [`SegmentRef::absent`]. `listed` are the
+/// segments outside of the gaps.
+pub async fn fill(
+    next: &NextRevision,
+    entry: &TieredPartition,
+    gaps: &[Range<Offset>],
+    listed: &[SegmentRef],
+) -> Result<Vec<SegmentRef>, TierError> {
+    let Some(stored) = entry.stored else { return Ok(Vec::new()) };
+    let store = next.objects.remote.bucket.store();
+    let listed: BTreeSet<ObjectId> = listed.iter().map(|segment| segment.id).collect();
+    let (mut unknown, mut manifests) = (Vec::new(), Vec::new());
+    for object in store.list(&name::directory(next.objects.partition), None).await? {
+        match name::parse(&object.name).filter(|(id, _)| id.revision <= stored.manifest.revision) {
+            Some((id, ObjectKind::Segment)) if !listed.contains(&id) => unknown.push((id, object)),
+            Some((id, ObjectKind::Manifest)) => manifests.push(id),
+            _ => {}
+        }
+    }
+    // The listing is in the order of the revisions.
+    let (mut by_end, mut described) = (BTreeMap::new(), describe_all(store.clone(), unknown));
+    while let Some(segment) = described.next().await {
+        by_end.extend(segment?.map(|segment| (segment.end, segment)));
+    }
+    let mut found = Vec::new();
+    for gap in gaps {
+        found.extend(chain(&by_end, gap, entry.start, stored.newest_ms, || next.new_id()));
+    }
+    let doubtful = left_out_by(&next.objects.uncached(), entry, stored, &manifests, &found).await?;
+    for segment in &mut found {
+        if doubtful.contains(&segment.id) {
+            *segment = copy(next, segment).await?;
+        }
+    }
+    Ok(found)
+}
+
+/// Walks from the end of a gap down to its start.
+fn chain(
+    by_end: &BTreeMap<Offset, SegmentRef>,
+    gap: &Range<Offset>,
+    log_start: Offset,
+    mut newest_ms: i64,
+    new_id: impl Fn() -> ObjectId,
+) -> Vec<SegmentRef> {
+    let (mut found, mut end) = (Vec::new(), gap.end);
+    while end > gap.start {
+        let below = by_end.range(gap.start + 1..=end).rev().map(|(_, segment)| *segment);
+        let segment = match below.into_iter().find(|segment| segment.base.max(log_start) >= gap.start) {
+            Some(segment) if segment.end == end => segment,
+            // It has the time of the next segment, so that retention does not remove it early.
+            other => SegmentRef::absent(new_id(), other.map_or(gap.start, |one| one.end)..end, newest_ms),
+        };
+        (end, newest_ms) = (segment.base, segment.newest_ms);
+        found.push(segment);
+    }
+    found
+}
+
+/// Returns the segments that a manifest of their revision or a later one does not list. The controller may take such a
+/// segment for garbage, so the new manifest needs a copy of it.
+async fn left_out_by(
+    objects: &Objects,
+    entry: &TieredPartition,
+    stored: TierSummary,
+    manifests: &[ObjectId],
+    found: &[SegmentRef],
+) -> Result<BTreeSet<ObjectId>, TierError> {
+    let mut doubtful = BTreeSet::new();
+    for &manifest in manifests {
+        let other = TieredPartition { stored: Some(TierSummary { manifest, ..stored }), ..*entry };
+        let other = verify::inventory(objects, &other).await?;
+        for segment in found {
+            let is_listed = other.objects.contains(&(segment.id, ObjectKind::Segment));
+            let is_unknown = other.unlisted.iter().any(|list| list.offsets.contains(&(segment.end + -1)));
+            if segment.id.revision <= manifest.revision && !is_listed && !is_unknown {
+                doubtful.insert(segment.id);
+            }
+        }
+    }
+    Ok(doubtful)
+}
+
+async fn copy(next: &NextRevision, segment: &SegmentRef) -> Result<SegmentRef, TierError> {
+    let (trailer, batches) = match next.objects.uncached().whole_segment(segment).await {
+        Err(error) if error.damaged_object().is_some() => {
+            return Ok(SegmentRef::absent(next.new_id(), segment.base..segment.end, segment.newest_ms));
+        }
+        read => read?,
+    };
+    let listed = SegmentRef { id: next.new_id(), ..*segment };
+    let parts = vec![batches, frame::encode(ObjectKind::Segment, &trailer)];
+    next.objects.put_segment(NewSegment { listed, parts }).await?;
+    Ok(listed)
+}
+
+fn describe_all(
+    store: Store,
+    objects: Vec<(ObjectId, ObjectInfo)>,
+) -> BoxStream<'static, Result<Option<SegmentRef>, TierError>> {
+    let describe = move |(id, object): (ObjectId, ObjectInfo)| describe(store.clone(), id, object);
+    stream::iter(objects).map(describe).buffered(CHECKS_AT_ONCE).boxed()
+}
+
+/// Returns the row of a segment, or `None` if the object is gone or has no trailer.
+async fn describe(store: Store, id: ObjectId, object: ObjectInfo) -> Result<Option<SegmentRef>, TierError> {
+    let mut tail_bytes = TAIL_BYTES_FIRST;
+    loop {
+        let from = object.bytes.saturating_sub(tail_bytes);
+        let read = store.get_range(&object.name, from..object.bytes).await;
+        let tail = match read.map_err(|error| TierError::of_object(&object.name, error)) {
+            Err(error) if error.damaged_object().is_some() => return Ok(None),
+            read => read?,
+        };
+        if let Some(Trailer { base, end, bytes, blocks, .. }) = Trailer::find(&tail, from) {
+            let newest_ms = blocks.iter().map(|block| block.newest_ms).max().filter(|ms| *ms >= 0);
+            let (trailer_bytes, newest_ms) = (object.bytes - bytes, newest_ms.unwrap_or(object.modified_ms));
+            let segment = SegmentRef { id, base, end, bytes, trailer_bytes, newest_ms };
+            return Ok((Offset::ZERO..end).contains(&base).then_some(segment));
+        }
+        if from == 0 || tail_bytes >= TAIL_BYTES_MAX {
+            return Ok(None);
+        }
+        tail_bytes *= 8;
+    }
+}

@@ -1,0 +1,125 @@
+//! Clusters and nodes that start on a copy: of their data directories, or of the bucket.
+
+use super::files::{copy, objects, partition_directory, url};
+use super::support::*;
+use crate::support::process::Process;
+use crate::support::{Cluster, HIGHWATER, leaders, wait_for};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+fn stop(cluster: &Cluster) {
+    cluster.dev(&["stop"]).assert_ok("dev stop");
+}
+
+fn start_with(cluster: &Cluster, bucket: &Path) {
+    cluster.dev(&["--detach", "--set", &url(bucket)]).assert_ok("dev");
+}
+
+#[test]
+fn a_cluster_on_old_data_directories_cannot_claim_the_bucket_by_mistake() {
+    let directory = tempfile::tempdir().unwrap();
+    let (bucket, backup) = (directory.path().join("bucket"), directory.path().join("backup"));
+    let cluster = start("tier-stale", 1, &[url(&bucket)], &[]);
+    cluster.create_topic("t", 1, 1, &TIERED);
+    let (data, partition) = (cluster.node_dir(1).join("data"), bucket.join(partition_directory(&cluster, "t")));
+    produce(&cluster, "t", 0..100);
+    json(&cluster, "tier sync");
+    stop(&cluster);
+    copy(&data, &backup);
+    let old_manifests = objects(&partition, "manifest");
+    start_with(&cluster, &bucket);
+    produce(&cluster, "t", 100..200);
+    json(&cluster, "tier sync");
+    wait_for("the old manifests are gone", DEADLINE, || old_manifests.iter().all(|path| !path.exists()).then_some(()));
+    stop(&cluster);
+
+    copy(&backup, &data);
+    start_with(&cluster, &bucket);
+    let status = wait_for_state(&cluster, "deposed", "");
+    assert_refused(&cluster, "tier claim --yes", "the bucket is ahead");
+    let advice = status["problem"].as_str().unwrap();
+    assert!(advice.contains("highwater cluster restore") && !advice.contains("tier claim"), "{advice}");
+    let shown = cli(&cluster, "tier claim --dry-run").stdout();
+    let has_row = |offsets: &str, words: &str| shown.lines().any(|row| row.contains(offsets) && row.contains(words));
+    assert!(has_row("0 to 99", "missing") && has_row("0 to 199", "deleted by the claim"), "{shown}");
+    drop(cluster);
+
+    let restored = start("tier-stale-restored", 1, &[url(&bucket)], &[]);
+    json(&restored, "cluster restore --yes");
+    assert_eq!(consume(&restored, "t --from-beginning"), Vec::from_iter(0..200));
+}
+
+#[test]
+fn a_cluster_moves_only_to_a_whole_copy_of_its_bucket() {
+    let directory = tempfile::tempdir().unwrap();
+    let [bucket, older, partial] = ["bucket", "older", "partial"].map(|name| directory.path().join(name));
+    let cluster = start("tier-move", 1, &[url(&bucket)], &[]);
+    cluster.create_topic("t", 1, 1, &TIERED);
+    let partition = partition_directory(&cluster, "t");
+    for (numbers, target) in [(0..100, &older), (100..200, &partial)] {
+        produce(&cluster, "t", numbers);
+        json(&cluster, "tier sync");
+        wait_for("no garbage is left", DEADLINE, || {
+            (json(&cluster, "tier verify")["unreferenced_objects"] == 0).then_some(())
+        });
+        stop(&cluster);
+        copy(&bucket, target);
+        start_with(&cluster, if target == &older { &bucket } else { &older });
+    }
+    let manifests = objects(&older.join(&partition), "manifest");
+    produce(&cluster, "t", 200..300);
+    wait_for_state(&cluster, "failing", "a copy of the bucket that is not up to date");
+    assert_refused(&cluster, "tier sync --wait 500ms", "the backup is not complete");
+    assert_refused(&cluster, "tier claim --yes", "the bucket lacks offsets 0 to 199 of t-0");
+    assert_eq!(objects(&older.join(&partition), "manifest"), manifests);
+    stop(&cluster);
+
+    let left_out = objects(&partial.join(&partition), "segment").remove(0);
+    fs::remove_file(&left_out).unwrap();
+    start_with(&cluster, &partial);
+    wait_for_state(&cluster, "failing", "an incomplete copy");
+    assert_refused(&cluster, "tier claim --yes", "the bucket lacks offsets 0 to ");
+    assert!(first_partition(&cluster, "t", "local_start") <= 200);
+    fs::copy(bucket.join(left_out.strip_prefix(&partial).unwrap()), &left_out).unwrap();
+    json(&cluster, "tier sync");
+    wait_for_state(&cluster, "owner", "");
+    json(&cluster, "tier verify --deep");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..300));
+}
+
+#[test]
+fn a_node_with_the_url_of_a_copy_uploads_and_drops_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (bucket, other) = (directory.path().join("bucket"), directory.path().join("other"));
+    let cluster = start("tier-one-copy", 3, &[url(&bucket)], &["highwater.tier.checkpoint.retention.ms=3600000"]);
+    cluster.create_topic("t", 3, 1, &TIERED);
+    json(&cluster, "tier sync");
+    cluster.kill(3);
+    wait_for("the bucket is copied", DEADLINE, || {
+        let _ = fs::remove_dir_all(&other);
+        Command::new("cp").arg("-a").args([&bucket, &other]).status().ok()?.success().then_some(())
+    });
+    wait_for("the other nodes have a controller", DEADLINE, || {
+        cli(&cluster, "topic create probe --replication-factor 1").ok().then_some(())
+    });
+    let mut command = Command::new(HIGHWATER);
+    command.args(["serve", "--config"]).arg(cluster.node_dir(3).join("highwater.toml")).args(["--set", &url(&other)]);
+    let mut node = Process::start("node", command, cluster.node_dir(3).join("log"));
+    wait_for("the node is ready", DEADLINE, || cluster.cli(3, &["cluster", "ready"]).ok().then_some(()));
+    cluster.wait_served("t");
+    assert!(leaders::partitions(&cluster, "t").unwrap().iter().any(|(leader, _)| *leader == 3));
+
+    produce(&cluster, "t", 0..300);
+    assert_refused(&cluster, "tier sync --wait 3s", "the backup is not complete");
+    wait_for_state(&cluster, "failing", "a copy of the bucket");
+    assert!(!other.join("topics").exists());
+    let claimed = cluster.cli(3, &["tier", "claim", "--yes", "--accept-loss"]);
+    assert!(!claimed.ok() && claimed.stderr().contains("works with another store"), "{}", claimed.stderr());
+
+    node.kill();
+    cluster.start_node(3);
+    json(&cluster, "tier sync");
+    json(&cluster, "tier verify --deep");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..300));
+}

@@ -1,0 +1,130 @@
+//! A bucket that loses objects: the disks keep their copies, and `tier repair` writes the objects again.
+
+use super::files::{objects, partition_directory, url};
+use super::support::*;
+use crate::support::{Cluster, leaders, wait_for};
+use serde_json::Value;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+const KEPT: [&str; 2] = ["remote.storage.enable=true", "internal.segment.bytes=2048"];
+
+/// Uploads the records in twenties, so that they lie in several segments.
+fn upload(cluster: &Cluster, topic: &str, numbers: Range<u64>) {
+    for first in numbers.step_by(20) {
+        produce(cluster, topic, first..first + 20);
+        json(cluster, "tier sync");
+    }
+}
+
+/// Runs a command that must fail, and returns its output.
+fn failing_json(cluster: &Cluster, command: &str) -> Value {
+    let finished = cli(cluster, &format!("{command} -o json"));
+    assert!(!finished.ok(), "{command}: {}", finished.stdout());
+    serde_json::from_str(&finished.stdout()).unwrap_or_else(|_| panic!("{command}: {}", finished.stderr()))
+}
+
+fn offsets(rows: &Value) -> Vec<Range<u64>> {
+    let rows = rows.as_array().unwrap().iter();
+    rows.filter_map(|row| Some(row["start"].as_u64()?..row["end"].as_u64()?)).collect()
+}
+
+fn remove_all(directory: &Path, kind: &str) {
+    objects(directory, kind).into_iter().for_each(|path| drop(fs::remove_file(path)));
+}
+
+fn wait_for_local_start(cluster: &Cluster, topic: &str, at_least: i64) {
+    wait_for("the disk drops records", DEADLINE, || {
+        (first_partition(cluster, topic, "local_start") >= at_least).then_some(())
+    });
+}
+
+#[test]
+fn a_verify_of_nothing_fails() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-nothing", 1, &[url(bucket.path())], &[]);
+    wait_for_state(&cluster, "owner", "");
+    assert_refused(&cluster, "tier verify", "no topic is tiered");
+    cluster.create_topic("t", 1, 1, &TIERED);
+    assert_refused(&cluster, "tier verify t", "no records were uploaded");
+}
+
+#[test]
+fn the_last_good_copy_stays_on_the_disk_and_only_lost_records_are_skipped() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-repair", 1, &[url(bucket.path())], &[]);
+    cluster.create_topic("t", 1, 1, &KEPT);
+    let partition = bucket.path().join(partition_directory(&cluster, "t"));
+    upload(&cluster, "t", 0..120);
+    let segments = objects(&partition, "segment");
+    fs::remove_file(&segments[1]).unwrap();
+    let mut bytes = fs::read(&segments[3]).unwrap();
+    bytes[70] ^= 1;
+    fs::write(&segments[3], bytes).unwrap();
+
+    json(&cluster, "topic config set t local.retention.bytes=1");
+    wait_for("the disk has met the missing segment", DEADLINE, || {
+        let status = json(&cluster, "tier status");
+        assert!(status["topics"][0]["partitions"][0]["local_start"].as_i64() < Some(80), "the last copy is gone");
+        status["problem"].as_str()?.contains("the disk keeps the records").then_some(())
+    });
+    let damaged = offsets(&failing_json(&cluster, "tier verify --deep")["problems"]);
+    assert_eq!(offsets(&json(&cluster, "tier repair")["uploaded"]), damaged[..1]);
+    wait_for_state(&cluster, "failing", "checksum");
+    assert!(first_partition(&cluster, "t", "local_start") <= damaged[1].start as i64);
+    assert_eq!(offsets(&json(&cluster, "tier repair t --deep")["uploaded"]), damaged[1..]);
+    wait_for_local_start(&cluster, "t", 100);
+    assert_eq!(json(&cluster, "tier repair --deep")["repairs"], 0);
+
+    // Only the bucket has these records now. It loses its lists, the producers, and one segment in the middle.
+    wait_for("no garbage is left", DEADLINE, || {
+        (json(&cluster, "tier verify --deep")["unreferenced_objects"] == 0).then_some(())
+    });
+    remove_all(&partition, "manifest");
+    remove_all(&partition, "state");
+    fs::remove_file(&segments[2]).unwrap();
+    cluster.kill_and_start_all();
+    cluster.wait_served("t");
+    assert_eq!(offsets(&failing_json(&cluster, "tier verify")["problems"]), Vec::from_iter(Some(0..120)));
+    let lost = offsets(&failing_json(&cluster, "tier repair")["lost"]);
+    assert_eq!(lost, Vec::from_iter(Some(damaged[0].end..damaged[1].start)));
+    assert_eq!(offsets(&failing_json(&cluster, "tier verify --deep")["problems"]), lost);
+    assert_refused(&cluster, "tier repair --skip-lost", "confirm with --yes");
+    assert_refused(&cluster, "tier repair --yes", "--skip-lost");
+    assert_eq!(offsets(&json(&cluster, "tier repair --skip-lost --yes")["skipped"]), lost);
+    upload(&cluster, "t", 120..140);
+    let expected: Vec<u64> = (0..140).filter(|number| !lost[0].contains(number)).collect();
+    assert_eq!(consume(&cluster, "t --from-beginning"), expected);
+    wait_for("the garbage is gone, and nothing else", DEADLINE, || {
+        (json(&cluster, "tier verify --deep")["unreferenced_objects"] == 0).then_some(())
+    });
+
+    json(&cluster, "tier disable t");
+    assert_eq!(consume(&cluster, "t --from-beginning"), expected);
+}
+
+#[test]
+fn a_follower_supplies_the_records_that_the_leader_lacks() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-follower", 3, &[url(bucket.path())], &[]);
+    cluster.create_topic("t", 1, 1, &KEPT);
+    let partition = bucket.path().join(partition_directory(&cluster, "t"));
+    upload(&cluster, "t", 0..60);
+    let old = leaders::partitions(&cluster, "t").unwrap()[0].0;
+    let new = old % 3 + 1;
+    cli(&cluster, &format!("topic reassign t --partition 0 --replicas {new},{old}")).assert_ok("topic reassign");
+    wait_for("the new replica leads", DEADLINE, || {
+        cli(&cluster, "topic elect t");
+        (leaders::partitions(&cluster, "t")?[0] == (new, 2)).then_some(())
+    });
+    wait_for_local_start(&cluster, "t", 60);
+    remove_all(&partition, "segment");
+    assert_eq!(offsets(&json(&cluster, "tier repair")["uploaded"]), Vec::from_iter(Some(0..60)));
+    json(&cluster, "tier verify --deep");
+
+    // The leader downloads the records, and so does not make its follower drop them.
+    json(&cluster, "tier disable t");
+    cli(&cluster, &format!("topic reassign t --partition 0 --replicas {}", new % 3 + 1)).assert_ok("topic reassign");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..60));
+}
