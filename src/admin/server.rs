@@ -191,16 +191,16 @@ async fn services(
     let client_metrics = ClientMetricsService::new(&parts, nodes.clone());
     let queues = Queues { config: parts.config.clone(), nodes: nodes.clone(), shares: parts.shares.clone() };
     let tier = TierService::new(&parts, nodes.clone());
-    let mirrors = MirrorsService::new(&parts, nodes.clone());
-    let configs = ConfigsService::new(&parts, nodes);
+    let configs = ConfigsService::new(&parts, nodes.clone());
     let quotas = QuotasService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
     let groups = GroupsService {
         node,
         quorum: parts.quorum.clone(),
-        groups: parts.groups,
+        groups: parts.groups.clone(),
         connector: connector.clone(),
         queues,
     };
+    let mirrors = MirrorsService::new(&parts, nodes, groups.clone());
     let transactions = TransactionsService {
         node,
         quorum: parts.quorum.clone(),

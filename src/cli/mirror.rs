@@ -28,7 +28,7 @@ pub async fn run(mirror: Mirror, access: &ClusterAccess, format: Format) -> anyh
         Command::Status { name, topics, partitions } => {
             status::run(access, name.unwrap_or_default(), topics, partitions, format).await
         }
-        Command::Verify(target) => verify::run(access, target, format).await,
+        Command::Verify(verify) => verify::run(access, verify, format).await,
         Command::Pause(target) => {
             let paused = client(access).await?.pause(change(&target)).await.map_err(mirror_error)?;
             report::change(&target.name, paused.get_ref(), "paused", format)
@@ -39,9 +39,9 @@ pub async fn run(mirror: Mirror, access: &ClusterAccess, format: Format) -> anyh
         }
         Command::Promote(promote) => takeover::promote(access, promote, format).await,
         Command::Failover { target, yes } => takeover::fail_over(access, target, yes, format).await,
-        Command::Reverse { target: Target { name, topics }, settings, cut_tail } => {
+        Command::Reverse { target: Target { name, topics }, settings, cut_tail, cut_head } => {
             let settings = Some(settings.message()).filter(|given| *given != Default::default());
-            let request = ReverseMirrorRequest { name: name.clone(), topics, settings, cut_tail };
+            let request = ReverseMirrorRequest { name: name.clone(), topics, settings, cut_tail, cut_head };
             let reversed = client(access).await?.reverse(request).await.map_err(mirror_error)?;
             report::findings(&name, reversed.get_ref(), "this cluster now mirrors", format)
         }

@@ -242,7 +242,8 @@ impl Candidate<'_> {
             }
             Some(seal) if seal.end == end && Some(seal.source_epoch) == epoch => return None,
             _ => format!(
-                "the copy has not reached the source's end, offset {end}; stop its producers, and check the lag"
+                "the copy has not reached the source's end, offset {end}, or still compares its keys; stop the \
+                 producers, and promote again once `highwater mirror status` shows no lag and no problem"
             ),
         })
     }

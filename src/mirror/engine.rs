@@ -17,7 +17,7 @@ use tokio::sync::watch;
 #[derive(Clone)]
 pub struct Engine {
     pub(super) context: Arc<CopyContext>,
-    copies: LedCopies,
+    pub(super) copies: LedCopies,
 }
 
 impl Engine {

@@ -16,6 +16,10 @@ pub struct PartitionProgress {
     pub lag_records: Option<u64>,
     /// The age of the newest state of the source that this copy is known to hold. It grows while the link is cut.
     pub lag_ms: Option<u64>,
+    /// How long this broker has led the partition. While `lag_ms` is unknown, the lag is at least this long.
+    pub led_ms: u64,
+    /// The link fetches the partition, and its last fetch has succeeded.
+    pub is_copying: bool,
     /// Averages over the last seconds.
     pub bytes_per_second: f64,
     pub records_per_second: f64,

@@ -5,7 +5,8 @@ use super::engine::Engine;
 use super::source::client::{Source, Target, topic_name};
 use super::source::error::SourceError;
 use super::source::metadata::SourceTopic;
-use super::source::offsets::OFFSET_MAX;
+use super::source::offsets::{OFFSET_MAX, OffsetQuery};
+use super::sync::selection::Selection;
 use crate::ids::*;
 use crate::metadata::group_partition::is_internal;
 use crate::metadata::image::Image;
@@ -16,20 +17,35 @@ use crate::platform::clock;
 use crate::wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{self, OffsetForLeaderEpochRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
 pub struct ReversePlan {
     pub source_cluster_id: String,
     pub topics: Vec<(String, ReversedTopic)>,
+    /// The other cluster's log starts.
+    pub source_starts: BTreeMap<TopicPartition, Offset>,
+    /// Selected topics of both clusters that cannot be reversed, with the reasons.
+    pub left_out: Vec<(String, &'static str)>,
 }
 
 type Origins = BTreeMap<(String, i32), MirrorOrigin>;
 
 impl Engine {
-    /// Asks the other cluster how much of the named topics it had copied. Without names it takes every topic of this
-    /// cluster that the other one has promoted. It changes nothing.
-    pub async fn plan_reverse(&self, settings: &LinkSettings, names: &[String]) -> Result<ReversePlan, CutoverError> {
+    /// Asks the other cluster how much of the named topics it had copied. Without names it takes every selected topic of
+    /// this cluster that the other one has promoted. It changes nothing.
+    pub async fn plan_reverse(
+        &self,
+        link: &str,
+        settings: &LinkSettings,
+        names: &[String],
+        selection: &Selection,
+    ) -> Result<ReversePlan, CutoverError> {
+        if let Some(name) = names.iter().find(|name| !selection.has_topic(name)) {
+            return Err(CutoverError::Refused(format!(
+                "topic '{name}' is named, but --topics or --exclude-topics leaves it out; correct one of them"
+            )));
+        }
         let (source, image) = (self.probe(settings), self.context.quorum.image());
         let metadata = source.metadata(None).await?;
         if metadata.cluster_id == image.cluster_id.to_string() {
@@ -44,62 +60,79 @@ impl Engine {
         if let Some(name) = names.iter().find(|name| pair(name).is_none()) {
             return Err(CutoverError::Refused(format!("topic '{name}' must exist in both clusters")));
         }
-        let is_named = |name: &&String| names.is_empty() || names.contains(name);
-        let pairs: Vec<(&Topic, &SourceTopic)> = metadata.topics.keys().filter(is_named).filter_map(pair).collect();
+        let is_chosen =
+            |name: &&String| if names.is_empty() { selection.has_topic(name) } else { names.contains(name) };
+        let pairs: Vec<(&Topic, &SourceTopic)> = metadata.topics.keys().filter(is_chosen).filter_map(pair).collect();
         let origins = origins(&source, &pairs).await?;
 
-        let mut topics = Vec::new();
+        let (mut topics, mut left_out) = (Vec::new(), Vec::new());
         for (ours, theirs) in pairs {
-            let is_copy = origins.get(&(ours.name.clone(), 0)).is_some_and(|origin| origin.source_topic_id == ours.id);
-            match reversed(&image, ours, theirs, &origins) {
-                Ok(topic) if is_copy => topics.push((ours.name.clone(), topic)),
-                _ if names.is_empty() => {}
-                Err(reason) if is_copy => return Err(CutoverError::Refused(format!("topic '{}' {reason}", ours.name))),
-                _ => {
-                    return Err(CutoverError::Refused(format!(
-                        "the other cluster's '{}' is no copy of this one",
-                        ours.name
-                    )));
-                }
+            match reversed(&image, link, ours, theirs, &origins) {
+                Ok(topic) => topics.push((ours.name.clone(), topic)),
+                Err(reason) => left_out.push((ours.name.clone(), reason)),
             }
+        }
+        if let Some((name, reason)) = left_out.first().filter(|_| !names.is_empty() || topics.is_empty()) {
+            return Err(CutoverError::Refused(format!("topic '{name}' {reason}")));
         }
         if topics.is_empty() {
-            return Err(CutoverError::Refused(
-                "the other cluster has taken over no topic of this one; promote or fail over there first".into(),
-            ));
+            let reason = "no topic of both clusters is selected; check --topics and --exclude-topics";
+            return Err(CutoverError::Refused(reason.into()));
         }
-        Ok(ReversePlan { source_cluster_id: metadata.cluster_id.clone(), topics })
+
+        let (mut ids, mut asked) = (Vec::new(), Vec::new());
+        for (name, topic) in &topics {
+            for index in (0..).take(topic.common_ends.len()) {
+                ids.push(TopicPartition::new(topic.topic, index));
+                asked.push((name.clone(), index));
+            }
+        }
+        let starts = source.offsets(&metadata, &asked, OffsetQuery::Start).await;
+        let source_starts = ids.into_iter().zip(starts.into_iter().collect::<Result<Vec<_>, _>>()?).collect();
+        Ok(ReversePlan { source_cluster_id: metadata.cluster_id.clone(), topics, source_starts, left_out })
     }
 
-    /// Creates the link or gives it these settings, and makes the planned topics its mirrors. With `cuts_tail` their
-    /// leaders cut off the records that the other cluster lacks. Without it, a partition with such records stops.
-    pub async fn reverse(
-        &self,
-        name: &str,
-        settings: LinkSettings,
-        plan: ReversePlan,
-        cuts_tail: bool,
-    ) -> Result<(), CutoverError> {
-        let (name, source_cluster_id) = (name.to_string(), plan.source_cluster_id);
-        let link = match self.context.quorum.image().mirrors.links.get(&name) {
-            Some(link) if link.source_cluster_id == source_cluster_id => {
-                MirrorChange::AlterLink { name: name.clone(), settings }
-            }
-            Some(_) => {
-                return Err(CutoverError::Refused(format!("link '{name}' copies another cluster; use a new name")));
-            }
-            None => MirrorChange::CreateLink {
-                name: name.clone(),
+    /// Creates the link or gives it these settings, and makes the planned topics its mirrors. A partition with records
+    /// that the other cluster lacks stops, and keeps them.
+    pub async fn reverse(&self, name: &str, settings: LinkSettings, plan: &ReversePlan) -> Result<(), CutoverError> {
+        let existing = || self.context.quorum.image().mirrors.links.get(name).cloned();
+        if existing().is_none() {
+            let (settings, source_cluster_id) = (settings.clone(), plan.source_cluster_id.clone());
+            let create = MirrorChange::CreateLink {
+                name: name.into(),
                 settings,
                 source_cluster_id,
                 created_ms: clock::wall_ms(),
-            },
-        };
-        self.change(vec![link]).await?;
-        let reverse = |(_, topic)| MirrorChange::Reverse { link: name.clone(), topic, cuts_tail };
-        let changes = plan.topics.into_iter().map(reverse).collect();
-        self.change(changes).await
+            };
+            // Another call may have been faster.
+            self.change(vec![create]).await.or_else(|error| existing().map(drop).ok_or(error))?;
+        }
+        match existing() {
+            Some(link) if link.source_cluster_id != plan.source_cluster_id => {
+                return Err(CutoverError::Refused(format!("link '{name}' copies another cluster; use a new name")));
+            }
+            Some(link) if link.settings != settings => {
+                self.change(vec![MirrorChange::AlterLink { name: name.into(), settings }]).await?;
+            }
+            _ => {}
+        }
+        match self.change(reversals(name, plan, false, |_| true)).await {
+            Err(CutoverError::Refused(reason)) if plan.topics.len() > 1 => Err(CutoverError::Refused(format!(
+                "{reason}. The other topics may be read-only mirrors now; repeat the command for them"
+            ))),
+            outcome => outcome,
+        }
     }
+
+    /// Lets the leaders of these reversed topics cut off the records that the other cluster lacks.
+    pub async fn cut_tails(&self, link: &str, plan: &ReversePlan, topics: &BTreeSet<&str>) -> Result<(), CutoverError> {
+        self.change(reversals(link, plan, true, |name| topics.contains(name))).await
+    }
+}
+
+fn reversals(link: &str, plan: &ReversePlan, cuts_tail: bool, is_chosen: impl Fn(&str) -> bool) -> Vec<MirrorChange> {
+    let chosen = plan.topics.iter().filter(|(name, _)| is_chosen(name));
+    chosen.map(|(_, topic)| MirrorChange::Reverse { link: link.into(), topic: topic.clone(), cuts_tail }).collect()
 }
 
 async fn origins(source: &Source, pairs: &[(&Topic, &SourceTopic)]) -> Result<Origins, SourceError> {
@@ -125,10 +158,17 @@ async fn origins(source: &Source, pairs: &[(&Topic, &SourceTopic)]) -> Result<Or
 
 fn reversed(
     image: &Image,
+    link: &str,
     ours: &Topic,
     theirs: &SourceTopic,
     origins: &Origins,
 ) -> Result<ReversedTopic, &'static str> {
+    if !origins.get(&(ours.name.clone(), 0)).is_some_and(|origin| origin.source_topic_id == ours.id) {
+        return Err("has a namesake in the other cluster that is no copy of this one");
+    }
+    if image.mirrors.topics.get(&ours.id).is_some_and(|it| !it.is_promoted() && it.link.as_deref() != Some(link)) {
+        return Err("is a mirror of another link");
+    }
     let origin = theirs.origin();
     // Each reversal raises the floor above the other side's epochs, so the higher floor belongs to the newer cut-over.
     let is_newer = image.mirrors.topics.get(&ours.id).is_some_and(|mirror| {

@@ -9,10 +9,12 @@ use crate::platform::{clock, threads};
 use crate::replica::partition::Partition;
 use crate::replica::request::{OffsetSpec, ReadRequest};
 use bytes::Bytes;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub mod compare;
+pub mod keys;
 
 pub use compare::Tally;
 
@@ -45,6 +47,10 @@ pub struct Step {
     pub tally: Tally,
     pub next: Option<Offset>,
     pub end: Offset,
+    pub source_end: Offset,
+    /// The offsets that the step has passed over, because only the source has them, or only the copy.
+    pub source_only: Range<Offset>,
+    pub copy_only: Range<Offset>,
 }
 
 impl Verification<'_> {
@@ -59,6 +65,9 @@ impl Verification<'_> {
         let (source_start, source_end) = tokio::try_join!(self.ask(OffsetQuery::Start), self.ask(OffsetQuery::End))?;
         let (mut offset, mut tally) = (from.max(status.log_start).max(source_start), Tally::default());
         let common_end = end.min(source_end);
+        // The copy's start was read first, so it cannot have followed a later start of the source.
+        let source_only = from.max(source_start)..status.log_start.min(common_end);
+        let copy_only = from.max(status.log_start)..source_start.min(end);
         while offset < common_end && tally.difference.is_none() && clock::now() - began < STEP_TIME {
             let theirs = self.source.read(self.metadata, self.topic, self.index, offset, CHUNK_BYTES as i32).await?;
             let (partition, is_compacted) = (self.partition.clone(), self.is_compacted);
@@ -77,7 +86,7 @@ impl Verification<'_> {
             tally.difference = Some((source_end, format!("the source's log ends here, and the copy at {end}")));
         }
         let next = (offset < common_end && tally.difference.is_none()).then_some(offset);
-        Ok(Step { tally, next, end })
+        Ok(Step { tally, next, end, source_end, source_only, copy_only })
     }
 
     async fn ask(&self, query: OffsetQuery) -> Result<Offset, VerifyError> {

@@ -2,11 +2,16 @@
 
 mod apache_kafka;
 mod bad_input;
+mod batches;
+mod clocks;
 mod commands;
 mod engine;
 mod engine_failures;
 mod engine_proxy;
+mod flags;
 mod old_source;
+mod reverse;
 mod secured;
 pub mod support;
 mod variants;
+mod verify;

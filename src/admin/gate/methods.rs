@@ -153,6 +153,7 @@ fn listed(path: &str) -> Option<Method> {
         "Tier/Disable" => change(Operator, fields!(DisableTierRequest: topic)),
         "Tier/RestoreOffsets" => change(Operator, Some(restored_offsets)),
         "Mirrors/FindDifferences" => read(Operator, fields!(FindMirrorDifferencesRequest: name, topic, partition)),
+        "Mirrors/CompareMetadata" => read(Operator, fields!(CompareMirrorMetadataRequest: name, topics)),
         "Mirrors/Pause" | "Mirrors/Resume" | "Mirrors/Failover" => {
             change(Operator, fields!(ChangeMirrorRequest: name, topics))
         }
@@ -209,16 +210,20 @@ fn link_creation(bytes: &[u8]) -> Option<Value> {
 }
 
 fn link_reversal(bytes: &[u8]) -> Option<Value> {
-    let ReverseMirrorRequest { name, mut topics, settings, cut_tail } = Message::decode(bytes).ok()?;
+    let ReverseMirrorRequest { name, mut topics, settings, cut_tail, cut_head } = Message::decode(bytes).ok()?;
     topics.truncate(ITEMS_MAX);
-    Some(json!({ "name": name, "topics": topics, "settings": settings.map(link_settings), "cut_tail": cut_tail }))
+    let settings = settings.map(link_settings);
+    Some(json!({ "name": name, "topics": topics, "settings": settings, "cut_tail": cut_tail, "cut_head": cut_head }))
 }
 
 /// The credentials are only the name of a file. An address that is a URL with a password is refused, and left out here.
 fn link_settings(settings: MirrorSettings) -> Value {
-    let MirrorSettings { mut source, topics, groups, credentials, skip_acls, .. } = settings;
+    let MirrorSettings { mut source, topics, exclude_topics, groups, credentials, skip_acls, .. } = settings;
     source.retain(|address| !address.contains('@'));
-    json!({ "source": source, "topics": topics, "groups": groups, "credentials": credentials, "skip_acls": skip_acls })
+    json!({
+        "source": source, "topics": topics, "exclude_topics": exclude_topics, "groups": groups,
+        "credentials": credentials, "skip_acls": skip_acls,
+    })
 }
 
 fn offset_reset(bytes: &[u8]) -> Option<Value> {

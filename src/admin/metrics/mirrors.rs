@@ -10,9 +10,11 @@ pub fn write(page: &Page, copier: &Copier, image: &Image) {
     for link in image.mirrors.links.keys() {
         let label = [link.as_str()];
         let mirrors = || progress.iter().filter(|one| one.link == *link && image.mirrors.is_read_only(one.id.topic));
-        let lag_records = mirrors().filter_map(|one| one.lag_records).fold(0, u64::saturating_add);
-        page.set_with_labels(&names::MIRROR_LAG_RECORDS, label, lag_records);
-        let lag_ms = mirrors().filter_map(|one| one.lag_ms).max().unwrap_or(0);
+        // An unknown lag must not read as zero.
+        if let Some(records) = mirrors().try_fold(0u64, |sum, one| Some(sum.saturating_add(one.lag_records?))) {
+            page.set_with_labels(&names::MIRROR_LAG_RECORDS, label, records);
+        }
+        let lag_ms = mirrors().map(|one| one.lag_ms.unwrap_or(one.led_ms)).max().unwrap_or(0);
         page.set_fraction(&names::MIRROR_LAG_SECONDS, label, lag_ms as f64 / 1e3);
         let rate = mirrors().fold(0.0, |sum, one| sum + one.bytes_per_second);
         page.set_fraction(&names::MIRROR_COPY_RATE, label, rate);

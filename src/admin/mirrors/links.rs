@@ -1,5 +1,6 @@
 //! The parts that all calls of the service use, and the lookup of links and their topics.
 
+use crate::admin::groups::GroupsService;
 use crate::admin::intents;
 use crate::admin::nodes::Nodes;
 use crate::controller::replica_states::ReplicaStates;
@@ -22,6 +23,7 @@ pub type LinkTopics = BTreeMap<String, (TopicId, Arc<MirrorTopic>)>;
 pub struct Links {
     pub copier: Copier,
     pub nodes: Nodes,
+    pub groups: GroupsService,
     pub local_partitions: LocalPartitions,
     pub replicas: Arc<dyn ReplicaStates>,
 }

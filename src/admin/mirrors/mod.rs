@@ -1,18 +1,22 @@
 //! The `Mirrors` service: the commands of `highwater mirror`.
 //!
 //! ```text
-//! service ─┬→ setup:    check, create, reverse ─→ mirror/check, mirror/reverse
-//!          ├→ status:   the image, and the progress of every broker
-//!          ├→ verify:   the partition's leader ─→ mirror/verify
+//! service ─┬→ setup:    check, create, reverse ─→ mirror/check; reversal, mirror/reverse
+//!          ├→ status:   the image, and the progress of every broker ─→ time_left
+//!          ├→ verify:   metadata, and the partition's leader ─→ mirror/verify
 //!          └→ takeover: promote, failover ─→ mirror/cutover, and every coordinator
 //! ```
 //!
-//! `links` finds links and their topics for all of them, and `settings` checks a link's settings.
+//! `links` finds links and their topics for all of them, and `settings` checks a link's settings. `local_groups`
+//! reads and resets this cluster's groups.
 
 mod links;
+mod local_groups;
+mod reversal;
 pub mod service;
 mod settings;
 mod setup;
 mod status;
 mod takeover;
+mod time_left;
 mod verify;

@@ -3,14 +3,15 @@
 use super::links::{self, LinkTopics, Links};
 use super::{setup, status, takeover, verify};
 use crate::admin::gate::refused_items::RefusedItems;
+use crate::admin::groups::GroupsService;
 use crate::admin::nodes::Nodes;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::mirrors_server::Mirrors;
 use crate::admin::proto::{
-    ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse,
-    CreateMirrorRequest, DeleteMirrorRequest, DescribeMirrorsRequest, DescribeMirrorsResponse,
-    FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest,
-    ReverseMirrorRequest,
+    ChangeMirrorRequest, ChangeMirrorResponse, CompareMirrorMetadataRequest, CompareMirrorMetadataResponse,
+    CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, CreateMirrorRequest, DeleteMirrorRequest,
+    DescribeMirrorsRequest, DescribeMirrorsResponse, FindMirrorDifferencesRequest, FindMirrorDifferencesResponse,
+    MirrorReport, MirrorSeverity, PromoteMirrorRequest, ReverseMirrorRequest,
 };
 use crate::ids::TopicId;
 use crate::metadata::mirror_change::MirrorChange;
@@ -27,6 +28,7 @@ type Reply<T> = Result<Response<T>, Status>;
 pub struct MirrorsService {
     links: Links,
     comparisons: Semaphore,
+    metadata_comparisons: Semaphore,
     takeovers: Arc<Semaphore>,
 }
 
@@ -47,7 +49,15 @@ impl Mirrors for MirrorsService {
         &self,
         request: Request<FindMirrorDifferencesRequest>,
     ) -> Reply<FindMirrorDifferencesResponse> {
-        verify::step(&self.links, &self.comparisons, request.into_inner()).await.map(Response::new)
+        verify::records::step(&self.links, &self.comparisons, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn compare_metadata(
+        &self,
+        request: Request<CompareMirrorMetadataRequest>,
+    ) -> Reply<CompareMirrorMetadataResponse> {
+        let _turn = self.metadata_comparisons.acquire().await;
+        verify::metadata::compare(&self.links, request.into_inner()).await.map(Response::new)
     }
 
     async fn pause(&self, request: Request<ChangeMirrorRequest>) -> Reply<ChangeMirrorResponse> {
@@ -87,15 +97,17 @@ impl Mirrors for MirrorsService {
 }
 
 impl MirrorsService {
-    pub fn new(parts: &AdminParts, nodes: Nodes) -> MirrorsService {
+    pub fn new(parts: &AdminParts, nodes: Nodes, groups: GroupsService) -> MirrorsService {
         let links = Links {
             copier: parts.mirror_copier.clone(),
             nodes,
+            groups,
             local_partitions: parts.local_partitions.clone(),
             replicas: parts.replicas.clone(),
         };
         let takeovers = Arc::new(Semaphore::new(TAKEOVERS_MAX));
-        MirrorsService { links, comparisons: Semaphore::new(COMPARISONS_MAX), takeovers }
+        let [comparisons, metadata_comparisons] = [COMPARISONS_MAX; 2].map(Semaphore::new);
+        MirrorsService { links, comparisons, metadata_comparisons, takeovers }
     }
 
     /// Makes a change of the named topics, or of the whole link. Responds with the topics that it has changed.

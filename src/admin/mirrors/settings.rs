@@ -41,6 +41,29 @@ pub fn encode(settings: &LinkSettings) -> MirrorSettings {
     }
 }
 
+/// Returns a link's settings with the given ones in their place.
+pub fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSettings {
+    let stored = encode(stored);
+    let either = |given: Vec<String>, stored| if given.is_empty() { stored } else { given };
+    MirrorSettings {
+        source: either(given.source, stored.source),
+        topics: either(given.topics, stored.topics),
+        exclude_topics: given.exclude_topics.or(stored.exclude_topics),
+        groups: either(given.groups, stored.groups),
+        credentials: given.credentials.or(stored.credentials),
+        skip_acls: given.skip_acls || stored.skip_acls,
+        replication_factor: given.replication_factor.or(stored.replication_factor),
+    }
+}
+
+/// Returns the topics that `reverse` may take. Settings without a pattern select all that are not excluded.
+pub fn reversible(settings: &MirrorSettings) -> Result<Selection, Status> {
+    let topics = if settings.topics.is_empty() { vec![".*".into()] } else { settings.topics.clone() };
+    let options = settings.exclude_topics.iter().map(|pattern| (EXCLUDE_TOPICS.into(), pattern.clone())).collect();
+    let selection = Selection::of(&LinkSettings { topics, options, ..LinkSettings::default() });
+    selection.map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
 fn is_host_and_port(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_[]:%".contains(c));

@@ -1,18 +1,17 @@
 //! Checks a source, creates a link, and reverses one.
 
 use super::links::{self, Links};
+use super::reversal::Reversal;
 use super::settings;
 use crate::admin::errors;
 use crate::admin::proto::{CreateMirrorRequest, MirrorFinding, MirrorReport, MirrorSeverity, ReverseMirrorRequest};
-use crate::ids::{BrokerId, Offset, TopicPartition};
 use crate::metadata::access::change::AccessChange;
-use crate::metadata::image::Image;
 use crate::metadata::intent::Intent;
-use crate::metadata::mirror_change::{MirrorChange, ReversedTopic};
+use crate::metadata::mirror_change::MirrorChange;
 use crate::mirror::check::{Check, Report, Severity};
 use crate::mirror::sync::acls;
 use crate::platform::clock;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
@@ -57,34 +56,24 @@ pub async fn check(links: &Links, request: CreateMirrorRequest, creates: bool) -
 }
 
 pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<MirrorReport, Status> {
-    let ReverseMirrorRequest { name, topics, settings, cut_tail } = request;
+    let ReverseMirrorRequest { name, topics, settings, cut_tail: cuts_tail, cut_head: cuts_head } = request;
     let (engine, image) = (&links.copier.engine, links.current_image().await?);
-    let known = image.mirrors.links.get(&name);
-    let given = settings.or_else(|| known.map(|link| settings::encode(&link.settings)));
-    let (settings, selection) = settings::decode(given.unwrap_or_default())?;
-    let plan = engine.plan_reverse(&settings, &topics).await.map_err(errors::of_cutover)?;
+    let given = settings.unwrap_or_default();
+    let merged =
+        image.mirrors.links.get(&name).map_or(given.clone(), |it| settings::merge(given.clone(), &it.settings));
+    // A topic that is named may lie outside of the link's earlier patterns.
+    let reversible = settings::reversible(if topics.is_empty() { &merged } else { &given })?;
+    let (settings, selection) = settings::decode(merged)?;
+    let plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
-    let ends = log_ends(links, &image, &plan.topics).await?;
-    for (name, topic) in &plan.topics {
-        let tails = (0..).zip(&topic.common_ends).map(|(index, common_end)| {
-            ends.get(&TopicPartition::new(topic.topic, index)).map_or(0, |end| (*end - *common_end).max(0))
-        });
-        let (severity, remedy) = match cut_tail {
-            true => (Severity::Warning, "They are deleted. Reset the offsets of groups that are not copied back."),
-            false => (Severity::Error, "Stop the producers here, save the records that you need, and add --cut-tail."),
-        };
-        let tail: i64 = tails.sum();
-        if tail > 0 {
-            report.add(
-                severity,
-                "topic",
-                name,
-                format!("The other cluster never got the last {tail} offsets."),
-                remedy,
-            );
-        }
+    for (topic, reason) in &plan.left_out {
+        let problem = format!("It is not reversed, because it {reason}.");
+        report.add(Severity::Warning, "topic", topic, problem, "Correct that, or leave it out with --exclude-topics.");
     }
+    let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
+    let losses = reversal.measure(&mut report).await?;
+    report.findings.sort_by_key(|finding| Reverse(finding.severity));
     if report.has_errors() {
         return Ok(encode(report));
     }
@@ -92,7 +81,7 @@ pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<Mir
         let remedy = "Add --groups with `highwater mirror create --replace`.";
         report.add(Severity::Warning, "groups", "", "No group's offsets are copied.", remedy);
     }
-    engine.reverse(&name, settings, plan, cut_tail).await.map_err(errors::of_cutover)?;
+    engine.reverse(&name, settings, &plan).await.map_err(errors::of_cutover)?;
     // The topics are read-only now. The ACLs of the other cluster's promotion would outlast the next one here.
     let bans = report.topics.iter().map(|topic| acls::write_ban(topic)).filter(|acl| acls::exists(&image, acl));
     let bans = Vec::from_iter(bans.map(AccessChange::RemoveAcl));
@@ -102,30 +91,8 @@ pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<Mir
         let problem = format!("The ACLs that deny writes to the topics may still exist: {error}.");
         report.add(Severity::Warning, "ACLs", "", problem, "Remove them with `highwater acl remove`.");
     }
+    reversal.finish(&losses, &mut report).await?;
     Ok(encode(report))
-}
-
-/// Asks the leaders of all partitions of these topics.
-async fn log_ends(
-    links: &Links,
-    image: &Image,
-    topics: &[(String, ReversedTopic)],
-) -> Result<BTreeMap<TopicPartition, Offset>, Status> {
-    let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
-    for topic in topics.iter().filter_map(|(_, reversed)| image.topic(reversed.topic)) {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            let leaderless = || Status::unavailable(format!("{}-{index} has no leader; retry", topic.name));
-            let leader = partition.leader.ok_or_else(leaderless)?;
-            by_leader.entry(leader).or_default().push(TopicPartition::new(topic.id, index));
-        }
-    }
-    let mut ends = BTreeMap::new();
-    for (leader, partitions) in by_leader {
-        let silent = |reason| Status::unavailable(format!("cannot ask broker {leader}: {reason}"));
-        let states = links.replicas.ask(leader, partitions).await.map_err(silent)?;
-        ends.extend(states.into_iter().map(|state| (state.partition, state.log_end)));
-    }
-    Ok(ends)
 }
 
 fn encode(report: Report) -> MirrorReport {

@@ -1,7 +1,7 @@
 //! Describes links: their states come from the image, and their progress from the brokers that do the copying.
 
 use super::links::{self, Links};
-use super::settings;
+use super::{settings, time_left};
 use crate::admin::nodes::BRIEF_WAIT;
 use crate::admin::peers::MESSAGE_BYTES_MAX;
 use crate::admin::proto::mirrors_client::MirrorsClient;
@@ -66,19 +66,22 @@ pub fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirro
         let mut by_topic: BTreeMap<&str, Vec<MirrorPartition>> = BTreeMap::new();
         for one in progress.iter().filter(|one| one.link == *name) {
             let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+            let pace = copier.pace(one.id);
             let lag = MirrorLag {
                 records: one.lag_records.map(signed),
                 ms: one.lag_ms.map(signed),
                 time_left_ms: None,
                 copied_per_second: one.records_per_second,
-                written_per_second: copier.written_per_second(one.id),
+                written_per_second: pace.written,
             };
             by_topic.entry(&one.topic).or_default().push(MirrorPartition {
                 partition: one.id.partition,
                 leader: Some(links.nodes.me.0),
                 end: Some(one.high_watermark.0),
                 source_end: one.source_end.map(|end| end.0),
-                lag: Some(with_time_left(lag)),
+                lag: Some(lag),
+                average_per_second: pace.copied,
+                record_bytes: one.copied_bytes as f64 / one.copied_records.max(1) as f64,
                 problem: one.error.clone().unwrap_or_default(),
             });
         }
@@ -120,8 +123,7 @@ fn merge(
     let topics = links::topics(image, &link.name, &request.topics)?;
     let topics = topics.iter().map(|(name, (id, topic))| describe_topic(image, link, (name, *id), topic, reported));
     let mut topics = Vec::from_iter(topics);
-    let is_copying = |state| matches!(state, proto::MirrorState::Mirroring | proto::MirrorState::Promoting);
-    let lags = Vec::from_iter(topics.iter().filter(|topic| is_copying(topic.state())).filter_map(|topic| topic.lag));
+    let lag = add_time_left(image, link, &mut topics, reported);
     topics.iter_mut().filter(|_| !request.with_partitions).for_each(|topic| topic.partitions = Vec::new());
     let reports = Vec::from_iter(reports.iter().filter(|report| report.name == link.name));
     let groups = reports.iter().flat_map(|report| &report.groups).map(|group| (&group.name, group.clone()));
@@ -130,7 +132,7 @@ fn merge(
         settings: Some(settings::encode(&link.settings)),
         source_cluster_id: link.source_cluster_id.clone(),
         paused: link.paused,
-        lag: Some(if lags.is_empty() { MirrorLag::default() } else { total(&lags) }),
+        lag: Some(lag),
         topics,
         groups: BTreeMap::from_iter(groups).into_values().collect(),
         problems: Vec::from_iter(BTreeSet::from_iter(reports.iter().flat_map(|report| report.problems.clone()))),
@@ -177,41 +179,40 @@ fn describe_topic(
     }
 }
 
+/// Gives topics and partitions their time left. Returns the lag of all topics that are not promoted.
+fn add_time_left(image: &Image, link: &Link, topics: &mut [proto::MirrorTopic], reported: &Reported<'_>) -> MirrorLag {
+    let is_copied = |topic: &str, index: i32| {
+        let Some(id) = image.topic_ids.get(topic) else { return false };
+        image.mirrors.topics.get(id).is_some_and(|topic| topic.is_copying())
+            && image.mirrors.partition(TopicPartition::new(*id, index)).is_some_and(|it| it.fault.is_none())
+    };
+    let copied = reported.iter().filter(|((name, topic, index), _)| *name == link.name && is_copied(topic, *index));
+    let whole_ms = time_left::estimate(&Vec::from_iter(copied.map(|(_, partition)| *partition)));
+    let mut lags = Vec::new();
+    for topic in topics.iter_mut().filter(|topic| topic.state() != proto::MirrorState::Promoted) {
+        for partition in &mut topic.partitions {
+            let time_left_ms = match partition.lag.and_then(|lag| lag.records) {
+                Some(0) => Some(0),
+                Some(_) if is_copied(&topic.name, partition.partition) => time_left::of_part(&[&*partition], whole_ms),
+                _ => None,
+            };
+            partition.lag = partition.lag.map(|lag| MirrorLag { time_left_ms, ..lag });
+        }
+        let sum = total(&Vec::from_iter(topic.partitions.iter().map(|partition| partition.lag.unwrap_or_default())));
+        let time_left_ms = sum.time_left_ms.and(time_left::of_part(&Vec::from_iter(&topic.partitions), whole_ms));
+        topic.lag = Some(MirrorLag { time_left_ms, ..sum });
+        lags.extend(topic.lag);
+    }
+    if lags.is_empty() { MirrorLag::default() } else { total(&lags) }
+}
+
 /// Adds up lags. A figure is unknown if it is unknown for any part.
 fn total(lags: &[MirrorLag]) -> MirrorLag {
-    with_time_left(MirrorLag {
+    MirrorLag {
         records: lags.iter().try_fold(0i64, |sum, lag| Some(sum.saturating_add(lag.records?))),
         ms: lags.iter().try_fold(0, |oldest, lag| Some(lag.ms?.max(oldest))),
-        time_left_ms: None,
+        time_left_ms: lags.iter().try_fold(0, |longest, lag| Some(lag.time_left_ms?.max(longest))),
         copied_per_second: lags.iter().map(|lag| lag.copied_per_second).sum(),
         written_per_second: lags.iter().map(|lag| lag.written_per_second).sum(),
-    })
-}
-
-fn with_time_left(lag: MirrorLag) -> MirrorLag {
-    let shrinks_per_second = lag.copied_per_second - lag.written_per_second;
-    let time_left_ms = lag.records.and_then(|records| match records {
-        // A link that is less than a second behind keeps up, and its lag will not shrink any further.
-        _ if records == 0 || (records as f64) < lag.copied_per_second => Some(0),
-        _ => (shrinks_per_second >= 1.0).then(|| (records as f64 / shrinks_per_second * 1e3) as i64),
-    });
-    MirrorLag { time_left_ms, ..lag }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_time_left_allows_for_new_records_at_the_source() {
-        let lag = |records, copied_per_second, written_per_second| MirrorLag {
-            records,
-            copied_per_second,
-            written_per_second,
-            ..MirrorLag::default()
-        };
-        assert_eq!(total(&[lag(Some(600), 100.0, 0.0), lag(Some(400), 50.0, 50.0)]).time_left_ms, Some(10_000));
-        assert_eq!(total(&[lag(Some(600), 100.0, 120.0)]).time_left_ms, None);
-        assert_eq!(total(&[lag(Some(0), 0.0, 0.0), lag(None, 0.0, 0.0)]).records, None);
     }
 }

@@ -13,7 +13,7 @@ Examples:
   highwater mirror check old --source kafka:9092 --topics '.*' --groups '.*'     what will not carry over
   highwater mirror create old --source kafka:9092 --topics '.*' --groups '.*'
   highwater mirror status                lag in records and seconds, and the time left
-  highwater mirror verify old            compare both clusters batch by batch
+  highwater mirror verify old            compare records, group offsets, configs and ACLs
   highwater mirror promote old           take over, once producers and groups have stopped
   highwater mirror failover old          take over now, because the source is lost")]
 pub struct Mirror {
@@ -44,8 +44,8 @@ pub enum Command {
         #[arg(long)]
         partitions: bool,
     },
-    /// Compare the copies with the source batch by batch; the exit code is 1 if they differ
-    Verify(Target),
+    /// Compare records, ends, keys, group offsets, configs and ACLs; the exit code is 1 unless all are equal
+    Verify(Verify),
     /// Stop copying for now
     Pause(Target),
     /// Go on after a pause, a stop or an interrupted promotion
@@ -69,6 +69,9 @@ pub enum Command {
         /// Delete the records of this cluster that the other one never got
         #[arg(long, alias = "truncate")]
         cut_tail: bool,
+        /// Delete the oldest records of this cluster that the other one has deleted already
+        #[arg(long)]
+        cut_head: bool,
     },
     /// Delete a link, or take topics out of it; promoted topics stay
     Delete {
@@ -123,6 +126,15 @@ pub struct Target {
 }
 
 #[derive(Debug, Args)]
+pub struct Verify {
+    #[command(flatten)]
+    pub target: Target,
+    /// Give a running link this time to copy what the source had when the command began; at most 5m
+    #[arg(long = "wait", value_name = "DURATION", default_value = "20s", value_parser = wait_ms)]
+    pub wait_ms: u32,
+}
+
+#[derive(Debug, Args)]
 pub struct Promote {
     #[command(flatten)]
     pub target: Target,
@@ -132,9 +144,18 @@ pub struct Promote {
     /// Do not wait for groups that still have members at the source; they may read records twice
     #[arg(long)]
     pub allow_active_groups: bool,
-    /// Give up after this time, and go on mirroring
-    #[arg(long = "timeout", value_name = "DURATION", default_value = "30s", value_parser = times::duration_ms)]
+    /// Give up after this time, and go on mirroring; at most 1h
+    #[arg(long = "timeout", value_name = "DURATION", default_value = "30s", value_parser = timeout_ms)]
     pub timeout_ms: i64,
+}
+
+fn wait_ms(text: &str) -> Result<u32, String> {
+    let ms = u32::try_from(times::duration_ms(text)?).ok();
+    ms.filter(|ms| *ms <= 300_000).ok_or_else(|| "the longest wait is 5m".into())
+}
+
+fn timeout_ms(text: &str) -> Result<i64, String> {
+    Some(times::duration_ms(text)?).filter(|ms| *ms <= 3_600_000).ok_or_else(|| "the longest timeout is 1h".into())
 }
 
 impl Settings {

@@ -20,7 +20,10 @@ pub async fn run(
         output::note(&format!("warning: no response from node {}", output::list(&described.silent_nodes)));
     }
     match format {
-        Format::Json => output::json(&json!({ "links": Value::from_iter(described.links.iter().map(link_json)) })),
+        Format::Json => {
+            let links = Value::from_iter(described.links.iter().map(link_json));
+            output::json(&json!({ "links": links, "silent_nodes": described.silent_nodes }))
+        }
         Format::Table if described.links.is_empty() => output::line("no links; `highwater mirror create` makes one"),
         Format::Table => described.links.iter().enumerate().try_for_each(|(place, link)| {
             (place > 0).then(|| output::line("")).transpose()?;
@@ -36,13 +39,18 @@ pub fn summary(lag: MirrorLag) -> String {
         (Some(0), _) if lag.ms.is_some_and(|ms| ms >= 10_000) => format!("in sync {} ago", seconds(lag.ms)),
         (Some(0), _) => "in sync".into(),
         (Some(_), left) => {
-            let left = left.map_or("not catching up".into(), |ms| format!("{} left", times::age(ms)));
-            format!("{} records ({}) behind, {left}", records(lag), seconds(lag.ms))
+            let left = match left {
+                Some(ms) => format!("{} left", times::age(ms)),
+                None if lag.copied_per_second >= lag.written_per_second * 1.1 + 1.0 => "time left not known yet".into(),
+                None => "not catching up".into(),
+            };
+            let age = lag.ms.map(|_| format!(" ({})", seconds(lag.ms))).unwrap_or_default();
+            format!("{} records{age} behind, {left}", records(lag))
         }
     }
 }
 
-/// Names the topics that are not copied in full, because the link's lag leaves them out.
+/// Counts the topics that are not copied in full, because a lag of zero would hide them.
 fn link_summary(link: &MirrorLink) -> String {
     let is_copied = |topic: &MirrorTopic| matches!(topic_state(topic).as_str(), "mirroring" | "promoting");
     let open = Vec::from_iter(link.topics.iter().filter(|topic| topic_state(topic) != "promoted"));
@@ -51,7 +59,7 @@ fn link_summary(link: &MirrorLink) -> String {
     match halted {
         0 => lag,
         _ if halted == open.len() => "needs attention".into(),
-        _ => format!("{halted} of {} topics need attention; the others: {lag}", open.len()),
+        _ => format!("{halted} of {} topics need attention; all together: {lag}", open.len()),
     }
 }
 
@@ -73,7 +81,7 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
         let (count, rate) = (topic.partition_count.to_string(), amounts::rate(lag.copied_per_second));
         let left = or_dash(lag.time_left_ms.map(times::age));
         topics.row(vec![name.clone(), topic_state(topic), count, records(lag), seconds(lag.ms), rate, left]);
-        for MirrorPartition { partition, leader, end, source_end, lag, problem } in &topic.partitions {
+        for MirrorPartition { partition, leader, end, source_end, lag, problem, .. } in &topic.partitions {
             let mut cells = vec![name.clone(), partition.to_string(), or_dash(*leader), or_dash(*end)];
             let lag = lag.unwrap_or_default();
             cells.extend([or_dash(*source_end), records(lag), seconds(lag.ms), problem.clone()]);
@@ -175,7 +183,7 @@ mod tests {
         };
         assert_eq!(said(&[(Mirroring, ""), (Promoted, "")]), "in sync");
         let mixed = said(&[(Mirroring, ""), (Stopped, "deleted"), (Paused, "")]);
-        assert_eq!(mixed, "2 of 3 topics need attention; the others: in sync");
+        assert_eq!(mixed, "2 of 3 topics need attention; all together: in sync");
         assert_eq!(said(&[(Mirroring, "partition 0 has diverged")]), "needs attention");
     }
 }

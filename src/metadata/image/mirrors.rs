@@ -73,7 +73,8 @@ pub struct MirrorTopic {
     pub state: MirrorState,
     /// Leader epochs from here on are this cluster's own. Clients may bring lower ones from the source.
     pub epoch_floor: LeaderEpoch,
-    /// The link fell so far behind that compaction at the source may have removed tombstones before they were copied.
+    /// A partition has other live keys than the source's, as when compaction there removed tombstones before they were
+    /// copied. Release 0.4 set this on a suspicion, without comparing the keys.
     pub needs_new_copy: bool,
     /// When the link began to copy this topic.
     pub since_ms: i64,
@@ -119,7 +120,8 @@ pub enum StopReason {
 pub struct MirrorPartition {
     /// Set while the leader appends nothing more from the source, and for good once the partition takes writes.
     pub seal: Option<Seal>,
-    /// Rises whenever a seal is given up, so that a delayed report of that seal is refused.
+    /// Rises whenever a seal is given up, so that a delayed report of that seal is refused. A leader also raises it
+    /// once it has begun a copy whose log is still empty.
     pub attempt: u32,
     /// Clients may write. The link never does again.
     pub is_writable: bool,
@@ -226,8 +228,9 @@ impl MirrorTopic {
         }
         if self.needs_new_copy {
             return Some(format!(
-                "topic '{name}' may have missed tombstones, because the link was further behind than the source's \
-                 delete.retention.ms; delete the topic here to copy it again, or fail over"
+                "topic '{name}' may have missed tombstones, or lost values in a reversal; `highwater mirror verify` counts \
+                 the keys that differ. Delete the topic here to copy it again, or fail over. If this happens again, raise \
+                 delete.retention.ms at the source"
             ));
         }
         let mut faults = self.partitions.iter().enumerate().filter_map(|(at, partition)| Some((at, partition.fault?)));

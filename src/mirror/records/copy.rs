@@ -1,6 +1,7 @@
 //! The copy of one partition, for as long as this broker leads it in one epoch.
 
 use super::context::CopyContext;
+use super::keys::schedule::KeySchedule;
 use super::meter::Meter;
 use crate::ids::*;
 use crate::metadata::image::Image;
@@ -13,6 +14,7 @@ use crate::replica::partition::Partition;
 use crate::replica::status::PartitionStatus;
 use parking_lot::Mutex;
 use std::fmt::Display;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -25,6 +27,8 @@ pub struct PartitionCopy {
     pub(super) cursor: Mutex<Cursor>,
     /// Never held while somebody waits for the disk.
     pub(super) meter: Mutex<Meter>,
+    pub(in crate::mirror) keys: Mutex<KeySchedule>,
+    led_since: Instant,
 }
 
 /// The place of a copy in the source's log.
@@ -37,6 +41,11 @@ pub(super) struct Cursor {
     pub last_source_epoch: Option<LeaderEpoch>,
     /// Since when the source's log has been shorter than this one.
     pub shorter_since: Option<Instant>,
+    /// This leader has seen the source's start and end.
+    pub has_located: bool,
+    /// The records that the source had when this leader began a new copy. The source's retention may overtake the link
+    /// among them. A pause empties the range.
+    pub backlog: Option<Range<Offset>>,
     /// When the first records entered the log, if this leader appended them.
     pub first_append_ms: i64,
     /// The image's `attempt` to which `seal` and `finding` belong.
@@ -79,7 +88,8 @@ impl Phase {
 
 impl PartitionCopy {
     pub(super) fn new(id: TopicPartition, topic: Arc<str>, epoch: LeaderEpoch) -> PartitionCopy {
-        PartitionCopy { id, topic, epoch, cursor: Mutex::default(), meter: Mutex::default() }
+        let (cursor, meter, keys) = Default::default();
+        PartitionCopy { id, topic, epoch, cursor, meter, keys, led_since: clock::now() }
     }
 
     /// Returns the replica, once it leads in this copy's epoch.
@@ -112,6 +122,7 @@ impl PartitionCopy {
     pub fn progress(&self, context: &CopyContext, image: &Image) -> Option<PartitionProgress> {
         let (topic, mirrored) = (image.mirrors.topics.get(&self.id.topic)?, image.mirrors.partition(self.id)?);
         let (link, (_, status)) = (topic.link.clone()?, self.leader(context)?);
+        let key_problem = self.keys.lock().problem().filter(|_| !topic.needs_new_copy);
         let (meter, now_ms) = (self.meter.lock(), clock::wall_ms());
         let beyond = |offset: Offset| meter.source_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
         let (bytes_per_second, records_per_second) = meter.rates(now_ms);
@@ -124,6 +135,8 @@ impl PartitionCopy {
             source_end: meter.source_end,
             lag_records: beyond(status.high_watermark.max(meter.source_start)),
             lag_ms: meter.lag_ms(topic.since_ms, now_ms),
+            led_ms: u64::try_from(clock::now().duration_since(self.led_since).as_millis()).unwrap_or(u64::MAX),
+            is_copying: self.is_active(image) && meter.error().is_none(),
             bytes_per_second,
             records_per_second,
             copied_bytes: meter.bytes,
@@ -136,9 +149,12 @@ impl PartitionCopy {
             (progress.lag_records, progress.lag_ms) = (Some(0), Some(0));
             progress.later_writes = mirrored.seal.and_then(|seal| beyond(seal.end)).unwrap_or(0);
         } else if self.is_active(image) {
-            progress.error = meter.error().map(str::to_string);
+            progress.error = meter.error().map(str::to_string).or(key_problem);
             // The lag is not known to be zero before the two logs were compared.
             progress.lag_records = progress.lag_records.filter(|lag| *lag > 0 || meter.is_compared);
+        } else if let Some(Fault::Diverged { .. } | Fault::UncopiedTail { .. }) = mirrored.fault {
+            // Equal offsets name different records, so the ends say nothing about the lag.
+            (progress.lag_records, progress.lag_ms) = (None, None);
         }
         Some(progress)
     }

@@ -1,6 +1,9 @@
 //! The figures of one partition's copy: what is known of the source, the lag in time, and the rate.
+//!
+//! All times come from this broker's clock. The timestamps of records are the users' data, and may lie anywhere.
 
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -8,6 +11,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 const CURRENT_MS: i64 = 2_000;
 /// The time over which rates are averaged.
 const RATE_SECONDS: f64 = 3.0;
+/// The most ends of the source that a copy remembers until it has reached them.
+const ENDS_AHEAD_MAX: usize = 32;
 
 /// After this time a copy asks the source's leader again, because a replica that fell out of sync reports no error.
 const READ_REPLICA_MS: u64 = 60_000;
@@ -31,6 +36,8 @@ pub struct Meter {
     pub source_end: Option<Offset>,
     /// The source is known to continue this log.
     pub is_compared: bool,
+    /// This leader has begun the copy, which was never complete before.
+    pub is_first_leader: bool,
     pub read_replica: Option<ReadReplica>,
     pub bytes: u64,
     pub records: u64,
@@ -41,6 +48,8 @@ pub struct Meter {
     contact_ms: i64,
     /// The source had no record at this time that is not copied.
     complete_ms: i64,
+    /// Ends of the source above `copied_end`, each with the last time at which it was the end.
+    ends_ahead: VecDeque<(Offset, i64)>,
     /// Bytes and records a second, as they were at `rates_ms`.
     rates: (f64, f64),
     rates_ms: i64,
@@ -88,7 +97,7 @@ impl Meter {
         if self.is_complete() { self.contact_ms() } else { self.complete_ms }
     }
 
-    fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.source_end.is_some_and(|end| end <= self.copied_end)
     }
 
@@ -96,12 +105,22 @@ impl Meter {
         self.complete_ms = self.complete_ms();
         self.source_end = Some(end);
         self.contact_ms = now_ms;
+        self.ends_ahead.retain(|(earlier, _)| *earlier < end);
+        if end > self.copied_end {
+            self.ends_ahead.push_back((end, now_ms));
+        }
+        if self.ends_ahead.len() > ENDS_AHEAD_MAX {
+            let hole_ms = |place: &usize| self.ends_ahead[place + 1].1 - self.ends_ahead[place - 1].1;
+            let densest = (1..ENDS_AHEAD_MAX).min_by_key(hole_ms).unwrap_or(1);
+            self.ends_ahead.remove(densest);
+        }
     }
 
-    /// `newest_ms` is the timestamp of the last batch. The records behind it are taken to be newer.
-    pub fn note_copied_end(&mut self, end: Offset, newest_ms: i64, now_ms: i64) {
+    pub fn note_copied_end(&mut self, end: Offset) {
         self.copied_end = end;
-        self.complete_ms = self.complete_ms.max(newest_ms.min(now_ms));
+        while let Some((_, at_ms)) = self.ends_ahead.pop_front_if(|(ahead, _)| *ahead <= end) {
+            self.complete_ms = self.complete_ms.max(at_ms);
+        }
     }
 
     pub fn count(&mut self, bytes: u64, records: u64, now_ms: i64) {
@@ -118,10 +137,11 @@ impl Meter {
         (self.rates.0 * kept, self.rates.1 * kept)
     }
 
-    /// `since_ms` is when the link began to copy the topic.
+    /// Returns the time since the copy was last complete. `since_ms` is when the link began to copy the topic. `None` if
+    /// only an earlier leader has seen it complete.
     pub fn lag_ms(&self, since_ms: i64, now_ms: i64) -> Option<u64> {
         let complete_ms = self.complete_ms();
-        if self.source_end.is_none() && complete_ms == 0 {
+        if complete_ms == 0 && !self.is_first_leader {
             return None;
         }
         let lag = now_ms.saturating_sub(if complete_ms > 0 { complete_ms } else { since_ms });
@@ -139,14 +159,27 @@ mod tests {
         assert_eq!(meter.lag_ms(1, 100), None);
         meter.join(&session);
         meter.note_source_end(Offset(10), 10_000);
-        meter.note_copied_end(Offset(4), 3_000, 10_000);
-        assert_eq!(meter.lag_ms(9_000, 10_000), Some(7_000), "the age of the copied records");
-        meter.note_copied_end(Offset(10), 4_000, 10_000);
+        meter.note_copied_end(Offset(4));
+        assert_eq!(meter.lag_ms(9_000, 10_000), None, "an earlier leader may have been in sync a moment ago");
+        meter.is_first_leader = true;
+        assert_eq!(meter.lag_ms(9_000, 10_000), Some(1_000));
+        meter.note_copied_end(Offset(10));
         session.store(60_000, Ordering::Relaxed);
         assert_eq!((meter.lag_ms(9_000, 60_500), meter.lag_ms(9_000, 70_000)), (Some(0), Some(10_000)));
         meter.leave(&session);
         session.store(90_000, Ordering::Relaxed);
         meter.note_source_end(Offset(11), 90_000);
         assert_eq!(meter.lag_ms(9_000, 90_000), Some(30_000), "a paused partition does not share its fetcher's news");
+    }
+
+    #[test]
+    fn a_copy_that_stays_an_hour_behind_shows_about_an_hour() {
+        let mut meter = Meter::default();
+        for second in 1..20_000 {
+            meter.note_source_end(Offset(second), second * 1_000);
+            meter.note_copied_end(Offset((second - 3_600).max(0)));
+            let lag_ms = meter.lag_ms(0, second * 1_000);
+            assert!(second <= 3_600 || lag_ms.is_some_and(|ms| (3_600_000..4_000_000).contains(&ms)), "{lag_ms:?}");
+        }
     }
 }

@@ -8,12 +8,13 @@
 //! ```
 //!
 //! `copy` holds the state of one partition, and `meter` its figures. `batches` has the pure checks of the source's
-//! bytes, and `context` the parts of the node that all of them use.
+//! bytes, and `context` the parts of the node that all of them use. `keys` compares the keys of compacted partitions.
 
 pub mod batches;
 pub(super) mod context;
 pub(super) mod copy;
 mod fetcher;
+pub mod keys;
 mod link;
 mod meter;
 mod receive;

@@ -7,7 +7,6 @@ use super::copy::{Cursor, PartitionCopy, Phase};
 use crate::ids::*;
 use crate::metadata::image::Image;
 use crate::metadata::image::mirrors::Fault;
-use crate::metadata::mirror_change::LeaderReport;
 use crate::mirror::source::error::SourceError;
 use crate::mirror::source::offsets::OFFSET_MAX;
 use crate::platform::bugs::{self, Bug};
@@ -23,6 +22,8 @@ use std::time::Duration;
 
 /// A shorter source counts as truncated only after this time, because a deposed leader may have responded.
 const SHORTER_PATIENCE: Duration = Duration::from_secs(3);
+/// A new leader waits this long before it compares the keys, so that a rolling restart reads the source only once.
+const INHERITED_DOUBT_PAUSE: Duration = Duration::from_secs(30 * 60);
 const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
@@ -109,9 +110,11 @@ impl Receiver<'_> {
         if let Some(common_end) = self.partition.uncopied_tail() {
             return Ok(self.fail(Fault::UncopiedTail { common_end, end: tail.end }));
         }
-        let newest_ms = tail.last_batch.map_or(0, |batch| batch.max_timestamp_ms);
+        if !std::mem::replace(&mut self.cursor.has_located, true) {
+            self.take_over(start, end);
+        }
+        self.copy.meter.lock().note_copied_end(tail.end);
         self.observe(start, end);
-        self.copy.meter.lock().note_copied_end(tail.end, newest_ms, self.now_ms);
         if end < tail.end {
             if clock::now().duration_since(*self.cursor.shorter_since.get_or_insert_with(clock::now)) < SHORTER_PATIENCE
             {
@@ -126,12 +129,30 @@ impl Receiver<'_> {
             _ => Phase::Copying { from: tail.end },
         };
         if start > tail.end && start == end {
-            if let Some(step) = self.skip(start, None)? {
+            if let Some(step) = self.skip(start)? {
                 return Ok(step);
             }
             self.cursor.phase = Phase::Copying { from: start };
         }
         Ok(self.fetch(Duration::ZERO))
+    }
+
+    /// Finds out how far earlier leaders have got, at this leader's first contact with the source.
+    fn take_over(&mut self, start: Offset, end: Offset) {
+        let Some(topic) = self.image.mirrors.topics.get(&self.copy.id.topic) else { return };
+        let is_reversed = self.image.mirrors.partition(self.copy.id).is_some_and(|it| it.reversal.is_some());
+        if self.status.log_end == Offset::ZERO && self.cursor.attempt == 0 {
+            self.cursor.backlog = Some(start..end);
+            self.copy.meter.lock().is_first_leader = true;
+        }
+        // An earlier leader may have died between a gap and its comparison. After a reversal, the records that were cut
+        // off may have replaced older values.
+        let config = self.context.configs(self.image).topic_config(&self.copy.topic);
+        let is_old = is_reversed || self.now_ms.saturating_sub(topic.since_ms) > config.delete_retention_ms;
+        if config.compact && is_old && self.status.log_end > self.status.log_start {
+            let pause = if is_reversed { Duration::ZERO } else { INHERITED_DOUBT_PAUSE };
+            self.copy.keys.lock().doubt(self.status.log_end, clock::now() + pause);
+        }
     }
 
     fn take(&mut self, data: PartitionData, is_quiet: bool) -> Result<Step, String> {
@@ -167,7 +188,7 @@ impl Receiver<'_> {
             Phase::Comparing { ours, .. } if !batches::continues(&ours, &first) => return Ok(self.fail(diverged)),
             // The source's log may start inside a batch, and a log holds only whole ones.
             Phase::Skipping { from } => {
-                if let Some(step) = self.skip(from.min(first.base_offset), Some(first.max_timestamp_ms))? {
+                if let Some(step) = self.skip(from.min(first.base_offset))? {
                     return Ok(step);
                 }
             }
@@ -186,7 +207,7 @@ impl Receiver<'_> {
 
     fn take_nothing(&mut self, is_quiet: bool) -> Result<Step, String> {
         // Compaction has removed our last batch at the source, and no other follows it.
-        if is_quiet && matches!(self.cursor.phase, Phase::Comparing { .. }) && self.delete_retention_ms().is_some() {
+        if is_quiet && matches!(self.cursor.phase, Phase::Comparing { .. }) && self.is_compacted() {
             self.cursor.phase = Phase::Copying { from: self.status.log_end };
         }
         Ok(self.fetch(Duration::ZERO))
@@ -200,12 +221,11 @@ impl Receiver<'_> {
         }
         if self.status.log_start == before {
             self.cursor.first_append_ms = self.now_ms;
-        } else if batches::lacks_records(fresh, before) && self.may_miss_tombstones() {
-            // The mark must be in the image before the gap is in the log, or a crash would lose it.
-            tracing::warn!(topic = &*self.copy.topic, "a mirror topic may have missed tombstones; copy it again");
-            self.cursor.finding = Some(LeaderReport::MissedTombstones);
-            self.context.findings.notify_one();
-            return Ok(Step::Locate(SHORT_PAUSE));
+        } else if let Some(last) = fresh.last()
+            && batches::lacks_records(fresh, before)
+            && self.may_miss_tombstones()
+        {
+            self.copy.keys.lock().doubt(last.header.end_offset(), clock::now());
         }
         let ours = batches::stamped(&theirs.bytes, fresh, before, self.copy.epoch);
         let ours = ours.map_err(|error| SourceError::malformed(error).to_string())?;
@@ -218,20 +238,19 @@ impl Receiver<'_> {
             self.cursor.phase = Phase::Copying { from: last.end_offset() };
             self.cursor.last_source_epoch = Some(last.leader_epoch).filter(|epoch| epoch.0 >= 0);
             let mut meter = self.copy.meter.lock();
-            meter.note_copied_end(last.end_offset(), last.max_timestamp_ms, self.now_ms);
+            meter.note_copied_end(last.end_offset());
             meter.count(ours.bytes.len() as u64, last.end_offset().0.abs_diff(before.0), self.now_ms);
         }
         Ok(self.fetch(Duration::ZERO))
     }
 
-    /// Lets the log begin at `start`. Returns the next step instead if it may not. `next_ms` is the timestamp of the
-    /// source's first batch.
-    fn skip(&mut self, start: Offset, next_ms: Option<i64>) -> Result<Option<Step>, String> {
+    /// Lets the log begin at `start`. Returns the next step instead if it may not.
+    fn skip(&mut self, start: Offset) -> Result<Option<Step>, String> {
         let end = self.status.log_end;
         if start <= end {
             return Ok(None);
         }
-        if !self.may_skip(next_ms) {
+        if !self.may_skip(start) {
             return Ok(Some(self.fail(Fault::Overtaken { end, source_start: start })));
         }
         if self.is_sealed() {
@@ -243,38 +262,31 @@ impl Receiver<'_> {
         }
         self.partition.skip_mirrored(self.copy.epoch, start).map_err(local)?;
         (self.status.log_start, self.status.log_end, self.cursor.last_source_epoch) = (start, start, None);
-        self.copy.meter.lock().note_copied_end(start, 0, self.now_ms);
+        self.copy.meter.lock().note_copied_end(start);
         Ok(None)
     }
 
-    /// Whether the copy may go on without records that the source has deleted.
-    fn may_skip(&self, next_ms: Option<i64>) -> bool {
-        let end = self.status.log_end;
-        let is_allowed = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from) >= Some(end);
+    /// Whether the copy may go on without the records below `start`, which the source has deleted.
+    fn may_skip(&self, start: Offset) -> bool {
+        let may_skip_from = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from);
         // A link that was created a little later would not have had these records either.
-        let are_older_than_link = next_ms.is_some_and(|ms| (0..self.since_ms()).contains(&ms));
+        let are_older_than_link = self.cursor.backlog.as_ref().is_some_and(|backlog| start <= backlog.end);
         // Kafka Streams deletes the records of these topics as soon as it has processed them.
         let are_consumed = self.copy.topic.ends_with("-repartition");
-        end == Offset::ZERO || is_allowed || are_older_than_link || are_consumed
+        may_skip_from >= Some(self.status.log_end) || are_older_than_link || are_consumed
     }
 
     /// Whether the source may have removed a tombstone for a value that this log holds. It keeps a tombstone for
     /// `delete.retention.ms` after it has removed the value, so that time must have passed since the value was copied,
     /// and since the tombstone was written.
     fn may_miss_tombstones(&self) -> bool {
-        let is_marked = self.image.mirrors.topics.get(&self.copy.id.topic).is_none_or(|topic| topic.needs_new_copy);
-        let safe_ms = self.copy.meter.lock().complete_ms().max(self.since_ms()).max(self.cursor.first_append_ms);
-        !is_marked && self.delete_retention_ms().is_some_and(|kept_ms| self.now_ms.saturating_sub(safe_ms) > kept_ms)
+        let kept_ms = self.context.configs(self.image).topic_config(&self.copy.topic).delete_retention_ms;
+        let safe_ms = self.copy.meter.lock().complete_ms().max(self.cursor.first_append_ms);
+        self.now_ms.saturating_sub(safe_ms) >= kept_ms
     }
 
-    /// Returns `None` unless the topic is compacted.
-    fn delete_retention_ms(&self) -> Option<i64> {
-        let config = self.context.configs(self.image).topic_config(&self.copy.topic);
-        config.compact.then_some(config.delete_retention_ms)
-    }
-
-    fn since_ms(&self) -> i64 {
-        self.image.mirrors.topics.get(&self.copy.id.topic).map_or(0, |topic| topic.since_ms)
+    fn is_compacted(&self) -> bool {
+        self.context.configs(self.image).topic_config(&self.copy.topic).compact
     }
 
     fn is_sealed(&self) -> bool {

@@ -23,6 +23,8 @@ use tokio::time::sleep;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two rounds of upkeep during a cut-over, and after every change of the image.
 const SPACING: Duration = Duration::from_millis(25);
+/// The comparisons of keys that run at a time. Only one of them may be one that no command waits for.
+const KEY_COMPARISONS_MAX: usize = 4;
 
 /// The copies of the partitions that this broker leads.
 pub type LedCopies = Arc<ArcSwap<Vec<Arc<PartitionCopy>>>>;
@@ -32,10 +34,12 @@ struct Supervisor {
     copies: LedCopies,
     links: BTreeMap<String, (Source, watch::Sender<Share>, AbortHandle)>,
     tasks: JoinSet<()>,
+    key_comparisons: JoinSet<()>,
 }
 
 pub async fn run(context: Arc<CopyContext>, copies: LedCopies, mut stop: watch::Receiver<bool>) {
-    let supervisor = Supervisor { context, copies, links: BTreeMap::new(), tasks: JoinSet::new() };
+    let (tasks, key_comparisons) = (JoinSet::new(), JoinSet::new());
+    let supervisor = Supervisor { context, copies, links: BTreeMap::new(), tasks, key_comparisons };
     tokio::select! {
         () = stopped(&mut stop) => {}
         () = supervisor.run() => {}
@@ -63,6 +67,7 @@ impl Supervisor {
                 if has_copies {
                     sleep(SPACING).await;
                     self.keep_up().await;
+                    self.begin_key_comparisons();
                 }
                 tokio::select! {
                     biased;
@@ -126,6 +131,17 @@ impl Supervisor {
                 let task =
                     self.tasks.spawn(link::run(self.context.clone(), name.to_string(), source.clone(), receiver));
                 self.links.insert(name.to_string(), (source, sender, task));
+            }
+        }
+    }
+
+    fn begin_key_comparisons(&mut self) {
+        while self.key_comparisons.try_join_next().is_some() {}
+        let image = self.context.quorum.image();
+        for copy in self.copies.load_full().iter() {
+            let running = self.key_comparisons.len();
+            if running < KEY_COMPARISONS_MAX && copy.begin_key_comparison(&self.context, &image, running > 0) {
+                self.key_comparisons.spawn(copy.clone().compare_keys(self.context.clone()));
             }
         }
     }

@@ -29,6 +29,17 @@ impl PartitionCopy {
             cursor.finding = None;
         }
         self.follow_start(&cursor, &partition, &status);
+        if !topic.is_copying() {
+            cursor.backlog = cursor.backlog.take().map(|backlog| backlog.start..backlog.start);
+            if mirrored.fault.is_none() {
+                self.meter.lock().note_copied_end(status.log_end);
+            }
+        }
+        // An empty log does not show that its copy has begun. The count of attempts tells the next leader, which then
+        // skips no records that the source has got and deleted since.
+        let has_begun_unseen = mirrored.attempt == 0
+            && status.log_end == Offset::ZERO
+            && cursor.backlog.as_ref().is_some_and(|backlog| backlog.start == Offset::ZERO);
 
         let here = self.seal_here(&cursor, &status);
         let is_replicated = partition.is_mirror_replicated();
@@ -47,9 +58,11 @@ impl PartitionCopy {
             }
             (MirrorState::Promoting, None) => {
                 let is_complete = here.source_end == Some(here.end) && status.last_stable == here.end;
-                (is_compared && is_replicated && is_complete)
+                let has_all_keys = !self.keys.lock().holds_promotion();
+                (is_compared && is_replicated && is_complete && has_all_keys)
                     .then(|| LeaderReport::Sealed(*cursor.seal.insert(here)))?
             }
+            (MirrorState::Mirroring | MirrorState::Paused, _) if has_begun_unseen => LeaderReport::Unsealed,
             _ => return None,
         };
         Some(MirrorChange::Report { partition: self.id, leader_epoch: self.epoch, attempt: cursor.attempt, report })

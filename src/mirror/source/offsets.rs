@@ -8,6 +8,7 @@ use crate::ids::*;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{self, FetchRequest, ListOffsetsRequest};
 use std::collections::BTreeMap;
@@ -95,6 +96,19 @@ impl Source {
         offset: Offset,
         max_bytes: i32,
     ) -> Result<Bytes, SourceError> {
+        let (data, _) = self.fetch(metadata, (topic, partition), offset, max_bytes, false).await?;
+        Ok(data.records.unwrap_or_default())
+    }
+
+    /// Like [`Source::read`]. Also returns whether the source may have held records back, as a quota makes it do.
+    pub async fn fetch(
+        &self,
+        metadata: &SourceMetadata,
+        (topic, partition): (&str, i32),
+        offset: Offset,
+        max_bytes: i32,
+        read_committed: bool,
+    ) -> Result<(PartitionData, bool), SourceError> {
         let (leader, epoch) = metadata.leader(topic, partition)?;
         let id = metadata.topics.get(topic).map(|topic| topic.id.0).unwrap_or_default();
         let asked = FetchPartition::default()
@@ -109,6 +123,7 @@ impl Source {
                 .with_max_bytes(max_bytes)
                 .with_max_wait_ms(500)
                 .with_min_bytes(1)
+                .with_isolation_level(i8::from(read_committed))
                 .with_topics(vec![asked])
         };
         let versions = if id.is_nil() { 12..=12 } else { FETCH_VERSIONS };
@@ -122,9 +137,11 @@ impl Source {
             }
             // The leader may name another replica to read from (KIP-392).
             let preferred = data.as_ref().map_or(-1, |data| data.preferred_read_replica.0);
-            let records: Bytes = data.and_then(|data| data.records).unwrap_or_default();
-            if !records.is_empty() || preferred < 0 || preferred == leader.0 || broker != leader {
-                return Ok(records);
+            let may_have_more = response.throttle_time_ms > 0 || data.is_none() || preferred >= 0;
+            let data = data.unwrap_or_default();
+            let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
+            if has_records || preferred < 0 || preferred == leader.0 || broker != leader {
+                return Ok((data, may_have_more));
             }
             broker = BrokerId(preferred);
         }

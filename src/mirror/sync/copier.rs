@@ -4,7 +4,7 @@ use super::context::SyncContext;
 use super::error::SyncError;
 use super::groups::GroupProgress;
 use super::offsets::OffsetCopier;
-use super::pace::SourcePace;
+use super::pace::{Pace, SourcePace};
 use super::selection::Selection;
 use super::topics::TopicProblems;
 use super::{acls, topics};
@@ -112,9 +112,8 @@ impl Copier {
         problems
     }
 
-    /// Returns the records that the source's partition gains in a second.
-    pub fn written_per_second(&self, id: TopicPartition) -> f64 {
-        self.pace.lock().records_per_second(id)
+    pub fn pace(&self, id: TopicPartition) -> Pace {
+        self.pace.lock().of(id)
     }
 
     /// Keeps one task for each link, so that a silent source delays no other.
@@ -131,8 +130,8 @@ impl Copier {
                     tasks.spawn(async move { tokio::join!(copier.follow_topics(&name), copier.follow_offsets(&name)) })
                 });
             }
-            let ends = self.engine.progress().into_iter().filter_map(|one| Some((one.id, one.source_end?)));
-            self.pace.lock().note(ends, clock::now());
+            let progress = self.engine.progress();
+            self.pace.lock().note(&progress, clock::now());
             sleep(TICK).await;
         }
     }

@@ -1,0 +1,259 @@
+//! The steps of `mirror reverse` that give up records of this cluster.
+//!
+//! ```text
+//! measure: names the losses ─→ the topics become read-only ─→ finish: measures again ─→ moves groups back ─→ cuts
+//! ```
+//!
+//! A tail can grow until its topic is read-only. So the cut is a second step, and covers only what was named.
+
+use super::links::Links;
+use super::local_groups;
+use crate::admin::doctor::finding::listed;
+use crate::admin::errors;
+use crate::ids::{BrokerId, Offset, TopicPartition};
+use crate::metadata::image::Image;
+use crate::metadata::image::mirrors::Fault;
+use crate::mirror::check::{Report, Severity};
+use crate::mirror::reverse::ReversePlan;
+use crate::mirror::sync::selection::Selection;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+/// The wait for the leaders and coordinators of this cluster in each step.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Offsets by topic and partition.
+type Stretches = BTreeMap<(String, i32), Range<Offset>>;
+
+pub struct Reversal<'a> {
+    pub links: &'a Links,
+    pub link: &'a str,
+    pub plan: &'a ReversePlan,
+    pub selection: &'a Selection,
+    pub cuts_tail: bool,
+    pub cuts_head: bool,
+}
+
+#[derive(Default)]
+pub struct Losses {
+    /// This cluster's own records behind the common end.
+    tails: Stretches,
+    /// The oldest records, which the other cluster has deleted.
+    heads: Stretches,
+    /// The common ends of the partitions that have given out later offsets, also for records that have expired.
+    parted_at: BTreeMap<(String, i32), Offset>,
+}
+
+/// A committed offset behind the common end. It would make its group skip the other cluster's records.
+struct Overrun {
+    group: String,
+    partition: (String, i32),
+    committed: Offset,
+    common_end: Offset,
+    has_members: bool,
+}
+
+impl Reversal<'_> {
+    /// Adds the losses to the report: as errors where the operator has not consented. Changes nothing.
+    pub async fn measure(&self, report: &mut Report) -> Result<Losses, Status> {
+        let losses = retried(|| self.losses()).await?;
+        for topic in topics_of(&losses.tails) {
+            let (count, offsets) = describe(&losses.tails, topic);
+            let problem = format!("The other cluster never got the last {count} offsets: {offsets}.");
+            let (severity, remedy) = match self.cuts_tail {
+                true => (Severity::Warning, "They are deleted."),
+                false => {
+                    (Severity::Error, "Stop the producers here, save the records that you need, and add --cut-tail.")
+                }
+            };
+            report.add(severity, "topic", topic, problem, remedy);
+        }
+        for topic in topics_of(&losses.heads) {
+            let (count, offsets) = describe(&losses.heads, topic);
+            let problem = format!("The other cluster no longer has the first {count} offsets: {offsets}.");
+            let (severity, remedy) = match self.cuts_head {
+                true => (Severity::Warning, "They are deleted, because a mirror follows its source's start."),
+                false => {
+                    (Severity::Error, "A mirror deletes them too. Save the records that you need, and add --cut-head.")
+                }
+            };
+            report.add(severity, "topic", topic, problem, remedy);
+        }
+        for overrun in retried(|| self.overruns(&losses)).await?.iter().filter(|overrun| overrun.has_members) {
+            let problem = "It has members here, and has read records that the other cluster never got.";
+            let remedy = "Stop its consumers, and wait for their sessions to end. Its offsets must be moved back.";
+            report.add(Severity::Error, "group", &overrun.group, problem, remedy);
+        }
+        Ok(losses)
+    }
+
+    /// Cuts off the named tails of topics that are read-only now. Returns once their leaders have done so.
+    pub async fn finish(&self, named: &Losses, report: &mut Report) -> Result<(), Status> {
+        let left = |status: Status| {
+            let state = "the topics are read-only mirrors now, but the command did not finish; repeat it";
+            Status::new(status.code(), format!("{state}: {}", status.message()))
+        };
+        self.cut(named, report).await.map_err(left)
+    }
+
+    async fn cut(&self, named: &Losses, report: &mut Report) -> Result<(), Status> {
+        let frozen = retried(|| self.stopped_losses()).await?;
+        let is_named = |id, tail: &Range<Offset>| named.tails.get(id).is_some_and(|named| tail.end <= named.end);
+        if let Some(((topic, _), _)) = frozen.tails.iter().find(|(id, tail)| !is_named(*id, tail)) {
+            let (count, offsets) = describe(&frozen.tails, topic);
+            return Err(Status::failed_precondition(format!(
+                "producers were still writing, so nothing was cut. The other cluster never got the last {count} \
+                 offsets of {topic}: {offsets}. Save the records that you need, and use --cut-tail"
+            )));
+        }
+        // The groups go first, because a repeated command could not tell after the cut that their offsets are wrong.
+        let mut below_start = Vec::new();
+        for overrun in retried(|| self.overruns(named)).await? {
+            let Overrun { group, partition: (topic, index), committed, common_end, .. } = &overrun;
+            let problem = format!("Its offset in {topic}-{index} was {committed}, behind the cut.");
+            report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {common_end}."));
+            if self.move_back(&overrun).await? != Some(*common_end) {
+                below_start.push(overrun);
+            }
+        }
+        let topics = topics_of(&frozen.tails);
+        if !topics.is_empty() {
+            self.links.copier.engine.cut_tails(self.link, self.plan, &topics).await.map_err(errors::of_cutover)?;
+            retried(|| self.check_cut()).await?;
+        }
+        for overrun in &below_start {
+            self.move_back(overrun).await?;
+        }
+        Ok(())
+    }
+
+    async fn move_back(&self, overrun: &Overrun) -> Result<Option<Offset>, Status> {
+        let Overrun { group, partition: (topic, index), common_end, .. } = overrun;
+        retried(|| local_groups::reset(&self.links.groups, group, (topic, *index), *common_end)).await
+    }
+
+    async fn check_cut(&self) -> Result<(), Status> {
+        match self.losses().await?.tails.keys().next() {
+            Some((topic, index)) => Err(Status::unavailable(format!("{topic}-{index} still has its own records"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails until each tail has stopped its partition. From then on the link copies no group offsets for it, and the
+    /// controller refuses a cut of records that have reached the bucket.
+    async fn stopped_losses(&self) -> Result<Losses, Status> {
+        let (losses, image) = (self.losses().await?, self.links.image());
+        for (name, index) in losses.tails.keys() {
+            let Some(id) = image.topic_ids.get(name).map(|id| TopicPartition::new(*id, *index)) else { continue };
+            let is_copying = image.mirrors.topics.get(&id.topic).is_some_and(|topic| topic.is_copying());
+            let is_stopped = image.mirrors.partition(id).is_some_and(|it| {
+                matches!(it.fault, Some(Fault::UncopiedTail { .. })) || it.reversal.is_some_and(|it| it.cuts_tail)
+            });
+            if is_copying && !is_stopped {
+                return Err(Status::unavailable(format!("the leader of {name}-{index} has not reached the source")));
+            }
+        }
+        Ok(losses)
+    }
+
+    /// Asks the leaders of all partitions. Fails if one of them does not lead in its newest epoch.
+    async fn losses(&self) -> Result<Losses, Status> {
+        let (image, mut losses) = (self.links.current_image().await?, Losses::default());
+        let mut by_leader = BTreeMap::<BrokerId, Vec<(&str, TopicPartition, Offset)>>::new();
+        for (name, topic) in &self.plan.topics {
+            for (index, common_end) in (0..).zip(&topic.common_ends) {
+                let id = TopicPartition::new(topic.topic, index);
+                let leader = image.partition(id).and_then(|it| it.leader).ok_or_else(|| not_led(name, index))?;
+                by_leader.entry(leader).or_default().push((name, id, *common_end));
+            }
+        }
+        for (leader, partitions) in by_leader {
+            let silent = |reason| Status::unavailable(format!("cannot ask broker {leader}: {reason}"));
+            let asked = Vec::from_iter(partitions.iter().map(|(_, id, _)| *id));
+            let states = self.links.replicas.ask(leader, asked).await.map_err(silent)?;
+            let states = BTreeMap::from_iter(states.into_iter().map(|state| (state.partition, state)));
+            for (name, id, common_end) in partitions {
+                let epoch = image.partition(id).map(|it| it.leader_epoch);
+                let state = states.get(&id).filter(|state| state.is_leader && Some(state.leader_epoch) >= epoch);
+                let (state, key) =
+                    (state.ok_or_else(|| not_led(name, id.partition))?, (name.to_string(), id.partition));
+                let is_mirror = image.mirrors.is_read_only(id.topic);
+                let reversal = image.mirrors.partition(id).and_then(|it| it.reversal).filter(|_| is_mirror);
+                // A topic that is reversed already has the other cluster's records behind the common end.
+                let is_own = !is_mirror
+                    || reversal.is_some_and(|it| state.log_start < state.log_end && state.last_epoch < it.epoch);
+                let (tail, head_end) = (common_end.max(state.log_start)..state.log_end, state.log_end.min(common_end));
+                let head = state.log_start..self.plan.source_starts.get(&id).map_or(head_end, |it| head_end.min(*it));
+                losses.parted_at.extend((is_own && state.log_end > common_end).then(|| (key.clone(), common_end)));
+                losses.tails.extend((is_own && !tail.is_empty()).then(|| (key.clone(), tail)));
+                losses.heads.extend((!is_mirror && !head.is_empty()).then_some((key, head)));
+            }
+        }
+        Ok(losses)
+    }
+
+    async fn overruns(&self, losses: &Losses) -> Result<Vec<Overrun>, Status> {
+        let (image, mut overruns) = (self.links.image(), Vec::new());
+        if losses.parted_at.is_empty() {
+            return Ok(overruns);
+        }
+        let names = local_groups::names(&self.links.groups).await?;
+        for group in local_groups::describe(&self.links.groups, &names).await {
+            let group = group?;
+            for row in &group.partitions {
+                let partition = (row.topic.clone(), row.partition);
+                let (Some(committed), Some(&common_end)) =
+                    (row.committed.map(Offset), losses.parted_at.get(&partition))
+                else {
+                    continue;
+                };
+                // Another call may have made the cut meanwhile, and the link then copies the other cluster's offsets.
+                let is_copied = self.selection.has_group(&group.name)
+                    && row.leader_epoch < 0
+                    && is_cut(&image, &row.topic, row.partition);
+                if committed > common_end && !is_copied {
+                    let (has_members, group) = (!group.members.is_empty(), group.name.clone());
+                    overruns.push(Overrun { group, partition, committed, common_end, has_members });
+                }
+            }
+        }
+        Ok(overruns)
+    }
+}
+
+fn is_cut(image: &Image, topic: &str, index: i32) -> bool {
+    let id = image.topic_ids.get(topic).filter(|id| image.mirrors.is_read_only(**id));
+    let partition = id.and_then(|id| image.mirrors.partition(TopicPartition::new(*id, index)));
+    partition.and_then(|it| it.reversal).is_some_and(|reversal| reversal.cuts_tail)
+}
+
+fn not_led(topic: &str, index: i32) -> Status {
+    Status::unavailable(format!("{topic}-{index} has no leader; retry"))
+}
+
+fn topics_of(stretches: &Stretches) -> BTreeSet<&str> {
+    stretches.keys().map(|(topic, _)| topic.as_str()).collect()
+}
+
+/// Returns the number of a topic's offsets, and for example "50 to 59 of partition 0".
+fn describe(stretches: &Stretches, topic: &str) -> (i64, String) {
+    let own = stretches.range((topic.to_string(), 0)..=(topic.to_string(), i32::MAX));
+    let texts = own.clone().map(|((_, index), it)| format!("{} to {} of partition {index}", it.start, it.end.0 - 1));
+    (own.map(|(_, it)| it.end - it.start).sum(), listed(texts))
+}
+
+/// Repeats a step while a leader or a coordinator is unavailable.
+async fn retried<T, F: Future<Output = Result<T, Status>>>(step: impl Fn() -> F) -> Result<T, Status> {
+    let deadline = Instant::now() + WAIT_MAX;
+    loop {
+        match step().await {
+            Err(status) if status.code() == tonic::Code::Unavailable && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
