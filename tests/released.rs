@@ -4,6 +4,7 @@
 //! commit: `RELEASED=VERSION cargo test --test integration -- _is_kept _are_kept`. Write `values.txt` by hand.
 
 mod cluster;
+mod format_three;
 mod format_two;
 mod layout;
 mod rollback;
@@ -161,6 +162,9 @@ fn state(nodes: &FixedNodes) -> BTreeSet<String> {
     if nodes.format >= Format::Two {
         lines.extend(format_two::state(nodes));
     }
+    if nodes.format >= Format::Three {
+        lines.extend(format_three::state(nodes));
+    }
     lines
 }
 
@@ -175,6 +179,9 @@ fn the_data_of_each_release_opens() {
         let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path(), Format::of(version));
         if nodes.format >= Format::Two {
             format_two::lose_unsynced_records(&nodes);
+        }
+        if nodes.format >= Format::Three {
+            format_three::check_restore(&nodes);
         }
         nodes.start_all();
         let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
@@ -193,6 +200,9 @@ fn the_data_of_each_release_opens() {
         if nodes.format >= Format::Two {
             format_two::check_writes(&nodes);
         }
+        if nodes.format >= Format::Three {
+            format_three::check_writes(&nodes);
+        }
         assert_kept_since(version, "json.txt", &story::json(&nodes));
     }
 }
@@ -208,13 +218,14 @@ fn write_the_data_of_a_release() {
     let mut nodes = FixedNodes::new(Path::new(&binary), folder.path(), Format::of(&version));
     story::create_data(&mut nodes);
     format_two::create_data(&nodes);
+    format_three::create_data(&nodes);
     story::restart_nodes(&mut nodes);
     let before_stop = state(&nodes);
     let open_transaction = format_two::leave_unfinished(&nodes);
     story::stop_nodes(&mut nodes);
     // Dropping the producer would try to end its transaction.
     std::mem::forget(open_transaction);
-    let (archive, directories) = (version.join(DATA), nodes.data_directories());
+    let (archive, directories) = (version.join(DATA), nodes.archived_directories());
     let (archive, from) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
     // Leave out the reserve file. A node creates it anew, and it is as large as everything else.
     let mut arguments = vec!["--sparse", "--exclude=reserve", "-cJf", archive, "-C", from];
@@ -230,5 +241,6 @@ fn write_the_data_of_a_release() {
     write_lines(&version.join("state.txt"), &recovered);
     story::check_writes(&nodes);
     format_two::check_writes(&nodes);
+    format_three::check_writes(&nodes);
     write_lines(&version.join("json.txt"), &story::json(&nodes));
 }

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 pub const DEADLINE: Duration = Duration::from_secs(90);
 const NODES: u16 = 3;
+/// The only node of another cluster, which data of format 3 has a link to.
+const SOURCE: u16 = 4;
+pub const ENCRYPTION_KEY: &str = "the key of the released data";
 const PORT: u16 = 18_310;
 /// Clients without a login may do everything. Only topics that ask for it are compacted, so that no other
 /// record goes while a test reads it. Few internal partitions keep the archive small.
@@ -20,22 +23,36 @@ const FORMAT_TWO_CONFIGS: &str = r#"
 "transaction.state.log.num.partitions" = 3
 "#;
 
+/// The balancer is on, but accepts any placement. Checkpoints stay, however old the archive is.
+const FORMAT_THREE_CONFIGS: &str = r#"
+"highwater.balance.tolerance.percent" = 100
+"highwater.tier.checkpoint.retention.ms" = 3000000000000
+"highwater.tier.segment.bytes" = 2048
+"log.retention.check.interval.ms" = 500
+"#;
+
 /// Returns a loopback address that nothing else uses, so that the ports are free on any machine.
 fn address(node: u16, port: u16) -> String {
     format!("127.0.83.{node}:{}", PORT + port)
 }
 
-/// The data format of a release. Data of format 2 has two log directories on each node, users and ACLs.
+/// The data format of a release. Data of format 2 has two log directories on each node, users and ACLs. Data of format 3
+/// also has a bucket, and the source of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
     One,
     Two,
+    Three,
 }
 
 impl Format {
     /// Returns the format of the release whose records are in this directory.
     pub fn of(release: &Path) -> Format {
-        if release.ends_with("0.1.0") { Format::One } else { Format::Two }
+        match release.file_name().and_then(|name| name.to_str()) {
+            Some("0.1.0") => Format::One,
+            Some("0.2.0") => Format::Two,
+            _ => Format::Three,
+        }
     }
 }
 
@@ -56,11 +73,25 @@ impl FixedNodes {
         let lock = File::options().create(true).append(true).open(lock).expect("a lock file");
         lock.lock().expect("locked");
         let nodes = FixedNodes { dir: dir.into(), format, binary: binary.into(), running: Vec::new(), _lock: lock };
-        for node in 1..=NODES {
+        for node in 1..=nodes.last() {
             fs::create_dir_all(nodes.node(node)).expect("a folder");
             fs::write(nodes.node(node).join("highwater.toml"), nodes.configuration(node)).expect("written");
         }
         nodes
+    }
+
+    fn last(&self) -> u16 {
+        if self.format >= Format::Three { SOURCE } else { NODES }
+    }
+
+    pub fn bucket(&self) -> PathBuf {
+        self.dir.join("bucket")
+    }
+
+    /// Returns all directories of the archive, relative to `dir`.
+    pub fn archived_directories(&self) -> Vec<String> {
+        let newer = ["bucket".to_string(), format!("node-{SOURCE}/data")];
+        self.data_directories().into_iter().chain(newer.into_iter().filter(|_| self.format >= Format::Three)).collect()
     }
 
     fn node(&self, node: u16) -> PathBuf {
@@ -74,13 +105,14 @@ impl FixedNodes {
     }
 
     fn configuration(&self, node: u16) -> String {
-        let controllers: Vec<String> = (1..=NODES).map(|id| format!("\"{id}@{}\"", address(id, 1))).collect();
+        let voters = if node == SOURCE { SOURCE..=SOURCE } else { 1..=NODES };
+        let controllers: Vec<String> = voters.map(|id| format!("\"{id}@{}\"", address(id, 1))).collect();
         let mut text = format!(
             "node_id = {node}\ndata_dir = {:?}\ncontrollers = [{}]\nrack = \"rack-{node}\"\n",
             self.node(node).join("data"),
             controllers.join(", ")
         );
-        if self.format >= Format::Two {
+        if self.format >= Format::Two && node != SOURCE {
             let [first, second] = ["data", "disk-2"].map(|name| self.node(node).join(name));
             text.push_str(&format!("log_dirs = [{first:?}, {second:?}]\n"));
             text.push_str(&format!("[listeners.sasl]\nbind = \"{}\"\n", self.sasl(node)));
@@ -98,6 +130,11 @@ impl FixedNodes {
         if self.format >= Format::Two {
             text.push_str(FORMAT_TWO_CONFIGS);
         }
+        if self.format >= Format::Three && node != SOURCE {
+            text.push_str(FORMAT_THREE_CONFIGS);
+            text.push_str(&format!("\"highwater.tier.url\" = {:?}\n", self.bucket()));
+            text.push_str(&format!("\"highwater.tier.encryption.key\" = {ENCRYPTION_KEY:?}\n"));
+        }
         text
     }
 
@@ -106,12 +143,12 @@ impl FixedNodes {
         let mut command = Command::new(&self.binary);
         command.args(["serve", "--config"]).arg(self.node(node).join("highwater.toml"));
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().expect("the node starts");
-        self.running.resize_with(usize::from(NODES), || None);
+        self.running.resize_with(usize::from(SOURCE), || None);
         self.running[usize::from(node - 1)] = Some(child);
     }
 
     pub fn start_all(&mut self) {
-        (1..=NODES).for_each(|node| self.start(node));
+        (1..=self.last()).for_each(|node| self.start(node));
         self.wait_whole();
     }
 
@@ -147,6 +184,21 @@ impl FixedNodes {
 
     pub fn kafka(&self, node: u16) -> String {
         address(node, 0)
+    }
+
+    /// Returns the Kafka address of the link's source.
+    pub fn source(&self) -> String {
+        address(SOURCE, 0)
+    }
+
+    pub fn source_cli(&self, arguments: &[&str]) -> Finished {
+        run(self.binary(), &[arguments, &["--admin", &address(SOURCE, 2), "--bootstrap", &self.source()]].concat())
+    }
+
+    pub fn stop_source(&mut self) {
+        if self.format >= Format::Three {
+            self.stop(SOURCE);
+        }
     }
 
     /// Returns the address at which users log in.

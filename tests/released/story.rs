@@ -85,6 +85,7 @@ pub fn stop_nodes(nodes: &mut FixedNodes) {
     nodes.stop(1);
     nodes.stop(2);
     nodes.kill(3);
+    nodes.stop_source();
 }
 
 pub fn create(nodes: &FixedNodes, topic: &str, partitions: i32, configs: &[&str]) {
@@ -326,7 +327,8 @@ pub fn json(nodes: &FixedNodes) -> BTreeSet<String> {
     ];
     let newer = if nodes.format >= Format::Two { &FORMAT_TWO_COMMANDS[..] } else { &[] };
     let mut lines = BTreeSet::new();
-    for command in newer.iter().copied().chain(commands) {
+    let newest = if nodes.format >= Format::Three { &super::format_three::COMMANDS[..] } else { &[] };
+    for command in newest.iter().chain(newer).copied().chain(commands) {
         if command[0] == "group" && command[1] == "reset-offsets" {
             // Offsets can be reset only in a group without members.
             members.clear();

@@ -152,7 +152,7 @@ pub fn events() -> Lines {
     macro_rules! kinds {
         ($($kind:ident)*) => { [$(Kind::$kind(Default::default())),*] };
     }
-    let kinds = kinds![BrokerRegistered BrokerFenced BrokerUnfenced BrokerShuttingDown BrokerUnregistered TopicCreated TopicDeleted PartitionsAdded LeaderElected IsrChanged ConfigChanged GroupChanged FeatureFinalized ControllerElected ReassignmentBegan ReassignmentCompleted ReassignmentCancelled BrokerDraining ReplicaDamaged];
+    let kinds = kinds![BrokerRegistered BrokerFenced BrokerUnfenced BrokerShuttingDown BrokerUnregistered TopicCreated TopicDeleted PartitionsAdded LeaderElected IsrChanged ConfigChanged GroupChanged FeatureFinalized ControllerElected ReassignmentBegan ReassignmentCompleted ReassignmentCancelled BrokerDraining ReplicaDamaged MirrorChanged];
     let mut lines = Lines::new();
     for kind in kinds {
         let event = highwater::cli::events::to_json(1, &Event { kind: Some(kind), ..Event::default() });
