@@ -25,6 +25,7 @@ pub const CONFIG: LogConfig = LogConfig {
     flush_ms: i64::MAX,
     retention_bytes: -1,
     retention_ms: -1,
+    ages_from_write: false,
     compact: true,
     delete: true,
     min_compaction_lag_ms: 0,

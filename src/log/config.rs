@@ -16,6 +16,9 @@ pub struct LogConfig {
     pub flush_ms: i64,
     pub retention_bytes: i64,
     pub retention_ms: i64,
+    /// A segment is at least as old as its last write, whatever its timestamps say. Set where `retention_ms` removes
+    /// only a copy, so that a record from the future cannot fill the disk.
+    pub ages_from_write: bool,
     /// The log keeps only the newest record of each key. Retention looks at `delete` alone.
     pub compact: bool,
     pub delete: bool,

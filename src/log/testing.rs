@@ -23,6 +23,7 @@ pub(super) fn config() -> LogConfig {
         flush_ms: i64::MAX,
         retention_bytes: -1,
         retention_ms: -1,
+        ages_from_write: false,
         compact: false,
         delete: true,
         min_compaction_lag_ms: 0,

@@ -57,7 +57,7 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
     let whole = untiered_log_config(config);
     let Some(tiering) = config.tiering else { return whole };
     let (retention_ms, retention_bytes) = (tiering.local_retention_ms, tiering.local_retention_bytes);
-    LogConfig { retention_ms, retention_bytes, delete: true, compact: false, ..whole }
+    LogConfig { retention_ms, retention_bytes, ages_from_write: true, delete: true, compact: false, ..whole }
 }
 
 pub(super) fn untiered_log_config(config: &TopicConfig) -> LogConfig {
@@ -71,6 +71,7 @@ pub(super) fn untiered_log_config(config: &TopicConfig) -> LogConfig {
         flush_ms: config.flush_ms,
         retention_bytes: config.retention_bytes,
         retention_ms: config.retention_ms,
+        ages_from_write: false,
         compact: config.compact,
         delete: config.delete,
         min_compaction_lag_ms: config.min_compaction_lag_ms,

@@ -5,6 +5,7 @@ use super::checkpoint::PendingLogStart;
 use super::log::PartitionLog;
 use crate::ids::*;
 use crate::log::config::LogConfig;
+use crate::log::segment::Segment;
 use crate::platform::disk;
 use std::io;
 
@@ -14,8 +15,17 @@ struct SegmentSummary {
     /// Where the next segment begins.
     end: Offset,
     bytes: u64,
-    /// The segment's largest timestamp. If it has none, the time when its file was last written.
+    /// The time from which the segment's age counts.
     newest_ms: i64,
+}
+
+/// Returns the time from which a segment's age counts: its largest timestamp, or its last write if it has none. With
+/// `from_write` it is the earlier of the two.
+pub(super) fn newest_ms(segment: &Segment, from_write: bool) -> io::Result<i64> {
+    match segment.newest()? {
+        Some((newest_ms, _)) if !from_write => Ok(newest_ms),
+        newest => Ok(disk::modified_ms(&segment.log.path())?.min(newest.map_or(i64::MAX, |(newest_ms, _)| newest_ms))),
+    }
 }
 
 /// Returns how many of the oldest sealed segments are removed. Segments go in order: one that must stay keeps all after
@@ -94,10 +104,7 @@ impl PartitionLog {
         }
         let mut sealed = Vec::with_capacity(self.segments.len() - 1);
         for pair in self.segments.windows(2) {
-            let newest_ms = match pair[0].newest()? {
-                Some((newest_ms, _)) => newest_ms,
-                None => disk::modified_ms(&pair[0].log.path())?,
-            };
+            let newest_ms = newest_ms(&pair[0], self.config.ages_from_write)?;
             sealed.push(SegmentSummary { end: pair[1].base, bytes: pair[0].size(), newest_ms });
         }
         Ok(count_removable(&sealed, self.segments.bytes(), &self.config, self.log_start(), high_watermark, now_ms))
@@ -114,7 +121,8 @@ impl PartitionLog {
         let active = self.active();
         let expired = self.config.delete
             && self.config.retention_ms >= 0
-            && active.newest()?.is_some_and(|(ms, _)| now_ms.saturating_sub(ms) > self.config.retention_ms);
+            && active.newest()?.is_some()
+            && now_ms.saturating_sub(newest_ms(active, self.config.ages_from_write)?) > self.config.retention_ms;
         let age = &self.writer.age;
         let spans_too_long = active.newest()?.is_some_and(|(newest_ms, _)| age.is_old_for(&self.config, newest_ms));
         Ok(expired || spans_too_long || age.is_old(&self.config, now_ms))

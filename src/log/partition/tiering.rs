@@ -7,10 +7,10 @@ use super::log::PartitionLog;
 use super::producer_snapshot::{self, Snapshots, rebuild_producers};
 use super::producers::Producers;
 use super::reader::LogReader;
+use super::retention;
 use crate::ids::*;
 use crate::log::config::LogConfig;
 use crate::log::error::ReadError;
-use crate::platform::disk;
 use crate::records::batch::{self, BatchHeader};
 use crate::records::control::marker_in;
 use std::io;
@@ -106,17 +106,30 @@ impl PartitionLog {
         self.segments[self.segments.count_below(upper)].base
     }
 
-    /// Returns the end of the oldest segments that are older than `age_ms`, or behind which the log has `bytes`. A
-    /// negative limit is none. The result lies between the log start and `upper`.
+    /// Returns the end of the oldest segments whose records are older than `age_ms`, or behind which the log has `bytes`.
+    /// A negative limit is none. The result lies between the log start and `upper`.
     pub fn expired_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
+        self.end_beyond((age_ms, bytes), false, now_ms, upper)
+    }
+
+    /// As [`expired_end`](PartitionLog::expired_end), but a segment is at least as old as its last write. So a record
+    /// from the future delays no upload.
+    pub fn lagging_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
+        self.end_beyond((age_ms, bytes), true, now_ms, upper)
+    }
+
+    fn end_beyond(
+        &self,
+        (age_ms, bytes): (i64, i64),
+        from_write: bool,
+        now_ms: i64,
+        upper: Offset,
+    ) -> io::Result<Offset> {
         let (mut expired_end, mut bytes_behind) = (self.log_start(), self.size_bytes());
         for (index, segment) in self.segments.iter().enumerate().filter(|(_, segment)| segment.size() > 0) {
             let next = self.segments.get(index + 1);
             let end = next.map_or(self.log_end(), |next| next.base);
-            let newest_ms = match segment.newest()? {
-                Some((newest_ms, _)) => newest_ms,
-                None => disk::modified_ms(&segment.log.path())?,
-            };
+            let newest_ms = retention::newest_ms(segment, from_write)?;
             bytes_behind -= segment.size();
             let is_old = age_ms >= 0 && now_ms.saturating_sub(newest_ms) > age_ms;
             let is_far = next.is_some() && u64::try_from(bytes).is_ok_and(|bytes| bytes_behind >= bytes);

@@ -134,7 +134,7 @@ fn upload(state: &mut PartitionState, entry: &TieredPartition, circumstances: Ci
     let upper = if tier.urgent_end > from {
         stable
     } else if lag_ms != 0 && lag_bytes != 0 {
-        log.expired_end(lag_ms, lag_bytes, now_ms, stable).ok()?
+        log.lagging_end(lag_ms, lag_bytes, now_ms, stable).ok()?
     } else if bytes >= config.segment_bytes
         || u128::from(waited_ms.unsigned_abs()) >= config.upload_interval.as_millis()
     {
