@@ -3,7 +3,7 @@
 use super::definition::{ConfigError, Definition, Effect, Kind};
 use super::secret::Secret;
 use super::without_effect::{INT, LONG};
-use crate::platform::store::{Cloud, Location, StoreSettings};
+use crate::platform::store::{Cloud, Location, S3Settings, StoreSettings};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,12 +17,16 @@ const ACCESS_KEY_ID: &str = "highwater.tier.access.key.id";
 const CACHE_BYTES: &str = "highwater.tier.cache.bytes";
 const CHECKPOINT_INTERVAL: &str = "highwater.tier.checkpoint.interval.ms";
 const CHECKPOINT_RETENTION: &str = "highwater.tier.checkpoint.retention.ms";
+const CHECKSUM_ENABLE: &str = "highwater.tier.checksum.enable";
 const CREDENTIALS_FILE: &str = "highwater.tier.credentials.file";
 const ENDPOINT: &str = "highwater.tier.endpoint";
+const ENDPOINT_ROLE_ENABLE: &str = "highwater.tier.endpoint.role.enable";
+const KMS_KEY_ID: &str = "highwater.tier.kms.key.id";
 const REGION: &str = "highwater.tier.region";
 const REQUEST_TIMEOUT: &str = "highwater.tier.request.timeout.ms";
 const SECRET_ACCESS_KEY: &str = "highwater.tier.secret.access.key";
 const SEGMENT_BYTES: &str = "highwater.tier.segment.bytes";
+const SESSION_TOKEN: &str = "highwater.tier.session.token";
 const SWEEP_INTERVAL: &str = "highwater.tier.sweep.interval.ms";
 const UPLOAD_INTERVAL: &str = "highwater.tier.upload.interval.ms";
 const FETCH_WAIT: &str = "remote.fetch.max.wait.ms";
@@ -70,6 +74,13 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         at_least(0),
         "How long a checkpoint is kept after the next one was written. Deleted records leave the bucket after this time.",
     ),
+    define(
+        CHECKSUM_ENABLE,
+        "true",
+        Kind::Boolean,
+        "Whether each write to S3 carries its SHA-256, which buckets with Object Lock demand. Turn it off for a store \
+         that refuses the header.",
+    ),
     define(CREDENTIALS_FILE, "", Kind::Text, "The JSON file of a service account of GCS."),
     define(
         ENCRYPTION_KEY,
@@ -82,6 +93,19 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "",
         Kind::Text,
         "The http or https address of a store that is not the cloud's own, such as MinIO.",
+    ),
+    define(
+        ENDPOINT_ROLE_ENABLE,
+        "false",
+        Kind::Boolean,
+        "Whether a node without keys may log in at highwater.tier.endpoint with the cloud's environment variables, or \
+         the role of its pod or machine. That endpoint then sees these credentials.",
+    ),
+    define(
+        KMS_KEY_ID,
+        "",
+        Kind::Text,
+        "The id, alias or ARN of the KMS key with which S3 encrypts new objects. Without one, the bucket's default applies.",
     ),
     define(REGION, "", Kind::Text, "The region of an S3 bucket. Without one, us-east-1 is assumed."),
     define(
@@ -97,6 +121,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         Kind::Int { min: 1_024, max: 256 << 20 },
         "Size of the objects that hold records. An upload keeps one object in memory.",
     ),
+    define(SESSION_TOKEN, "", Kind::Secret, "The session token that belongs to a temporary access key of S3."),
     define(
         SWEEP_INTERVAL,
         "86400000",
@@ -167,7 +192,7 @@ impl TierConfig {
         }
         let location = Location::parse(url).map_err(|advice| ConfigError(format!("invalid {URL}: {advice}")))?;
         let config = TierConfig::with_location(location, given);
-        config.check().map_err(ConfigError)?;
+        config.check(text(given, ENDPOINT_ROLE_ENABLE) == "true").map_err(ConfigError)?;
         Ok(Some(config))
     }
 
@@ -184,6 +209,11 @@ impl TierConfig {
                 key_id: owned(ACCESS_KEY_ID),
                 secret_key: owned(SECRET_ACCESS_KEY),
                 credentials_file: owned(CREDENTIALS_FILE),
+                s3: S3Settings {
+                    session_token: owned(SESSION_TOKEN),
+                    kms_key_id: owned(KMS_KEY_ID),
+                    sends_checksums: text(given, CHECKSUM_ENABLE) == "true",
+                },
                 timeout: millis(REQUEST_TIMEOUT),
             },
             encryption_key: Some(owned(ENCRYPTION_KEY)).filter(|key| !key.is_empty()).map(Secret),
@@ -199,11 +229,23 @@ impl TierConfig {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self, endpoint_gets_role: bool) -> Result<(), String> {
         if self.encryption_key.as_ref().is_some_and(|key| key.text().chars().count() < ENCRYPTION_KEY_CHARS_MIN) {
             return Err(format!("{ENCRYPTION_KEY} needs at least {ENCRYPTION_KEY_CHARS_MIN} characters"));
         }
-        let StoreSettings { location, endpoint, region, key_id, secret_key, credentials_file, .. } = &self.store;
+        let StoreSettings { location, endpoint, region, key_id, secret_key, credentials_file, s3, .. } = &self.store;
+        let is_s3 = matches!(location, Location::Bucket { cloud: Cloud::S3, .. });
+        for (name, value) in [(KMS_KEY_ID, &s3.kms_key_id), (SESSION_TOKEN, &s3.session_token)] {
+            if !is_s3 && !value.is_empty() {
+                return Err(format!("{name} works only with an s3:// bucket; remove it"));
+            }
+            if !value.chars().all(|c| c.is_ascii_graphic()) {
+                return Err(format!("{name} has a blank or another character that does not belong there"));
+            }
+        }
+        if !s3.session_token.is_empty() && secret_key.is_empty() {
+            return Err(format!("{SESSION_TOKEN} needs {ACCESS_KEY_ID} and {SECRET_ACCESS_KEY}"));
+        }
         let Location::Bucket { cloud, .. } = location else { return Ok(()) };
         // The clients put these values into URLs and headers, and panic if they do not fit there.
         let is_plain = |text: &str, signs: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
@@ -227,11 +269,12 @@ impl TierConfig {
             return Err(format!("{ACCESS_KEY_ID} and {SECRET_ACCESS_KEY} must be set together"));
         }
         // Otherwise the client would ask the cloud's metadata address, and send the machine's role to that endpoint.
+        let or_role = format!("or {ENDPOINT_ROLE_ENABLE}=true to send it the role of this pod or machine");
         match cloud {
-            _ if endpoint.is_empty() => Ok(()),
-            Cloud::Gcs if credentials_file.is_empty() => Err(format!("{ENDPOINT} needs {CREDENTIALS_FILE}")),
+            _ if endpoint.is_empty() || endpoint_gets_role => Ok(()),
+            Cloud::Gcs if credentials_file.is_empty() => Err(format!("{ENDPOINT} needs {CREDENTIALS_FILE}, {or_role}")),
             Cloud::S3 | Cloud::Azure if secret_key.is_empty() => {
-                Err(format!("{ENDPOINT} needs {ACCESS_KEY_ID} and {SECRET_ACCESS_KEY}"))
+                Err(format!("{ENDPOINT} needs {ACCESS_KEY_ID} and {SECRET_ACCESS_KEY}, {or_role}"))
             }
             _ => Ok(()),
         }
@@ -274,11 +317,16 @@ mod tests {
             (SECRET_ACCESS_KEY, ""),
             (ENCRYPTION_KEY, "swordfish"),
             (ENABLE, "false"),
+            (SESSION_TOKEN, "swordfish\n"),
+            (KMS_KEY_ID, "my key"),
         ] {
             let error = read(&[&good[..], &[(name, value)]].concat()).unwrap_err().0;
             assert!(error.contains(name) && !error.contains("swordfish"), "{error}");
         }
         assert!(read(&good[..2]).unwrap_err().0.contains(SECRET_ACCESS_KEY));
+        assert!(read(&[good[0], good[1], (ENDPOINT_ROLE_ENABLE, "true")]).is_ok());
+        assert!(read(&[good[0], (SESSION_TOKEN, "t")]).unwrap_err().0.contains(ACCESS_KEY_ID));
+        assert!(read(&[(URL, "gs://b"), (KMS_KEY_ID, "k")]).unwrap_err().0.contains("only with an s3"));
         assert!(read(&[(ENABLE, "true")]).unwrap_err().0.contains(URL));
         assert_eq!(read(&[(ENABLE, "false")]), Ok(None));
     }

@@ -3,7 +3,7 @@
 use super::proxy::Proxy;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
-use crate::support::{have, metrics, wait_for};
+use crate::support::{have, metrics, run, wait_for};
 use highwater::platform::store::{Location, Store, StoreSettings};
 use std::path::Path;
 use std::process::Command;
@@ -12,6 +12,7 @@ use std::time::Duration;
 const URL: &str = "s3://records/cluster-a";
 const KEY_ID: &str = "test-key";
 pub const SECRET_KEY: &str = "secret-of-the-test";
+pub const KMS_KEY_ID: &str = "key-of-the-test";
 
 pub struct S3Server {
     pub proxy: Proxy,
@@ -36,6 +37,7 @@ impl S3Server {
         command.args(["server", "--quiet", "--address", &address]).arg(data).env("HOME", directory.path());
         command.envs([("MINIO_ROOT_USER", KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
         command.envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off"), ("MINIO_CALLHOME_ENABLE", "off")]);
+        command.env("MINIO_KMS_SECRET_KEY", format!("{KMS_KEY_ID}:{}=", "A".repeat(43)));
         let mut process = Process::start("minio", command, directory.path().join("log"));
         wait_for("MinIO is ready", Duration::from_secs(120), || {
             process.assert_runs();
@@ -55,6 +57,14 @@ impl S3Server {
         ]
     }
 
+    /// Sends a signed request with curl, past the proxy. Returns the response with its headers.
+    pub fn curl(&self, service: &str, path: &str, more: &[&str]) -> String {
+        let (url, login) = (format!("http://{}/{path}", self.address), format!("{KEY_ID}:{SECRET_KEY}"));
+        let signature = format!("aws:amz:us-east-1:{service}");
+        let arguments = ["-sSi", "--noproxy", "*", "--aws-sigv4", &signature, "--user", &login, &url];
+        run("curl", &[&arguments[..], more].concat()).assert_ok("curl").stdout()
+    }
+
     /// Runs `work` with a client that bypasses the proxy.
     pub fn with_store<T>(&self, work: impl AsyncFnOnce(&Store) -> T) -> T {
         let settings = StoreSettings {
@@ -64,6 +74,7 @@ impl S3Server {
             key_id: KEY_ID.to_string(),
             secret_key: SECRET_KEY.to_string(),
             credentials_file: String::new(),
+            s3: Default::default(),
             timeout: Duration::from_secs(60),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");

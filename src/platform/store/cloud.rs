@@ -14,7 +14,7 @@ pub(super) fn open(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> obje
     crate::platform::tls::crypto::install_provider();
     // `Store` repeats requests itself, so that it counts each of them.
     let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-    let StoreSettings { endpoint, region, key_id, secret_key, credentials_file, .. } = settings;
+    let StoreSettings { endpoint, region, key_id, secret_key, credentials_file, s3, .. } = settings;
     let client_options = [
         (ClientConfigKey::AllowHttp, endpoint.starts_with("http://").to_string()),
         // This bounds each page of a listing, which as a whole may take longer.
@@ -24,9 +24,22 @@ pub(super) fn open(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> obje
         Cloud::S3 => {
             use AmazonS3ConfigKey::*;
             let builder = if secret_key.is_empty() { AmazonS3Builder::from_env() } else { AmazonS3Builder::new() };
-            let own = [(Endpoint, endpoint), (Region, region), (AccessKeyId, key_id), (SecretAccessKey, secret_key)];
+            let own = [
+                (Endpoint, endpoint),
+                (Region, region),
+                (AccessKeyId, key_id),
+                (SecretAccessKey, secret_key),
+                (Token, &s3.session_token),
+            ];
             let options = given(&own).chain(client_options.map(|(key, value)| (Client(key), value)));
-            let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            let mut builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
+            // The signature needs the SHA-256 of each object anyway.
+            if s3.sends_checksums {
+                builder = builder.with_checksum_algorithm(object_store::aws::Checksum::SHA256);
+            }
+            if !s3.kms_key_id.is_empty() {
+                builder = builder.with_sse_kms_encryption(&s3.kms_key_id);
+            }
             Ok(Arc::new(builder.with_bucket_name(bucket).with_retry(retry).build()?))
         }
         Cloud::Gcs => {

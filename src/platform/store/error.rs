@@ -53,7 +53,10 @@ impl StoreErrorKind {
             Self::Exists => "the object exists already",
             Self::Denied => "access is denied; check the credentials and their permissions",
             Self::Throttled => "the store is overloaded or limits requests; raise its limits if this lasts",
-            Self::Full => "the store is full; raise its quota or shorten retention",
+            Self::Full => {
+                "the store is full; raise its quota, or delete records, which leave it after \
+                 highwater.tier.checkpoint.retention.ms"
+            }
             Self::Timeout => "the store is too slow; check the network, or raise highwater.tier.request.timeout.ms",
             Self::Unavailable => "the store is unavailable; check that it runs and that this node reaches it",
             Self::WrongSize => "the object has the wrong size; run `highwater tier verify`",

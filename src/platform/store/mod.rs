@@ -18,4 +18,4 @@ mod settings;
 pub use client::{ObjectInfo, Store};
 pub use counts::{Operation, StoreCounts};
 pub use error::{StoreError, StoreErrorKind};
-pub use settings::{Cloud, Location, StoreSettings};
+pub use settings::{Cloud, Location, S3Settings, StoreSettings};

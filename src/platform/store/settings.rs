@@ -33,8 +33,20 @@ pub struct StoreSettings {
     pub secret_key: String,
     /// The file of a service account of GCS.
     pub credentials_file: String,
+    pub s3: S3Settings,
     /// Time for one operation, with all its attempts.
     pub timeout: Duration,
+}
+
+/// The settings that only S3 has.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct S3Settings {
+    /// The token of a temporary access key.
+    pub session_token: String,
+    /// The key with which the store encrypts new objects.
+    pub kms_key_id: String,
+    /// Each write carries its SHA-256, as buckets with Object Lock demand.
+    pub sends_checksums: bool,
 }
 
 /// Leaves out the credentials.

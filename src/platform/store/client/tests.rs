@@ -3,9 +3,10 @@ use super::*;
 use crate::platform::disk;
 
 fn in_directory(root: &std::path::Path) -> Store {
-    let (endpoint, region, key_id, secret_key, credentials_file) = Default::default();
+    let (endpoint, region, key_id, secret_key, credentials_file, s3) = Default::default();
     let (location, timeout) = (Location::Directory(root.to_path_buf()), Duration::from_secs(60));
-    Store::open(&StoreSettings { location, endpoint, region, key_id, secret_key, credentials_file, timeout }).unwrap()
+    Store::open(&StoreSettings { location, endpoint, region, key_id, secret_key, credentials_file, s3, timeout })
+        .unwrap()
 }
 
 #[tokio::test]
