@@ -45,6 +45,10 @@ impl TierError {
         matches!(self, TierError::Missing(_))
     }
 
+    pub fn is_store_full(&self) -> bool {
+        matches!(self, TierError::Store(error) if error.kind == StoreErrorKind::Full)
+    }
+
     /// Returns the name of the object, if it is missing or damaged.
     pub fn damaged_object(&self) -> Option<&str> {
         match self {

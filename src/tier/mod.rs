@@ -16,7 +16,9 @@
 //! | `fetches`, `read`, `search` | reads by offset and by time |
 //! | `checkpoint` | the metadata from which a cluster is restored |
 //! | `revision`, `compaction`, `rebuild` | the next list of segments |
+//! | `attempt` | the objects that a failed revision leaves behind |
 
+pub mod attempt;
 pub mod bucket;
 mod cache;
 pub mod checkpoint;

@@ -1,12 +1,13 @@
 //! A broker's access to the records in the bucket: the cache, the rate limits and the counters that all its partitions
 //! share.
 
+use super::attempt::Attempt;
 use super::bucket::Bucket;
 use super::cache::{Cache, Download, Key, Lookup, Value};
 use super::counts::TierCounts;
 use super::error::TierError;
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
-use super::name::ObjectKind;
+use super::name::{ObjectKind, object_name};
 use super::objects::Objects;
 use super::rate_limit::RateLimit;
 use super::segment::{CHUNK_BYTES, NewSegment, Trailer, chunk_range};
@@ -49,6 +50,8 @@ pub struct CachedObjects {
     pub remote: Arc<Remote>,
     pub partition: TopicPartition,
     pub urgency: Urgency,
+    /// Learns the names of the objects that are written.
+    pub attempt: Option<Arc<Attempt>>,
 }
 
 /// A segment whose trailer is in memory.
@@ -73,7 +76,7 @@ impl Remote {
     }
 
     pub fn of(self: &Arc<Self>, partition: TopicPartition) -> CachedObjects {
-        CachedObjects { remote: self.clone(), partition, urgency: Urgency::Needed }
+        CachedObjects { remote: self.clone(), partition, urgency: Urgency::Needed, attempt: None }
     }
 
     pub fn cache_bytes(&self) -> u64 {
@@ -168,31 +171,38 @@ impl CachedObjects {
     pub async fn put_segment(&self, segment: NewSegment) -> Result<(), TierError> {
         let (remote, bytes) = (&self.remote, segment.listed.object_bytes());
         remote.upload_limit.take(bytes).await;
-        self.uncached().put(segment.listed.id, ObjectKind::Segment, segment.parts).await?;
+        self.put(segment.listed.id, ObjectKind::Segment, segment.parts).await?;
         remote.counts.uploaded_bytes.add(bytes);
         remote.counts.uploaded_segments.add(1);
         Ok(())
     }
 
     pub async fn put_manifest(&self, id: ObjectId, manifest: Manifest) -> Result<(), TierError> {
-        self.uncached().put(id, ObjectKind::Manifest, vec![manifest.encode()]).await?;
+        self.put(id, ObjectKind::Manifest, vec![manifest.encode()]).await?;
         let bytes = manifest_bytes(&manifest);
         self.remote.cache.insert(self.key(id, None), Arc::new(manifest), bytes);
         Ok(())
     }
 
     pub async fn put_page(&self, id: ObjectId, page: Page) -> Result<(), TierError> {
-        self.uncached().put(id, ObjectKind::Page, vec![page.encode()]).await?;
+        self.put(id, ObjectKind::Page, vec![page.encode()]).await?;
         let bytes = size_of_val(&page.segments[..]) as u64;
         self.remote.cache.insert(self.key(id, None), Arc::new(page), bytes);
         Ok(())
     }
 
     pub async fn put_state(&self, id: ObjectId, state: EndState) -> Result<(), TierError> {
-        self.uncached().put(id, ObjectKind::State, vec![state.encode()]).await?;
+        self.put(id, ObjectKind::State, vec![state.encode()]).await?;
         let bytes = state.producers.len() as u64;
         self.remote.cache.insert(self.key(id, None), Arc::new(state), bytes);
         Ok(())
+    }
+
+    async fn put(&self, id: ObjectId, kind: ObjectKind, parts: Vec<Bytes>) -> Result<(), TierError> {
+        if let Some(attempt) = &self.attempt {
+            attempt.note(id, object_name(self.partition, id, kind));
+        }
+        self.uncached().put(id, kind, parts).await
     }
 
     fn key(&self, object: ObjectId, chunk: Option<u64>) -> Key {

@@ -49,19 +49,19 @@ impl NextRevision {
     }
 
     /// Removes the segments below `start`, and then the oldest ones while `is_expired` says so. It is told each segment
-    /// and the bytes of the list with that segment. Returns the offset up to which segments were removed.
+    /// and the bytes of the list with that segment. Raises `start` behind the removed segments, also if a write fails.
     pub async fn remove_oldest(
         &mut self,
-        start: Offset,
+        start: &mut Offset,
         is_expired: impl Fn(&SegmentRef, u64) -> bool,
-    ) -> Result<Offset, TierError> {
-        self.manifest.pages.retain(|page| page.end > start);
-        let (mut bytes, mut removed_end) = (self.manifest.bytes(), start);
+    ) -> Result<(), TierError> {
+        self.manifest.pages.retain(|page| page.end > *start);
+        let mut bytes = self.manifest.bytes();
         let mut count_removable = |segments: &[SegmentRef]| {
             let is_removable = |segment: &&SegmentRef| {
-                let goes = segment.end <= start || is_expired(segment, bytes);
+                let goes = segment.end <= *start || is_expired(segment, bytes);
                 if goes {
-                    (bytes, removed_end) = (bytes.saturating_sub(segment.bytes), removed_end.max(segment.end));
+                    (bytes, *start) = (bytes.saturating_sub(segment.bytes), segment.end.max(*start));
                 }
                 goes
             };
@@ -84,7 +84,7 @@ impl NextRevision {
             self.manifest.segments.drain(..count);
         }
         self.manifest.compaction.dirty_bytes = self.manifest.compaction.dirty_bytes.min(bytes);
-        Ok(removed_end)
+        Ok(())
     }
 
     /// Checks a list that was put together from several sources, as a reader of its manifest will.

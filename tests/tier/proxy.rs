@@ -15,9 +15,13 @@ pub enum Fault {
     Slow,
     /// Refuses writes.
     Full,
+    /// Refuses the writes of segments, and takes smaller objects.
+    NearlyFull,
     Throttling,
     /// Carries out writes, but loses their responses.
     LosesResponses,
+    /// Refuses writes without a checksum.
+    DemandsChecksums,
 }
 
 pub struct Proxy {
@@ -57,11 +61,19 @@ fn serve(mut client: TcpStream, target: &str, fault: Option<Fault>) -> io::Resul
     client.set_read_timeout(Some(SOCKET_TIMEOUT))?;
     let request = read_request(&client)?;
     let is_write = request.starts_with(b"PUT ");
+    let head = String::from_utf8_lossy(&request[..request.len().min(4_096)]).to_ascii_lowercase();
+    // S3 does this in a bucket with Object Lock, and MinIO does not.
+    if is_write && fault == Some(Fault::DemandsChecksums) && !head.contains("\r\nx-amz-checksum-sha256:") {
+        return refuse(client, "400 Bad Request", "InvalidRequest");
+    }
     match fault {
         Some(Fault::Down) => return Ok(()),
         Some(Fault::Slow) => return client.read(&mut [0]).map(drop),
         Some(Fault::Throttling) => return refuse(client, "503 Service Unavailable", "SlowDown"),
         Some(Fault::Full) if is_write => return refuse(client, "507 Insufficient Storage", "XMinioStorageFull"),
+        Some(Fault::NearlyFull) if is_write && head.lines().next().is_some_and(|line| line.contains(".segment ")) => {
+            return refuse(client, "507 Insufficient Storage", "XMinioStorageFull");
+        }
         _ => {}
     }
     let (mut server, mut response) = (TcpStream::connect(target)?, Vec::new());

@@ -65,8 +65,9 @@ impl Collector {
         self.collected = Some(collected);
     }
 
-    /// Deletes expired checkpoints, and returns the next pass if one is due. `written` is the newest of `listing`.
-    pub async fn plan(&mut self, listing: &[Listed], written: &Written) -> Result<Option<Pass>, KeeperError> {
+    /// Deletes expired checkpoints, and returns the next pass if one is due. The newest checkpoint of `listing` is
+    /// this cluster's. `written` is that checkpoint, if this controller wrote it.
+    pub async fn plan(&mut self, listing: &[Listed], written: Option<&Written>) -> Result<Option<Pass>, KeeperError> {
         let (config, now_ms) = (self.bucket.config(), clock::wall_ms());
         let retention_ms = i64::try_from(config.checkpoint_retention.as_millis()).unwrap_or(i64::MAX);
         let is_old = |successor: &&Listed| successor.modified_ms <= now_ms.saturating_sub(retention_ms);
@@ -82,7 +83,7 @@ impl Collector {
         // writer's checkpoint is still the newest, no other cluster can have created the topic.
         let directories = self.bucket.store().directories(TOPICS_DIRECTORY).await?;
         let image = ownership::current_image(&self.quorum).await?;
-        if storage::newest_number(&storage::list(&self.bucket).await?) != written.number {
+        if storage::newest_number(&storage::list(&self.bucket).await?) != storage::newest_number(listing) {
             return Err(KeeperError::NumberTaken);
         }
         self.bucket.delete(expired.iter().map(|old| storage::name(old.number)).collect()).await?;
@@ -92,7 +93,7 @@ impl Collector {
             return Ok(None);
         }
 
-        self.topics.insert(written.number, topics_of(&written.checkpoint.contents));
+        self.topics.extend(written.map(|written| (written.number, topics_of(&written.checkpoint.contents))));
         let Some(entries) = self.read_kept(kept).await? else { return Ok(None) };
         let stored = directories.iter().filter_map(|directory| directory.parse().ok().map(TopicId));
         let is_needed = |id: &TopicId| image.topic(*id).is_some() || self.topics.values().any(|all| all.contains(id));

@@ -2,7 +2,7 @@
 
 use crate::controller::error::ControllerError;
 use crate::metadata::command::MetadataError;
-use crate::platform::store::StoreError;
+use crate::platform::store::{StoreError, StoreErrorKind};
 use crate::tier::bucket::BucketError;
 use crate::tier::checkpoint::error::CheckpointError;
 use crate::tier::error::TierError;
@@ -35,4 +35,11 @@ pub enum KeeperError {
     NumberTaken,
     #[error("the checkpoint has older offsets for some groups, because their coordinator did not respond: {0}")]
     OffsetsMissing(String),
+}
+
+impl KeeperError {
+    pub fn is_store_full(&self) -> bool {
+        use {CheckpointError::Store as OfCheckpoint, KeeperError::*};
+        matches!(self, Store(error) | Checkpoint(OfCheckpoint(error)) if error.kind == StoreErrorKind::Full)
+    }
 }

@@ -1,11 +1,13 @@
 //! Keeps the bucket up to date while this node is the controller: writes checkpoints, and deletes garbage.
 
-use super::collector::{Collected, Collector};
+use super::collector::{Collected, Collector, Pass};
 use super::error::KeeperError;
+use super::full_store::{self, UnsavedImages};
 use super::ownership;
 use super::peers::BucketPeers;
 use super::writer::Writer;
 use crate::controller::error::check_leads;
+use crate::metadata::image::Image;
 use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
 use crate::tier::bucket::Bucket;
@@ -102,7 +104,7 @@ impl Keeper {
     async fn run_term(&self, requests: &mut mpsc::Receiver<CheckpointRequest>) {
         let mut writer = Writer::new(self.quorum.clone(), self.bucket.clone(), self.peers.clone());
         let mut collector = Collector::new(self.quorum.clone(), self.bucket.clone());
-        let mut passes = JoinSet::new();
+        let (mut passes, mut freeing, mut unsaved) = (JoinSet::new(), JoinSet::new(), UnsavedImages::default());
         let (interval, mut retry_pause) = (self.bucket.config().checkpoint_interval, RETRY_PAUSE_FIRST);
         let mut waiting = Vec::new();
         loop {
@@ -120,12 +122,25 @@ impl Keeper {
             }
 
             self.finish_pass(&mut passes, &mut collector);
-            if let (Ok(listing), Some(written), true) = (&updated, &writer.written, passes.is_empty()) {
-                match collector.plan(listing, written).await {
-                    Ok(Some(pass)) => drop(passes.spawn(pass.run())),
-                    Ok(None) => {}
-                    Err(error) => self.report_garbage(Some(error)),
-                }
+            let is_full = updated.as_ref().is_err_and(KeeperError::is_store_full);
+            let planned = match (&updated, &writer.written) {
+                _ if !passes.is_empty() => Ok(None),
+                (Ok(listing), Some(written)) => collector.plan(listing, Some(written)).await,
+                _ if is_full => self.plan_without_checkpoint(&mut collector).await,
+                _ => Ok(None),
+            };
+            match planned {
+                Ok(Some(pass)) => drop(passes.spawn(pass.run())),
+                Ok(None) => {}
+                Err(error) => self.report_garbage(Some(error)),
+            }
+            if updated.is_ok() {
+                (unsaved, freeing) = Default::default();
+            } else if is_full
+                && freeing.is_empty()
+                && let Some(image) = unsaved.take_due(self.quorum.image(), self.bucket.config().checkpoint_retention)
+            {
+                freeing.spawn(self.clone().delete_records_of(image));
             }
 
             let pause = if outcome.is_ok() { interval } else { retry_pause.min(interval) };
@@ -139,8 +154,25 @@ impl Keeper {
                 () = tokio::time::sleep(pause) => {}
                 () = conditions_changed => retry_pause = RETRY_PAUSE_FIRST,
                 _ = requests.recv_many(&mut waiting, REQUESTS_MAX) => {}
+                // The checkpoint is tried at once, before uploads take the space.
+                Some(_) = freeing.join_next() => {}
             }
         }
+    }
+
+    /// Deletes the records that `image` no longer has, and repeats that until it succeeds.
+    async fn delete_records_of(self, image: Arc<Image>) {
+        while let Err(error) = full_store::delete_records(&self.quorum, &self.bucket, &image).await {
+            self.report_garbage(Some(error));
+            tokio::time::sleep(self.bucket.config().checkpoint_interval).await;
+        }
+        self.report_garbage(None);
+    }
+
+    /// Plans an ordinary pass in a full store, where older checkpoints still expire.
+    async fn plan_without_checkpoint(&self, collector: &mut Collector) -> Result<Option<Pass>, KeeperError> {
+        let (listing, _) = ownership::owned_checkpoints(&self.quorum, &self.bucket).await?;
+        collector.plan(&listing, None).await
     }
 
     /// Returns the facts of the image after whose change a failed round may succeed.

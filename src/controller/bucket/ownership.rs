@@ -135,6 +135,22 @@ pub async fn prepare_empty(bucket: &Bucket, listing: &[Listed]) -> Result<Uuid, 
     probe::create(bucket.store()).await?.ok_or(KeeperError::NoConditionalWrites)
 }
 
+/// Returns the checkpoints and a current image, if this cluster wrote the newest checkpoint. A controller that cannot
+/// write a checkpoint proves its ownership this way.
+pub(super) async fn owned_checkpoints(
+    quorum: &Quorum,
+    bucket: &Bucket,
+) -> Result<(Vec<Listed>, Arc<Image>), KeeperError> {
+    let image = current_image(quorum).await?;
+    // `check_writable` would wait for a checkpoint since this node's start.
+    bucket.check_probed(&image)?;
+    let (listing, is_owned) = (storage::list(bucket).await?, image.tiers.bucket.ownership == Ownership::Owned);
+    match storage::newest_header(bucket, &listing).await? {
+        Some((number, header)) if is_owned && may_follow(&image, number, &header) => Ok((listing, image)),
+        _ => Err(KeeperError::NumberTaken),
+    }
+}
+
 /// Returns an image with everything that was committed before the call. Fails on a deposed controller.
 pub(super) async fn current_image(quorum: &Quorum) -> Result<Arc<Image>, KeeperError> {
     // Nodes of every release can apply this command.

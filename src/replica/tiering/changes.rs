@@ -6,6 +6,7 @@ use crate::metadata::tier_change::TierChange;
 use crate::platform::clock;
 use crate::replica::partition::Partition;
 use crate::tier::compaction::{self, PassRules};
+use crate::tier::manifest::SegmentRef;
 use crate::tier::remote::CachedObjects;
 use crate::tier::revision::NextRevision;
 
@@ -29,11 +30,20 @@ pub async fn write(
         }
         BucketWork::Expire(expiry) => {
             let mut next = NextRevision::after(objects, &entry).await?;
-            let removal = next.remove_oldest(start, |segment, bytes| {
+            let is_expired = |segment: &SegmentRef, bytes: u64| {
                 expiry.has_expired(segment.newest_ms, bytes.saturating_sub(segment.bytes))
-            });
-            start = removal.await?;
-            next.finish().await?
+            };
+            let written = match next.remove_oldest(&mut start, is_expired).await {
+                Ok(()) => next.finish().await,
+                Err(error) => Err(error),
+            };
+            match written {
+                // The log start needs no object, and lets the controller delete the expired segments.
+                Err(error) if error.is_store_full() && start > entry.start => {
+                    return Ok(Some(TierChange { partition: partition.id, leader_epoch: epoch, start, stored: None }));
+                }
+                written => written?,
+            }
         }
         BucketWork::Compact => {
             let mut next = NextRevision::after(objects, &entry).await?;

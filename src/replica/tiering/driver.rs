@@ -89,8 +89,9 @@ struct Driver {
 
 pub async fn run(registry: Arc<PartitionRegistry>) {
     let (commits, sending) = Commits::new(registry.node.broker, registry.controller.clone());
+    let jobs = Jobs::new(registry, commits);
     let driver = Driver {
-        jobs: Jobs::new(registry, commits),
+        jobs: jobs.clone(),
         tracked: BTreeMap::new(),
         running: JoinSet::new(),
         disk_turns: Arc::new(Semaphore::new(DISK_STEPS_MAX)),
@@ -98,7 +99,7 @@ pub async fn run(registry: Arc<PartitionRegistry>) {
         download_turns: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
         compactions: 0,
     };
-    tokio::join!(sending, driver.run());
+    tokio::join!(sending, jobs.delete_abandoned(), driver.run());
 }
 
 impl Driver {

@@ -10,7 +10,8 @@ use crate::platform::log_limit::LogLimit;
 use crate::platform::{clock, threads};
 use crate::replica::partition::Partition;
 use crate::replica::registry::PartitionRegistry;
-use crate::tier::bucket::BucketError;
+use crate::tier::attempt::{AbandonedObjects, Attempt};
+use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::error::TierError;
 use crate::tier::remote::CachedObjects;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub struct Jobs {
     pub registry: Arc<PartitionRegistry>,
     commits: Commits,
     uploads: Semaphore,
+    abandoned: AbandonedObjects,
     failure_log: LogLimit,
     has_asked_for_checkpoint: AtomicBool,
 }
@@ -40,9 +42,17 @@ impl Jobs {
             registry,
             commits,
             uploads,
+            abandoned: AbandonedObjects::default(),
             failure_log: LogLimit::default(),
             has_asked_for_checkpoint: false.into(),
         })
+    }
+
+    /// Deletes the objects of failed steps, as long as the node runs.
+    pub async fn delete_abandoned(&self) {
+        if let Some(bucket) = &self.registry.node.config.bucket {
+            self.abandoned.delete(bucket, || bucket.check_writable(&self.registry.quorum.image()).is_ok()).await;
+        }
     }
 
     pub async fn run_local(&self, partition: &Arc<Partition>, step: LocalStep) -> Result<(), StepError> {
@@ -110,7 +120,8 @@ impl Jobs {
         step: BucketStep,
         map_bytes_max: usize,
     ) -> Result<(), StepError> {
-        let objects = self.objects(partition)?;
+        let attempt = Arc::new(Attempt::at(step.entry.revision.saturating_add(1)));
+        let objects = CachedObjects { attempt: Some(attempt.clone()), ..self.objects(partition)? };
         let (remote, before) = (objects.remote.clone(), step.entry.stored);
         let (shares, stable_end) = match &step.work {
             BucketWork::Upload(upload) => {
@@ -135,9 +146,11 @@ impl Jobs {
         if let Err(StepError::Tier(error)) = &written {
             remote.note_damage(error);
         }
+        if !matches!(written, Ok(Some(TierChange { stored: Some(_), .. }))) {
+            self.abandoned.add(&attempt);
+        }
         let Some(change) = written? else { return Ok(()) };
-        remote.bucket.check_writable(&self.registry.quorum.image())?;
-        self.commit(partition, change).await?;
+        self.commit_until_confirmed(partition, &remote.bucket, change).await?;
 
         let state = change.stored.and_then(|stored| stored.state);
         if let Some(before) = before {
@@ -195,6 +208,31 @@ impl Jobs {
         while is_current(&self.registry.quorum.image()) {
             tokio::time::sleep(OUTDATED_CHECK_INTERVAL).await;
         }
+    }
+
+    /// Proposes the same objects until the controller responds. They may be committed already, so they cannot be
+    /// deleted, and a new upload for each attempt would fill the bucket while the cluster has no controller.
+    async fn commit_until_confirmed(
+        &self,
+        partition: &Partition,
+        bucket: &Bucket,
+        change: TierChange,
+    ) -> Result<(), StepError> {
+        loop {
+            bucket.check_writable(&self.registry.quorum.image())?;
+            match self.commit(partition, change).await {
+                Err(error @ StepError::Unconfirmed(_)) => self.report(partition, &error),
+                // An earlier attempt has counted, and its response was lost.
+                Err(StepError::Outdated) if self.is_committed(&change) => return Ok(()),
+                outcome => return outcome,
+            }
+            tokio::time::sleep(OUTDATED_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn is_committed(&self, change: &TierChange) -> bool {
+        let entry = self.registry.quorum.image().tiers.partitions.get(&change.partition).copied();
+        change.stored.is_some() && entry.is_some_and(|entry| entry.stored == change.stored)
     }
 
     async fn commit(&self, partition: &Partition, change: TierChange) -> Result<(), StepError> {

@@ -14,7 +14,7 @@ use crate::tier::revision::NextRevision;
 use crate::tier::segment::{NewSegment, SegmentBuilder};
 use crate::tier::state::{EndState, OpenTransaction};
 use futures::FutureExt;
-use futures::future::{OptionFuture, try_join3};
+use futures::future::{OptionFuture, join3};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -45,8 +45,9 @@ pub async fn write(
     next.append(segment.listed);
     (next.manifest.last_epoch, next.manifest.state) = (last_epoch, state.as_ref().map(|(id, _)| *id));
     let put_state = OptionFuture::from(state.map(|(id, state)| objects.put_state(id, state))).map(Option::transpose);
-    let (_, _, summary) = try_join3(objects.put_segment(segment), put_state, next.finish()).await?;
-    Ok(summary)
+    // A cancelled write could land after the attempt's objects were deleted, so a failure waits for the other writes.
+    let (put_segment, put_state, summary) = join3(objects.put_segment(segment), put_state, next.finish()).await;
+    Ok(put_segment.and(put_state).and(summary)?)
 }
 
 /// Returns the producers at the tiered end, or `None` if they must be read from the log. Carrying them from upload to

@@ -34,7 +34,8 @@ async fn pages_are_filled_searched_and_cut() {
     let entry = TieredPartition { start: Offset(11_005), revision: 1, stored: Some(stored) };
     for (bytes_max, first) in [(u64::MAX, 1_100), (100_000, 2_500), (1_000, 3_490)] {
         let mut next = NextRevision::after(log.objects.clone(), &entry).await.unwrap();
-        let start = next.remove_oldest(entry.start, |_, bytes| bytes > bytes_max).await.unwrap();
+        let mut start = entry.start;
+        next.remove_oldest(&mut start, |_, bytes| bytes > bytes_max).await.unwrap();
         let stored = next.finish().await.unwrap();
         assert_eq!((start, stored.oldest.unwrap().end), (entry.start.max(segment(first).base), segment(first).end));
         let uncached = log.objects.uncached();

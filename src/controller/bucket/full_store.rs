@@ -1,0 +1,109 @@
+//! Frees space in a store that is too full for a checkpoint.
+//!
+//! Deleted records normally leave the bucket once no kept checkpoint has them, which needs a newer checkpoint. Here they
+//! leave after the same time without one. Only deleted records go: the newest checkpoint keeps its manifests, and every
+//! segment with a record that still exists.
+
+use super::error::KeeperError;
+use super::ownership::{self, TOPICS_DIRECTORY};
+use crate::ids::{TopicId, TopicPartition};
+use crate::metadata::image::Image;
+use crate::metadata::image::tiers::TieredPartition;
+use crate::metadata::quorum::Quorum;
+use crate::platform::clock;
+use crate::platform::store::Store;
+use crate::tier::bucket::Bucket;
+use crate::tier::checkpoint::storage::{self, Listed};
+use crate::tier::error::TierError;
+use crate::tier::name::{self, ObjectKind};
+use crate::tier::objects::Objects;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The images that wait at a time, spread over the retention of checkpoints.
+const WAITING_IMAGES_MAX: u32 = 16;
+
+/// The images since the store became full, each standing for a checkpoint that did not fit.
+#[derive(Default)]
+pub(super) struct UnsavedImages {
+    waiting: VecDeque<(Instant, Arc<Image>)>,
+    /// The revision of the tiers in the last image that was added.
+    newest_revision: Option<u64>,
+}
+
+impl UnsavedImages {
+    /// Notes the present image. Returns the newest one whose deletions are older than `retention`, once.
+    pub fn take_due(&mut self, present: Arc<Image>, retention: Duration) -> Option<Arc<Image>> {
+        let now = clock::now();
+        let has_room = self.waiting.back().is_none_or(|(at, _)| now >= *at + retention / WAITING_IMAGES_MAX);
+        if has_room && self.newest_revision != Some(present.tiers.revision) {
+            self.newest_revision = Some(present.tiers.revision);
+            self.waiting.push_back((now, present));
+        }
+        let due = self.waiting.iter().take_while(|(at, _)| now >= *at + retention).count();
+        self.waiting.drain(..due).next_back().map(|(_, image)| image)
+    }
+}
+
+/// Deletes the records that `image` no longer has.
+pub(super) async fn delete_records(quorum: &Quorum, bucket: &Bucket, image: &Image) -> Result<(), KeeperError> {
+    let store = bucket.store();
+    // The order is that of an ordinary pass, so that no topic of a newer image or of another cluster counts as deleted.
+    let directories = store.directories(TOPICS_DIRECTORY).await?;
+    let (listing, present) = ownership::owned_checkpoints(quorum, bucket).await?;
+    for topic in directories.iter().filter_map(|directory| directory.parse().ok().map(TopicId)) {
+        if image.topic(topic).is_none() && present.topic(topic).is_none() {
+            let objects = store.list(&format!("{TOPICS_DIRECTORY}/{topic}"), None).await?;
+            bucket.delete(objects.into_iter().map(|object| object.name).collect()).await?;
+        }
+    }
+
+    let saved = saved_partitions(bucket, &listing).await?;
+    for (id, entry) in &image.tiers.partitions {
+        let saved = saved.get(id).copied().unwrap_or_default();
+        let lists_deleted = entry.stored.and_then(|stored| stored.oldest).is_some_and(|first| first.end <= entry.start);
+        let has_ended_tiering = entry.stored.is_none() && entry.revision > saved.revision;
+        if !(lists_deleted || has_ended_tiering || entry.start > saved.start) {
+            continue;
+        }
+        match deleted_segments(store, *id, *entry, saved).await {
+            Ok(names) => bucket.delete(names).await?,
+            Err(error) => bucket.note_damage(error.damaged_object().ok_or_else(|| error.clone())?),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the partitions of the newest checkpoint. All older ones have expired by now.
+async fn saved_partitions(
+    bucket: &Bucket,
+    listing: &[Listed],
+) -> Result<BTreeMap<TopicPartition, TieredPartition>, KeeperError> {
+    let newest = storage::newest(bucket, listing).await?;
+    Ok(newest.iter().flat_map(|(_, checkpoint)| checkpoint.contents.tiered_partitions()).collect())
+}
+
+/// Returns the segments up to the revision of `entry`, except those that it or `saved` lists above its log start.
+async fn deleted_segments(
+    store: &Store,
+    id: TopicPartition,
+    entry: TieredPartition,
+    saved: TieredPartition,
+) -> Result<Vec<String>, TierError> {
+    let (objects, mut needed) = (Objects::new(store, id), BTreeSet::new());
+    // Without a manifest the topic is no longer tiered, and the checkpoint's segments are deleted too.
+    if let Some(manifest) = entry.manifest() {
+        for manifest in [manifest].into_iter().chain(saved.manifest()) {
+            let segments = objects.segments(&objects.manifest(manifest).await?).await?;
+            needed.extend(segments.iter().filter(|segment| segment.end > entry.start).map(|segment| segment.id));
+        }
+    }
+    let mut listing = store.list(&name::directory(id), None).await?;
+    listing.retain(|object| {
+        name::parse(&object.name).is_some_and(|(object, kind)| {
+            kind == ObjectKind::Segment && object.revision <= entry.revision && !needed.contains(&object)
+        })
+    });
+    Ok(listing.into_iter().map(|object| object.name).collect())
+}
