@@ -265,7 +265,7 @@ def make_up_bucket(bucket: Path, segments: int) -> None:
 def measure_made_up(cluster: Cluster, segments: int) -> None:
     make_up_bucket(cluster.bucket, segments)
     cluster.start(3, [])
-    restore = wait_for("the restore", lambda: cluster.run("cluster restore --yes"))
+    restore = wait_for("the restore", lambda: cluster.run("cluster restore --yes --allow-damage"))
     replica_seconds = cluster.time_new_replica(",".join(map(str, dict.fromkeys([cluster.partition()["leader"], 1, 2, 3]))))
     cluster.run("tier sync")
     checkpoint_bytes = max((cluster.bucket / "checkpoints").iterdir()).stat().st_size

@@ -77,6 +77,7 @@ impl StartedParts {
         Ok(StartedParts {
             tls,
             bucket: config.tier().map(Bucket::open).transpose()?,
+            replicas: LocalReplicas::new(&config.kafka),
             config,
             free_space: FreeSpace::of(folder.path()),
             folder,
@@ -90,7 +91,6 @@ impl StartedParts {
             epoch: watch::Sender::new(session::NOT_REGISTERED),
             fatal: watch::Sender::new(None),
             cluster: None,
-            replicas: LocalReplicas::default(),
             local_partitions: None,
             log_folders: None,
             are_journals_started: false,

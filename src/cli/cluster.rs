@@ -46,6 +46,9 @@ enum Command {
     ///
     /// First start a new cluster with empty data directories and the old cluster's highwater.tier configs. Keep clients
     /// away until the restore is complete. If it is interrupted, run it again.
+    ///
+    /// For a drill beside the running cluster, give --read-only. With --topic, the command runs against the cluster that
+    /// owns the bucket, and brings back one topic: --topic orders --as orders-old.
     Restore(restore::Restore),
 }
 

@@ -1,14 +1,19 @@
-//! Exchanges the facts that the controller needs for the bucket: the offsets of groups, and the releases of nodes.
+//! Exchanges the facts that the controller needs for the bucket: the offsets of groups, log ends, and the releases
+//! and configs of nodes.
 
 use super::states::{LocalReplicas, ReplicaClient};
 use super::{peers, proto};
 use crate::controller::bucket::peers::BucketPeers;
+use crate::controller::replica_states::{ReplicaState, ReplicaStates};
 use crate::ids::*;
 use crate::metadata::raft::types::{decode_message, encode_message};
 use crate::platform::threads;
 use crate::tier::checkpoint::contents::TopicOffsets;
+use crate::tier::checkpoint::supplement::SavedConfigs;
 use crate::wire::grpc_error;
 use futures::future::BoxFuture;
+use std::error::Error;
+use std::io;
 use std::time::Duration;
 use tonic::Status;
 
@@ -18,6 +23,10 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 const PAGES_MAX: usize = 1_024;
 
 impl LocalReplicas {
+    pub fn answer_saved_configs(&self) -> proto::SavedConfigs {
+        proto::SavedConfigs { values: SavedConfigs::clone(&self.saved_configs).into_iter().collect() }
+    }
+
     /// Reads a page on a thread that may block, because the calling thread also runs Raft.
     pub async fn answer_group_offsets(
         &self,
@@ -97,4 +106,43 @@ impl BucketPeers for ReplicaClient {
             described.map(|node| !node.version.is_empty()).map_err(|status| grpc_error::reason(&status))
         })
     }
+
+    fn replica_states(
+        &self,
+        broker: BrokerId,
+        partitions: Vec<TopicPartition>,
+    ) -> BoxFuture<'static, Vec<ReplicaState>> {
+        let client = self.clone();
+        Box::pin(async move { client.ask(broker, partitions).await.unwrap_or_default() })
+    }
+
+    fn saved_configs(&self, node: BrokerId) -> BoxFuture<'static, Result<Option<SavedConfigs>, String>> {
+        let client = self.clone();
+        Box::pin(async move {
+            if client.is_here(node) {
+                return Ok(Some(SavedConfigs::clone(&client.local().saved_configs)));
+            }
+            let address = client.node_address(node).map_err(|status| grpc_error::reason(&status))?;
+            let described = peers::describe(&client.connector(), &address, client.cluster_id()).await;
+            let described = described.map_err(|status| grpc_error::reason(&status))?;
+            Ok(described.saved_configs.map(|configs| configs.values.into_iter().collect()))
+        })
+    }
+
+    fn cluster_at(&self, address: String) -> BoxFuture<'static, Result<Option<String>, String>> {
+        let connector = self.connector();
+        Box::pin(async move {
+            match peers::describe(&connector, &address, String::new()).await {
+                Ok(node) => Ok(Some(node.cluster_id)),
+                Err(status) if is_connection_refused(&status) => Ok(None),
+                Err(status) => Err(grpc_error::reason(&status)),
+            }
+        })
+    }
+}
+
+fn is_connection_refused(status: &Status) -> bool {
+    let causes = std::iter::successors(status.source(), |&error| error.source());
+    let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
+    failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }

@@ -114,6 +114,7 @@ impl cluster_server::Cluster for ClusterService {
             initialized: self.is_initialized().await?,
             controller: self.node.controller_hint(),
             version: env!("CARGO_PKG_VERSION").to_string(),
+            saved_configs: (!request.get_ref().cluster_id.is_empty()).then(|| self.replicas.answer_saved_configs()),
         }))
     }
 

@@ -5,6 +5,7 @@ use super::node::{ClusterMember, parse_uuid};
 use super::peers::Pool;
 use super::proto;
 use super::proto::cluster_client::ClusterClient;
+use crate::config::broker::BrokerConfigs;
 use crate::controller::replica_states::{FoldersFuture, FollowerProgress, ReplicaState, ReplicaStates, StatesFuture};
 use crate::group::coordinator::Coordinator;
 use crate::ids::*;
@@ -13,6 +14,7 @@ use crate::platform::threads;
 use crate::platform::tls::connector::Connector;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::share::manager::Shares;
+use crate::tier::checkpoint::supplement::{self, SavedConfigs};
 use crate::wire::grpc_error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -33,9 +35,15 @@ pub struct LocalReplicas {
     pub groups: Arc<OnceLock<Coordinator>>,
     /// The share partitions that this node leads, once it is a broker.
     pub shares: Arc<OnceLock<Shares>>,
+    pub(super) saved_configs: Arc<SavedConfigs>,
 }
 
 impl LocalReplicas {
+    /// `file` holds the configs that the node was started with.
+    pub fn new(file: &BrokerConfigs) -> LocalReplicas {
+        LocalReplicas { saved_configs: Arc::new(supplement::saved_configs(file)), ..LocalReplicas::default() }
+    }
+
     /// Sets the replicas. Called once, when the logs are open.
     pub fn set(&self, local_partitions: LocalPartitions) {
         // Ignore a second call, which would set the same value.
@@ -176,6 +184,14 @@ impl ReplicaClient {
         let unknown = || Status::not_found(format!("broker {broker} is not registered"));
         let endpoint = &image.brokers.get(&broker).ok_or_else(unknown)?.registration.cluster_endpoint;
         Ok(host_and_port(&endpoint.host, endpoint.port))
+    }
+
+    /// As [`ReplicaClient::address`], also for a node that is only a controller.
+    pub(super) fn node_address(&self, node: BrokerId) -> Result<String, Status> {
+        self.address(node).or_else(|unknown| {
+            let member = self.node.quorum.status().members.into_iter().find(|member| member.node.node == node);
+            member.map(|member| member.address).ok_or(unknown)
+        })
     }
 
     /// Returns a pooled connection. To be called on the runtime that drives connections.

@@ -34,6 +34,8 @@ pub enum BucketChange {
     FinishRestore {
         checkpoint: u64,
     },
+    /// As `RestorePartitions`, in a cluster that owns the bucket and runs. Known since 0.5.0.
+    RestoreTopic(RestoredPartitions),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -63,11 +63,18 @@ pub enum BucketError {
          highwater.tier.url, and a directory must be shared between their machines"
     )]
     OtherStore(String),
+    #[error("this cluster was restored with --read-only, so it never changes the bucket")]
+    ReadOnly,
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl BucketError {
+    /// Returns the error of a cluster in [`Ownership::Restoring`].
+    pub fn of_restore(image: &Image) -> BucketError {
+        if image.tiers.bucket.is_restoring() { BucketError::Restoring } else { BucketError::ReadOnly }
+    }
+
     /// Returns the error of a cluster that has lost its bucket to `owner`.
     pub fn lost(image: &Image, owner: ClusterId) -> BucketError {
         if owner == image.cluster_id { BucketError::StaleData } else { BucketError::Lost(owner) }
@@ -164,7 +171,7 @@ impl Bucket {
             Ownership::Lost { to } => Err(BucketError::lost(image, to)),
             _ if !self.0.needs_claim => Ok(()),
             Ownership::Unclaimed => Err(BucketError::Unclaimed),
-            Ownership::Restoring => Err(BucketError::Restoring),
+            Ownership::Restoring => Err(BucketError::of_restore(image)),
             Ownership::Foreign { owner } => Err(BucketError::Foreign(owner)),
             Ownership::Owned => self.check_current(image),
         }
@@ -196,6 +203,11 @@ impl Bucket {
 
     pub fn older_copy(&self, expected: u64) -> BucketError {
         BucketError::OlderCopy { url: self.store().url().to_string(), expected }
+    }
+
+    /// Tells whether this node has seen that its cluster was restored read-only.
+    pub fn is_read_only(&self) -> bool {
+        matches!(*self.0.probed.lock(), Err(BucketError::ReadOnly))
     }
 
     pub fn other_store(&self) -> BucketError {

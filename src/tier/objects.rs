@@ -2,11 +2,11 @@
 
 use super::error::{FormatError, TierError};
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
-use super::name::{ObjectKind, object_name};
+use super::name::{self, ObjectKind, object_name};
 use super::segment::{Trailer, chunk_range};
 use super::state::EndState;
 use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::ObjectId;
+use crate::metadata::image::tiers::{ObjectId, TierSummary};
 use crate::platform::store::Store;
 use bytes::Bytes;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use std::ops::Range;
 /// A manifest of this size leads to a billion segments.
 const LIST_BYTES_MAX: u64 = 64 << 20;
 /// The state of two million producers, more than a log remembers.
-const STATE_BYTES_MAX: u64 = 384 << 20;
+pub const STATE_BYTES_MAX: u64 = 384 << 20;
 
 #[derive(Clone)]
 pub struct Objects {
@@ -33,6 +33,19 @@ impl Objects {
             other => Err(FormatError(format!("it belongs to partition {}", other.partition))),
         })
         .await
+    }
+
+    /// Returns the newest manifest after that of `stored`, without the segments above its end. Returns `None` if the
+    /// bucket has no records below that end any more.
+    pub async fn later_manifest(&self, stored: TierSummary) -> Result<Option<Manifest>, TierError> {
+        let after = object_name(self.partition, stored.manifest, ObjectKind::Manifest);
+        let listing = self.store.list(&name::directory(self.partition), Some(&after)).await?;
+        let newest = listing.iter().filter_map(|one| name::parse(&one.name)).rfind(|one| one.1 == ObjectKind::Manifest);
+        let Some((id, _)) = newest else { return Ok(None) };
+        let mut manifest = self.manifest(id).await?;
+        manifest.pages.retain(|page| page.base < stored.end);
+        manifest.segments.retain(|segment| segment.base < stored.end);
+        Ok(Some(manifest).filter(|manifest| !manifest.pages.is_empty() || !manifest.segments.is_empty()))
     }
 
     pub async fn page(&self, listed: &PageRef) -> Result<Page, TierError> {

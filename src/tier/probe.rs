@@ -10,7 +10,7 @@ use super::checkpoint::storage;
 use super::frame;
 use crate::ids::{BrokerId, RaftIndex};
 use crate::metadata::image::Image;
-use crate::metadata::image::bucket::Ownership;
+use crate::metadata::image::bucket::{Ownership, READ_ONLY_STORE};
 use crate::metadata::quorum::Quorum;
 use crate::platform::random;
 use crate::platform::store::{Store, StoreError, StoreErrorKind};
@@ -90,7 +90,9 @@ pub async fn follow(bucket: Bucket, quorum: Quorum, mut stop: watch::Receiver<bo
         let (mut was_failing, mut sighting) = (false, None);
         loop {
             let (wanted, mut pause) = (expected(), bucket.config().checkpoint_interval);
-            if !wanted.0.is_nil() {
+            if wanted.0 == READ_ONLY_STORE {
+                bucket.note_probed(Err(BucketError::ReadOnly));
+            } else if !wanted.0.is_nil() {
                 let found = look(&bucket, &quorum.image(), node, sighting).await;
                 sighting = found.as_ref().ok().copied().or(sighting);
                 bucket.note_probed(found);

@@ -61,7 +61,16 @@ impl RemoteLog {
 
     /// Reads about `max_bytes`, and at least one batch, from the first batch with records that ends above `from`. If
     /// compaction has left no such batch, returns the empty one at the tiered end, which moves the consumer there.
-    pub async fn read(&self, mut from: Offset, max_bytes: usize) -> Result<RemoteBatches, TierError> {
+    pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<RemoteBatches, TierError> {
+        let read = self.read_listed(from, max_bytes).await;
+        if read.as_ref().is_err_and(TierError::is_missing) && self.objects.remote.bucket.is_read_only() {
+            // The bucket's owner may have replaced the object, so the next attempt looks for a later manifest.
+            self.objects.forget(self.stored.manifest);
+        }
+        read
+    }
+
+    async fn read_listed(&self, mut from: Offset, max_bytes: usize) -> Result<RemoteBatches, TierError> {
         let mut last_empty = Bytes::new();
         while let Some(segment) = self.segment_from(from, i64::MIN).await? {
             let open = self.objects.open(segment).await?;
@@ -73,7 +82,7 @@ impl RemoteLog {
             let range = trailer.position_of(block)..if end == segment.bytes { end } else { trailer.position_of(last) };
             let bytes = self.copy(segment, &open, range.clone()).await?;
             let mut found = self.batches_in(&segment, &bytes)?;
-            found.retain(|batch| batch.header.end_offset() > from);
+            found.retain(|batch| batch.header.end_offset() > from && batch.header.base_offset < self.stored.end);
             let Some(&last) = found.last() else {
                 from = segment.end;
                 continue;
@@ -103,7 +112,7 @@ impl RemoteLog {
             let rest = &segments[segments.partition_point(|segment| segment.end <= offset)..];
             rest.iter().find(|segment| segment.newest_ms >= timestamp_ms).copied()
         };
-        let manifest = self.objects.manifest(self.stored.manifest).await?;
+        let manifest = self.objects.manifest_for_reads(self.stored).await?;
         for page in &manifest.pages[manifest.pages.partition_point(|page| page.end <= offset)..] {
             if page.newest_ms >= timestamp_ms
                 && let Some(segment) = first_of(&self.objects.page(*page).await?.segments)

@@ -13,7 +13,7 @@ use super::rate_limit::RateLimit;
 use super::segment::{CHUNK_BYTES, NewSegment, Trailer, chunk_range};
 use super::state::EndState;
 use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::ObjectId;
+use crate::metadata::image::tiers::{ObjectId, TierSummary};
 use bytes::Bytes;
 use futures::FutureExt;
 use std::any::Any;
@@ -103,6 +103,20 @@ impl CachedObjects {
     pub async fn manifest(&self, id: ObjectId) -> Result<Arc<Manifest>, TierError> {
         self.get(self.key(id, None), UNKNOWN_BYTES, |objects| async move {
             objects.manifest(id).await.map(|manifest| (manifest_bytes(&manifest), manifest))
+        })
+        .await
+    }
+
+    /// Returns the manifest for reads of `stored`. A read-only cluster falls back on a later one, because the bucket's
+    /// owner deletes a manifest soon after it has replaced it.
+    pub async fn manifest_for_reads(&self, stored: TierSummary) -> Result<Arc<Manifest>, TierError> {
+        let is_read_only = self.remote.bucket.is_read_only();
+        self.get(self.key(stored.manifest, None), UNKNOWN_BYTES, |objects| async move {
+            let manifest = match objects.manifest(stored.manifest).await {
+                Err(error) if is_read_only && error.is_missing() => objects.later_manifest(stored).await?.ok_or(error),
+                read => read,
+            };
+            manifest.map(|manifest| (manifest_bytes(&manifest), manifest))
         })
         .await
     }

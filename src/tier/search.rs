@@ -80,7 +80,7 @@ impl RemoteLog {
         let newest_of = |segments: &[SegmentRef]| {
             segments.iter().filter(|one| one.base >= base).map(|one| one.newest_ms).fold(-1, i64::max)
         };
-        let manifest = self.objects.manifest(self.stored.manifest).await?;
+        let manifest = self.objects.manifest_for_reads(self.stored).await?;
         let mut newest_ms = newest_of(&manifest.segments);
         for page in manifest.pages.iter().filter(|page| page.end > base) {
             let of_page =

@@ -43,7 +43,7 @@ fn a_cluster_on_old_data_directories_cannot_claim_the_bucket_by_mistake() {
     let shown = cli(&cluster, "tier claim --dry-run").stdout();
     let has_row = |offsets: &str, words: &str| shown.lines().any(|row| row.contains(offsets) && row.contains(words));
     assert!(has_row("0 to 99", "missing") && has_row("0 to 199", "deleted by the claim"), "{shown}");
-    drop(cluster);
+    stop(&cluster);
 
     let restored = start("tier-stale-restored", 1, &[url(&bucket)], &[]);
     json(&restored, "cluster restore --yes");

@@ -41,7 +41,6 @@ fn a_restore_after_a_sync_loses_nothing_and_only_the_last_restored_cluster_write
     let saved = metadata(&lost);
     assert!(json(&lost, "tier sync")["warnings"][0].as_str().unwrap().contains("untiered topic scratch"));
     (1..=3).for_each(|node| lost.kill(node));
-    drop(lost);
 
     let audit = tempfile::NamedTempFile::new().unwrap();
     let audited = format!("highwater.admin.audit.file={}", audit.path().display());

@@ -172,7 +172,11 @@ fn listed(path: &str) -> Option<Method> {
         "Quorum/ReplaceLost" => change(Admin, fields!(ReplaceLostRequest: node, force)),
         "Users/Create" => change(Admin, fields!(CreateUserRequest: name, replace)),
         "Users/Delete" => change(Admin, fields!(DeleteUserRequest: name)),
-        "Tier/Restore" => change(Admin, fields!(RestoreRequest: dry_run, checkpoint, max_replicas, without_secrets)),
+        "Tier/Restore" => change(
+            Admin,
+            fields!(RestoreRequest: dry_run, checkpoint, max_replicas, without_secrets, read_only, topic, new_name,
+ allow_damage, keep_expired, newest_offsets),
+        ),
         "Tier/Claim" => change(Admin, Some(|_| Some(json!({})))),
         "Tier/TakeBucket" => change(Admin, fields!(TakeBucketRequest: dry_run, accept_loss)),
         "Acls/Add" | "Acls/Remove" => change(Admin, Some(acls)),

@@ -4,6 +4,7 @@ use super::progress::refused;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::{TierCheckpoint, TierLog, TierNode, TierPartition, UploadTarget};
 use crate::controller::bucket::keeper::Keeper;
+use crate::controller::bucket::peers::BucketPeers;
 use crate::ids::{BrokerId, Offset, TopicPartition};
 use crate::metadata::quorum::Quorum;
 use crate::platform::store::{Operation, StoreErrorKind};
@@ -52,6 +53,10 @@ impl LocalTier {
         Ok(self.local_partitions.remote().ok_or_else(|| refused(TierError::NoBucket))?.of(id))
     }
 
+    pub(super) fn peers(&self) -> Result<&dyn BucketPeers, Status> {
+        self.keeper.as_ref().map(|keeper| &*keeper.peers).ok_or_else(|| refused(TierError::NoBucket))
+    }
+
     /// Returns the reason why this node cannot do its work on the bucket.
     pub fn problem(&self) -> Option<String> {
         let image = self.quorum.image();
@@ -63,6 +68,9 @@ impl LocalTier {
                 .any(|id| image.topic(id.topic).is_some_and(|topic| image.configs.is_tiered(&topic.name)));
             return is_needed.then(|| TierError::NoBucket.to_string());
         };
+        if image.tiers.bucket.is_read_only() && !image.tiers.bucket.is_restoring() {
+            return None;
+        }
         let status = keeper.status();
         let of_keeper = status.problem.or(status.garbage_problem).map(|problem| problem.to_string());
         of_keeper.or_else(|| keeper.bucket.check_writable(&image).err().map(|error| error.to_string()))

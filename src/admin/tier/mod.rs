@@ -5,22 +5,32 @@
 //!          ├→ sync: upload, then a checkpoint ─↗
 //!          ├→ verify, takeover: read the bucket
 //!          ├→ repair, disable ─→ copies: the records on each replica's disk
-//!          └→ restore ─→ claim: the next checkpoint ─→ intents ─→ offsets: the coordinators
+//!          ├→ restore ─→ plan, owner ─→ claim: the next checkpoint ─→ intents ─→ offsets: the coordinators ─→ serving
+//!          └→ topic_restore ─→ plan ─→ topic_copy: the objects, under a new topic id ─→ intents ─→ serving
+//!
+//! source: a checkpoint ─→ plan: the topics' configs ─→ inspection: damaged and expired objects ─→ summary
 //! ```
 
 mod claim;
 mod cluster;
 mod copies;
 mod disable;
+mod inspection;
 pub mod local;
 mod offsets;
+mod owner;
+mod plan;
 mod progress;
 pub mod ranges;
 mod repair;
 mod restore;
 pub mod service;
+mod serving;
+mod source;
 mod status;
 mod summary;
 mod sync;
 mod takeover;
+mod topic_copy;
+mod topic_restore;
 mod verify;

@@ -34,6 +34,10 @@ pub async fn restore(
     let mut pending: VecDeque<RestoredOffsets> = offsets.iter().flat_map(encode).collect();
     let (total, mut refusals, mut progressed_at) = (pending.len(), BTreeMap::new(), clock::now());
     while !pending.is_empty() {
+        // A second command has completed the restore, and clients may have moved their offsets since.
+        if !cluster.quorum.image().tiers.bucket.is_restoring() {
+            break;
+        }
         let (left, mut last_error) = (pending.len(), String::new());
         for (node, commits) in next_round(cluster, &mut pending) {
             let response = send(cluster, node, RestoreOffsetsRequest { offsets: commits.clone() }).await;
@@ -60,8 +64,7 @@ pub async fn restore(
         } else {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        let done = (total - pending.len()) as u64;
-        progress.send(RestoreResponse { step: "group offsets".into(), done, total: total as u64, summary: None }).await;
+        progress.step("group offsets", total - pending.len(), total).await;
     }
     Ok(refusals)
 }

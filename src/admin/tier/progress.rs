@@ -1,6 +1,7 @@
 //! Runs long work for as long as its caller reads the stream of its progress.
 
 use crate::admin::gate::stream_result::StreamResult;
+use crate::admin::proto::RestoreResponse;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
@@ -15,6 +16,13 @@ impl<T> Progress<T> {
     pub async fn send(&self, message: T) {
         // The work is dropped as soon as the caller is gone.
         let _ = self.0.send(Ok(message)).await;
+    }
+}
+
+impl Progress<RestoreResponse> {
+    pub async fn step(&self, step: &str, done: usize, total: usize) {
+        self.send(RestoreResponse { step: step.to_string(), done: done as u64, total: total as u64, summary: None })
+            .await;
     }
 }
 

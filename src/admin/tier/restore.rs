@@ -1,120 +1,209 @@
 //! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
 //! one.
 
-use super::claim::{self, Source};
 use super::cluster::TierCluster;
+use super::owner::{self, OwnerState};
+use super::plan::Plan;
 use super::progress::{Progress, refused};
-use super::{offsets, status, summary};
+use super::source::Source;
+use super::{claim, offsets, serving, summary};
 use crate::admin::doctor::finding::{counted, named};
-use crate::admin::proto::{RestoreRequest, RestoreResponse, TierPartition};
+use crate::admin::proto::{RestoreRequest, RestoreResponse, RestoreSummary};
 use crate::admin::{errors, intents};
 use crate::controller::bucket::restore::{self, RestoreRefusal};
 use crate::controller::producer_ids;
 use crate::metadata::bucket_change::BucketChange;
 use crate::metadata::image::Image;
-use crate::metadata::image::bucket::Ownership;
+use crate::metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
 use crate::metadata::intent::{Intent, IntentAnswer};
 use crate::metadata::mirror_change::MirrorChange;
 use crate::platform::clock;
 use crate::tier::bucket::{Bucket, BucketError};
-use crate::tier::checkpoint::contents::Secrets;
+use crate::tier::checkpoint::contents::{Contents, Secrets};
 use crate::tier::checkpoint::storage;
 use std::time::Duration;
 use tonic::Status;
+use uuid::Uuid;
 
-/// Attempts to claim the bucket from a cluster that still writes checkpoints.
-const CLAIM_ATTEMPTS: usize = 8;
+/// Attempts on a bucket whose owner still writes and deletes checkpoints.
+const ATTEMPTS: usize = 8;
 const CHANGES_PER_INTENT: usize = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for a new controller to look at the bucket.
 const FIRST_LOOK_WAIT: Duration = Duration::from_secs(10);
-/// The wait for the leaders ends if no further one has become ready for this long.
-const LEADER_WAIT: Duration = Duration::from_secs(30);
+
+/// A restore that has changed nothing yet.
+struct Prepared {
+    source: Source,
+    plan: Plan,
+    secrets: Secrets,
+    /// Its `refusal` tells whether the restore may go on.
+    summary: RestoreSummary,
+}
 
 pub async fn run(
     cluster: TierCluster,
     request: RestoreRequest,
     progress: Progress<RestoreResponse>,
 ) -> Result<RestoreResponse, Status> {
-    let bucket = cluster.local.bucket()?;
+    if !request.new_name.is_empty() {
+        return Err(Status::invalid_argument("a new name needs the topic to restore"));
+    }
+    cluster.local.bucket()?;
     intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let mut source = Source::read(&cluster, request.checkpoint).await?;
-    wait_for_first_look(&cluster).await;
-    let prepared = prepare(bucket, &cluster.quorum.image(), &source, request).await;
-    if request.dry_run {
-        let secrets = open_secrets(bucket, &source, request).await.unwrap_or_default();
-        let mut summary = summary::of(bucket.store().url(), &source, &secrets, &cluster.quorum.image());
-        summary.refusal = prepared.err().map(|status| status.message().to_string()).unwrap_or_default();
-        return Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() });
+    for _ in 0..ATTEMPTS {
+        let Some(prepared) = prepare(&cluster, &request, &progress).await? else { continue };
+        if request.dry_run {
+            return Ok(RestoreResponse { summary: Some(prepared.summary), ..RestoreResponse::default() });
+        }
+        if !prepared.summary.refusal.is_empty() {
+            return Err(refused(prepared.summary.refusal));
+        }
+        if let Some(number) = begin(&cluster, &prepared.source, &request).await? {
+            let summary = rebuild(&cluster, prepared, number, &request, &progress).await?;
+            return Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() });
+        }
+    }
+    Err(refused("another cluster keeps writing checkpoints; stop it, and run the restore again"))
+}
+
+/// Reads and checks all that the restore needs. Returns `None` if the checkpoint has expired meanwhile.
+async fn prepare(
+    cluster: &TierCluster,
+    request: &RestoreRequest,
+    progress: &Progress<RestoreResponse>,
+) -> Result<Option<Prepared>, Status> {
+    let bucket = cluster.local.bucket()?;
+    let source = Source::read(bucket, &cluster.quorum.image(), request.checkpoint).await?;
+    wait_for_first_look(cluster).await;
+    let mut contents = source.checkpoint.contents.clone();
+    if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
+        restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
+    }
+    let plan = Plan::of(cluster, &source.checkpoint, contents, request, progress).await?;
+    if plan.findings.damaged_objects > 0 && !source.is_kept(bucket).await? {
+        return Ok(None);
     }
 
-    let (mut secrets, mut partitions) = prepared?;
-    let mut summary = summary::of(bucket.store().url(), &source, &secrets, &cluster.quorum.image());
-    for attempt in 0.. {
-        if source.is_ours(&cluster.quorum.image()) {
-            break;
-        }
-        if attempt == CLAIM_ATTEMPTS {
-            return Err(refused("another cluster keeps writing checkpoints; stop it, and run the restore again"));
-        }
-        summary = summary::of(bucket.store().url(), &source, &secrets, &cluster.quorum.image());
-        claim::for_restore(&cluster, &source).await?;
-        source = Source::read(&cluster, request.checkpoint).await?;
-        (secrets, partitions) = prepare(bucket, &cluster.quorum.image(), &source, request).await?;
+    let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.quorum.image());
+    let allowed = check_cluster(&image, &source, &plan.contents, request)
+        .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
+        .and_then(|()| plan.check_damage(request));
+    let secrets = secrets.unwrap_or_default();
+    let mut summary = summary::of_cluster(bucket.store().url(), &source, &plan, &secrets, &image, request);
+    if !request.read_only && source.newest.owner != image.cluster_id {
+        let owner = owner::look(cluster, &source, request.dry_run && allowed.is_ok(), progress).await?;
+        summary.is_owner_running = matches!(owner, OwnerState::Running(_));
+        summary.warnings.extend(owner.warning(&source));
     }
-    let contents = &source.checkpoint.contents;
-    tracing::info!(checkpoint = source.number, cluster = %contents.cluster, "restoring the cluster from the bucket");
+    summary.refusal = allowed.err().map(|status| status.message().to_string()).unwrap_or_default();
+    Ok(Some(Prepared { source, plan, secrets, summary }))
+}
 
+/// Checks that this cluster can take the checkpoint.
+fn check_cluster(image: &Image, source: &Source, contents: &Contents, request: &RestoreRequest) -> Result<(), Status> {
+    let state = &image.tiers.bucket;
+    let has_begun = || contents.topics.iter().any(|topic| image.topic(topic.id).is_some());
+    match state.ownership {
+        Ownership::Unclaimed => return Err(refused(BucketError::Unclaimed)),
+        Ownership::Foreign { .. } => {}
+        _ if !state.is_restoring() => return Err(refused(RestoreRefusal::NotNew)),
+        _ if state.is_read_only() != request.read_only => {
+            let how = if request.read_only { "without --read-only" } else { "with --read-only" };
+            return Err(refused(RestoreRefusal::BegunOtherwise(how.to_string())));
+        }
+        _ if !request.read_only && !source.is_ours(image) && has_begun() => {
+            return Err(refused(RestoreRefusal::Overtaken));
+        }
+        _ => {}
+    }
+    let is_unexpected = request.newest_known_checkpoint.is_some_and(|known| source.highest_number() > known);
+    if is_unexpected && source.newest.owner != image.cluster_id {
+        return Err(refused(format!(
+            "cluster {} has written another checkpoint meanwhile, so it is still running; stop it, or give --read-only",
+            source.newest.owner
+        )));
+    }
+    restore::partitions(contents, image, replicas_max(request)).map(drop).map_err(refused)
+}
+
+fn replicas_max(request: &RestoreRequest) -> usize {
+    request.max_replicas.map_or(usize::MAX, |count| count as usize)
+}
+
+/// Binds this cluster to the checkpoint, and takes the bucket unless the restore is read-only. Returns the number of
+/// the checkpoint that the cluster goes on from, or `None` if another writer or command was faster.
+async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest) -> Result<Option<u64>, Status> {
+    let image = cluster.quorum.image();
+    if request.read_only {
+        if !image.tiers.bucket.is_read_only() {
+            let writer = Uuid::from_u64_pair(1, source.number);
+            claim::submit(cluster, BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer }).await?;
+            intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+        }
+        return Ok(cluster.quorum.image().tiers.bucket.read_only_checkpoint().filter(|begun| *begun == source.number));
+    }
+    if source.is_ours(&image) {
+        return Ok(Some(source.number));
+    }
+    claim::for_restore(cluster, source).await?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    let claim = Source::newest(cluster.local.bucket()?).await?;
+    let is_claimed = claim.is_ours(&cluster.quorum.image()) && claim.checkpoint.contents == source.checkpoint.contents;
+    Ok(is_claimed.then_some(claim.number))
+}
+
+async fn rebuild(
+    cluster: &TierCluster,
+    Prepared { plan, secrets, mut summary, .. }: Prepared,
+    checkpoint: u64,
+    request: &RestoreRequest,
+    progress: &Progress<RestoreResponse>,
+) -> Result<RestoreSummary, Status> {
+    let contents = &plan.contents;
+    tracing::info!(checkpoint, cluster = %contents.cluster, request.read_only, "restoring the cluster from the bucket");
     let move_ids = MirrorChange::MoveProducerIds { base: producer_ids::random_base(), retires_earlier: false };
     intents::submit_one(&*cluster.controller, Intent::ChangeMirrors(vec![move_ids])).await?;
     // The ACLs come before the topics, so that no topic is ever open to everybody.
     let access = restore::access(contents, &secrets, &cluster.quorum.image());
     summary
         .warnings
-        .extend(submit_all(&cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, &progress).await?);
+        .extend(submit_all(cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, progress).await?);
     let set_configs = |changes| Intent::SetConfigs { changes, validate_only: false };
-    summary
-        .warnings
-        .extend(submit_all(&cluster, "configs", restore::configs(contents, &secrets), set_configs, &progress).await?);
+    let configs = restore::configs(contents, &secrets);
+    summary.warnings.extend(submit_all(cluster, "configs", configs, set_configs, progress).await?);
+    let partitions = restore::partitions(contents, &cluster.quorum.image(), replicas_max(request)).map_err(refused)?;
     let total = partitions.len();
-    for (done, change) in partitions.into_iter().enumerate() {
-        claim::submit(&cluster, change).await?;
-        progress.send(step("topics", done + 1, total)).await;
+    for (done, partitions) in partitions.into_iter().enumerate() {
+        check_under_way(cluster)?;
+        claim::submit(cluster, BucketChange::RestorePartitions(partitions)).await?;
+        progress.step("topics", done + 1, total).await;
     }
-    let refusals = offsets::restore(&cluster, restore::offsets(contents), &progress).await?;
+    let refusals = offsets::restore(cluster, restore::offsets(contents), progress).await?;
     if let Some(reason) = refusals.values().next() {
         let groups = named("group", &Vec::from_iter(refusals.keys()));
         summary.warnings.push(format!("the offsets of {groups} were refused: {reason}"));
     }
-    claim::submit(&cluster, BucketChange::FinishRestore { checkpoint: source.number }).await?;
-    summary.warnings.extend(wait_for_leaders(&cluster, &progress).await);
+    let finish = match request.read_only {
+        true => BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer: READ_ONLY_COMPLETE },
+        false => BucketChange::FinishRestore { checkpoint },
+    };
+    claim::submit(cluster, finish).await?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    summary.not_served = serving::wait(cluster, "", summary.damaged_objects == 0, progress).await;
     summary.restored = true;
-    Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() })
+    Ok(summary)
 }
 
-/// Checks that this cluster can take the checkpoint. Returns its secrets, and the changes that create its partitions.
-async fn prepare(
-    bucket: &Bucket,
-    image: &Image,
-    source: &Source,
-    request: RestoreRequest,
-) -> Result<(Secrets, Vec<BucketChange>), Status> {
-    let contents = &source.checkpoint.contents;
-    let has_begun = || contents.topics.iter().any(|topic| image.topic(topic.id).is_some());
-    match image.tiers.bucket.ownership {
-        Ownership::Unclaimed => return Err(refused(BucketError::Unclaimed)),
-        Ownership::Owned | Ownership::Lost { .. } => return Err(refused(RestoreRefusal::NotNew)),
-        Ownership::Restoring if !source.is_ours(image) && has_begun() => {
-            return Err(refused(RestoreRefusal::Overtaken));
-        }
-        Ownership::Restoring | Ownership::Foreign { .. } => {}
+/// Stops the slower of two commands, which would undo the changes that clients have made since the other one ended.
+fn check_under_way(cluster: &TierCluster) -> Result<(), Status> {
+    match cluster.quorum.image().tiers.bucket.is_restoring() {
+        true => Ok(()),
+        false => Err(Status::already_exists("another command has completed the restore")),
     }
-    let replicas_max = request.max_replicas.map_or(usize::MAX, |count| count as usize);
-    let partitions = restore::partitions(contents, image, replicas_max).map_err(refused)?;
-    Ok((open_secrets(bucket, source, request).await?, partitions))
 }
 
-async fn open_secrets(bucket: &Bucket, source: &Source, request: RestoreRequest) -> Result<Secrets, Status> {
+async fn open_secrets(bucket: &Bucket, source: &Source, request: &RestoreRequest) -> Result<Secrets, Status> {
     const ADVICE: &str = "set the old cluster's key on all nodes, or give --without-secrets";
     let Some(sealed) = source.checkpoint.secrets.clone().filter(|_| !request.without_secrets) else {
         return Ok(Secrets::default());
@@ -142,40 +231,15 @@ async fn submit_all<T: Clone>(
 ) -> Result<Option<String>, Status> {
     let (mut done, mut refusals) = (0, Vec::new());
     for chunk in changes.chunks(CHANGES_PER_INTENT) {
+        check_under_way(cluster)?;
         let IntentAnswer::Results(results) = intents::submit(&*cluster.controller, intent(chunk.to_vec())).await?
         else {
             return Err(errors::of_mismatch());
         };
         refusals.extend(results.into_iter().filter_map(Result::err));
         done += chunk.len();
-        progress.send(step(subject, done, changes.len())).await;
+        progress.step(subject, done, changes.len()).await;
     }
     let count = counted(refusals.len() as u64, "change");
     Ok(refusals.first().map(|first| format!("this cluster refused {count} of {subject}: {first}")))
-}
-
-/// Waits until the leaders serve the records in the bucket. Returns a warning if some do not.
-async fn wait_for_leaders(cluster: &TierCluster, progress: &Progress<RestoreResponse>) -> Option<String> {
-    let is_ready = |one: &TierPartition| one.log.is_some_and(|log| log.high_watermark >= one.tiered_end);
-    let (mut most_ready, mut progressed_at) = (0, clock::now());
-    loop {
-        let partitions = status::describe(cluster, "").await.ok()?.partitions;
-        let late = partitions.iter().find(|partition| !is_ready(partition))?;
-        let ready = partitions.iter().filter(|partition| is_ready(partition)).count();
-        if ready > most_ready {
-            (most_ready, progressed_at) = (ready, clock::now());
-        } else if clock::now() > progressed_at + LEADER_WAIT {
-            let count = counted((partitions.len() - ready) as u64, "partition");
-            return Some(format!(
-                "no leader serves {count} yet, such as {}-{}; run `highwater tier verify`",
-                late.topic, late.partition
-            ));
-        }
-        progress.send(step("leaders", ready, partitions.len())).await;
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-fn step(step: &str, done: usize, total: usize) -> RestoreResponse {
-    RestoreResponse { step: step.to_string(), done: done as u64, total: total as u64, summary: None }
 }

@@ -2,7 +2,7 @@
 
 use super::cluster::TierCluster;
 use super::progress::{self, ProgressStream};
-use super::{copies, disable, offsets, repair, restore, status, sync, takeover, verify};
+use super::{copies, disable, offsets, repair, restore, status, sync, takeover, topic_restore, verify};
 use crate::admin::nodes::Nodes;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::tier_server::Tier;
@@ -60,7 +60,11 @@ impl Tier for TierService {
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<Self::RestoreStream>, Status> {
         let (cluster, permit) = self.admit()?;
-        Ok(progress::start(|progress| holding(permit, restore::run(cluster, request.into_inner(), progress))))
+        let request = request.into_inner();
+        if request.topic.is_empty() {
+            return Ok(progress::start(|progress| holding(permit, restore::run(cluster, request, progress))));
+        }
+        Ok(progress::start(|progress| holding(permit, topic_restore::run(cluster, request, progress))))
     }
 
     async fn take_bucket(

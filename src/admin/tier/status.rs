@@ -75,7 +75,8 @@ pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTier
         Ownership::Owned if is_starting => "starting",
         Ownership::Unclaimed | Ownership::Owned => "failing",
         Ownership::Foreign { .. } => "foreign",
-        Ownership::Restoring => "restoring",
+        Ownership::Restoring if image.tiers.bucket.is_restoring() => "restoring",
+        Ownership::Restoring => "read-only",
         Ownership::Lost { .. } => "deposed",
     };
     Ok(DescribeTierResponse {

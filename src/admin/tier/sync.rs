@@ -1,7 +1,9 @@
 //! Makes a backup of the running cluster: uploads every acknowledged record, and then writes a checkpoint.
 
 use super::cluster::TierCluster;
+use super::inspection;
 use super::progress::{Progress, refused};
+use super::source::Source;
 use super::status::tiered_topics;
 use crate::admin::doctor::finding::named;
 use crate::admin::intents;
@@ -10,6 +12,8 @@ use crate::ids::{BrokerId, LeaderEpoch};
 use crate::metadata::group_partition::is_internal;
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
+use crate::tier::bucket::Bucket;
+use crate::tier::checkpoint::format::Checkpoint;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,6 +37,37 @@ struct Target {
 
 pub async fn run(cluster: TierCluster, progress: Progress<SyncTierResponse>) -> Result<SyncTierResponse, Status> {
     let bucket = cluster.local.bucket()?;
+    let (mut not_copied, mut wanted_ms) = (BTreeSet::new(), None);
+    loop {
+        let mut report = upload_and_write(&cluster, &mut not_copied, &progress).await?;
+        let source = Source::newest(bucket).await?;
+        let Checkpoint { header, supplement, .. } = &*source.checkpoint;
+        if report.checkpoint.is_some_and(|written| source.number < written.number) {
+            return Err(refused(
+                "the new checkpoint cannot be read back; check the store with `highwater tier verify`",
+            ));
+        }
+        // A checkpoint has only offsets whose output is uploaded. If jobs have gone on during the uploads, the offsets
+        // that the first checkpoint read need a second round.
+        let wanted_ms = *wanted_ms.get_or_insert(header.time_ms);
+        if supplement.as_ref().is_none_or(|supplement| supplement.offsets_ms >= Some(wanted_ms)) {
+            report.warnings = warnings(&cluster.quorum.image(), &source.checkpoint, not_copied);
+            report.warnings.extend(damage_warning(bucket, source).await?);
+            return Ok(report);
+        }
+        let waiting_for = "the output of the groups' newest offsets is being uploaded".to_string();
+        progress.send(SyncTierResponse { checkpoint: None, waiting_for, ..report }).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Uploads the records that were acknowledged before the call, and writes a checkpoint.
+async fn upload_and_write(
+    cluster: &TierCluster,
+    not_copied: &mut BTreeSet<String>,
+    progress: &Progress<SyncTierResponse>,
+) -> Result<SyncTierResponse, Status> {
+    let bucket = cluster.local.bucket()?;
     intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
     let image = cluster.quorum.image();
     let mut targets = Targets::new();
@@ -42,13 +77,12 @@ pub async fn run(cluster: TierCluster, progress: Progress<SyncTierResponse>) -> 
         }
     }
     let mut report = SyncTierResponse { partitions: targets.len() as u64, ..SyncTierResponse::default() };
-    let mut not_copied = BTreeSet::new();
     while report.checkpoint.is_none() {
         let image = cluster.quorum.image();
         if !matches!(image.tiers.bucket.ownership, Ownership::Unclaimed | Ownership::Owned) {
             bucket.check_writable(&image).map_err(refused)?;
         }
-        report.waiting_for = upload_round(&cluster, &image, &mut targets, &mut not_copied).await;
+        report.waiting_for = upload_round(cluster, &image, &mut targets, not_copied).await;
         report.partitions_done = report.partitions - targets.len() as u64;
         if targets.is_empty() {
             match cluster.write_checkpoint().await {
@@ -61,8 +95,21 @@ pub async fn run(cluster: TierCluster, progress: Progress<SyncTierResponse>) -> 
             tokio::time::sleep(if targets.is_empty() { CHECKPOINT_RETRY_PAUSE } else { POLL_INTERVAL }).await;
         }
     }
-    report.warnings = warnings(&image, not_copied, bucket.config().encryption_key.is_some());
     Ok(report)
+}
+
+/// Looks for the objects of the checkpoint, as a restore would. Earlier uploads may have been lost since.
+async fn damage_warning(bucket: &Bucket, mut source: Source) -> Result<Option<String>, Status> {
+    loop {
+        let found = inspection::run(bucket, &source.checkpoint.contents.topics, &BTreeMap::new(), None).await?;
+        if found.damaged_objects == 0 {
+            return Ok(None);
+        }
+        if source.is_kept(bucket).await? {
+            return Ok(Some(format!("{}, so a restore would lack records; run `highwater tier verify`", found.loss())));
+        }
+        source = Source::newest(bucket).await?;
+    }
 }
 
 /// Asks the leaders once, and removes the targets that are reached. Returns the reason why one of the others is not.
@@ -117,7 +164,7 @@ async fn upload_round(
     if targets.is_empty() { String::new() } else { reason }
 }
 
-fn warnings(image: &Image, not_copied: BTreeSet<String>, has_key: bool) -> Vec<String> {
+fn warnings(image: &Image, checkpoint: &Checkpoint, not_copied: BTreeSet<String>) -> Vec<String> {
     let untiered: Vec<&String> =
         image.topic_ids.keys().filter(|name| !is_internal(name) && !image.configs.is_tiered(name)).collect();
     let mut warnings = Vec::new();
@@ -129,8 +176,20 @@ fn warnings(image: &Image, not_copied: BTreeSet<String>, has_key: bool) -> Vec<S
         warnings
             .push(format!("the bucket lacks the newest records of {topics}, because remote.log.copy.disable is set"));
     }
-    if !has_key && !image.access.users.is_empty() {
+    if checkpoint.secrets.is_none() && checkpoint.contents.user_count > 0 {
         warnings.push("the checkpoint lacks the users, because highwater.tier.encryption.key is not set".to_string());
+    }
+    match &checkpoint.supplement {
+        None => warnings.push(
+            "the controller runs release 0.4, so the checkpoint lacks the configs of the nodes' files, and its group \
+             offsets may be ahead of the uploaded output"
+                .to_string(),
+        ),
+        Some(supplement) if supplement.broker_configs.is_none() => warnings.push(
+            "the checkpoint lacks the configs of the nodes' files, because a broker does not respond or runs release 0.4"
+                .to_string(),
+        ),
+        Some(_) => {}
     }
     warnings
 }

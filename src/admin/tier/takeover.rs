@@ -39,7 +39,7 @@ pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<Tak
         ));
     }
     if state.ownership == Ownership::Restoring {
-        return Err(refused(BucketError::Restoring));
+        return Err(refused(BucketError::of_restore(&image)));
     }
     let listing = storage::list(bucket).await.map_err(refused)?;
     let newest = storage::newest_header(bucket, &listing).await.map_err(refused)?;

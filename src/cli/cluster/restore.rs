@@ -1,18 +1,19 @@
-//! `highwater cluster restore`: rebuilds a lost cluster from its bucket.
+//! `highwater cluster restore`: rebuilds a lost cluster, or a single topic, from the bucket.
 
 use crate::admin::doctor::finding::counted;
-use crate::admin::proto::{RestoreRequest, RestoreSummary};
+use crate::admin::proto::{RestoreDamage, RestoreRequest, RestoreSummary};
 use crate::cli::cluster_access::{ClusterAccess, TierClient, call_error};
 use crate::cli::output::{self, Format};
 use crate::cli::progress::StepProgress;
 use crate::cli::{amounts, confirmation, times};
 use anyhow::{Context, ensure};
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// Show the age and the contents of the newest checkpoint, and change nothing
+    /// Show the checkpoint, look for its objects, and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
@@ -24,41 +25,136 @@ pub struct Restore {
     /// Leave out users and delegation tokens, if the old cluster's highwater.tier.encryption.key is lost
     #[arg(long)]
     without_secrets: bool,
-    /// Restore this older checkpoint, such as one from before a topic was deleted; stop the old cluster first
+    /// Restore this older checkpoint, such as one from before a topic was deleted
     #[arg(long, value_name = "NUMBER")]
     checkpoint: Option<u64>,
+    /// Never change the bucket, so that its owner can go on; for a drill, or to look at old records
+    #[arg(long)]
+    read_only: bool,
+    /// Restore only this topic, as a copy in the running cluster
+    #[arg(long, value_name = "TOPIC", conflicts_with_all = ["read_only", "without_secrets", "newest_offsets"])]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    topic: Option<String>,
+    /// Give the restored topic this name
+    #[arg(long = "as", value_name = "NAME", requires = "topic", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["read_only", "without_secrets", "newest_offsets"])]
+    new_name: Option<String>,
+    /// Go on although objects are missing or damaged; consumers cannot read their records
+    #[arg(long)]
+    allow_damage: bool,
+    /// Turn off the retention of topics whose records it would delete at once
+    #[arg(long)]
+    keep_expired: bool,
+    /// Restore the groups' newest offsets; jobs repeat less work, but may lose results that were not uploaded
+    #[arg(long)]
+    newest_offsets: bool,
+}
+
+impl Restore {
+    fn request(&self) -> RestoreRequest {
+        RestoreRequest {
+            dry_run: true,
+            max_replicas: self.max_replicas,
+            without_secrets: self.without_secrets,
+            checkpoint: self.checkpoint,
+            read_only: self.read_only,
+            topic: self.topic.clone().unwrap_or_default(),
+            new_name: self.new_name.clone().unwrap_or_default(),
+            allow_damage: self.allow_damage,
+            keep_expired: self.keep_expired,
+            newest_offsets: self.newest_offsets,
+            newest_known_checkpoint: None,
+        }
+    }
+
+    fn target(&self) -> Option<&str> {
+        self.new_name.as_deref().or(self.topic.as_deref())
+    }
+
+    /// Refuses the options that a node of release 0.4 would ignore, and warns of the checks that it lacks.
+    fn allow_for_old_node(&self, planned: &mut RestoreSummary) -> anyhow::Result<()> {
+        let has_new_options =
+            self.read_only || self.topic.is_some() || self.allow_damage || self.keep_expired || self.newest_offsets;
+        ensure!(
+            !has_new_options,
+            "nothing was restored: the node runs release 0.4, which lacks these options; upgrade it"
+        );
+        planned.warnings.push(
+            "the node runs release 0.4, which checks neither the objects nor whether the old cluster runs. Its own \
+             log.retention.ms may delete the restored records; upgrade it first"
+                .to_string(),
+        );
+        Ok(())
+    }
+
+    /// Asks the operator, and binds `request` to the plan that they have seen.
+    fn confirm(&self, planned: &RestoreSummary, request: &mut RestoreRequest) -> anyhow::Result<()> {
+        let mut word = "restore";
+        if let Some(target) = self.target() {
+            output::note(&format!("\nThe records are copied within the bucket, into the new topic {target}."));
+            request.checkpoint = planned.checkpoint.map(|checkpoint| checkpoint.number);
+        } else if self.read_only {
+            output::note("\nThis cluster will only read the bucket, and can never become its owner.");
+        } else if planned.is_owner_running {
+            output::note("\nThe old cluster is still running. This cluster takes the bucket away from it.");
+            word = "take over";
+        } else {
+            output::note("\nThis cluster takes over the bucket. If the old cluster still runs, it stops uploading.");
+            request.newest_known_checkpoint = planned.kept_checkpoints.last().map(|newest| newest.number);
+        }
+        confirmation::ask(word, "nothing was restored")
+    }
+
+    fn outcome(&self, restored: &RestoreSummary) -> String {
+        let subject = self.target().map_or(counted(restored.topics, "topic"), |target| format!("topic {target}"));
+        let mode = if self.read_only { " read-only" } else { "" };
+        match restored.damaged_objects {
+            0 if !restored.is_checked => {
+                format!("restored {subject}; run `highwater tier verify` before clients connect")
+            }
+            0 => format!("restored {subject}{mode}; clients may connect now"),
+            count => format!(
+                "restored {subject}{mode} without {}; consumers wait at the lost records, so run `highwater tier repair`",
+                counted(count, "object")
+            ),
+        }
+    }
 }
 
 pub async fn run(restore: Restore, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let Restore { dry_run, yes, max_replicas, without_secrets, checkpoint } = restore;
-    let (mut client, request) =
-        (access.tier().await?, RestoreRequest { dry_run: true, max_replicas, without_secrets, checkpoint });
-    let planned = call(&mut client, request, format).await?;
-    match format {
-        Format::Json if dry_run => output::json(&to_json(&planned))?,
-        Format::Json => describe(&planned).iter().for_each(|line| output::note(line)),
-        Format::Table => describe(&planned).iter().try_for_each(output::line)?,
+    let mut client = access.tier().await?;
+    let mut planned = call(&mut client, restore.request(), format).await?;
+    if !planned.is_checked {
+        restore.allow_for_old_node(&mut planned)?;
     }
-    if dry_run {
+    match format {
+        Format::Json if restore.dry_run => output::json(&to_json(&planned, &restore))?,
+        Format::Json => describe(&planned, &restore).iter().for_each(|line| output::note(line)),
+        Format::Table => describe(&planned, &restore).iter().try_for_each(output::line)?,
+    }
+    if restore.dry_run {
         if !planned.refusal.is_empty() {
             output::note(&format!("A restore into this cluster would be refused: {}", planned.refusal));
         }
         return Ok(());
     }
     ensure!(planned.refusal.is_empty(), "nothing was restored: {}", planned.refusal);
-    if !yes {
-        output::note("\nThis cluster takes over the bucket. If the old cluster still runs, it stops uploading.");
-        confirmation::ask("restore", "nothing was restored")?;
+    let mut request = RestoreRequest { dry_run: false, ..restore.request() };
+    if !restore.yes {
+        restore.confirm(&planned, &mut request)?;
     }
-    let restored = call(&mut client, RestoreRequest { dry_run: false, ..request }, format).await;
-    let restored = restored.context("the restore is not complete; run the command again")?;
+    let restored = call(&mut client, request, format).await;
+    let mut restored = restored.context("the restore is not complete; run the command again")?;
+    restored.is_owner_running |= planned.is_owner_running;
     if format == Format::Json {
-        return output::json(&to_json(&restored));
+        output::json(&to_json(&restored, &restore))?;
+    } else {
+        let shown = findings(&planned);
+        findings(&restored).iter().filter(|line| !shown.contains(line)).try_for_each(output::line)?;
     }
-    for warning in restored.warnings.iter().filter(|warning| !planned.warnings.contains(warning)) {
-        output::line(format!("warning     {warning}"))?;
-    }
-    output::line(format!("restored {}; clients may connect now", counted(restored.topics, "topic")))
+    let reason = &restored.not_served;
+    ensure!(reason.is_empty(), "the restore is complete, but {reason}; watch `highwater tier status`");
+    if format == Format::Json { Ok(()) } else { output::line(restore.outcome(&restored)) }
 }
 
 async fn call(client: &mut TierClient, request: RestoreRequest, format: Format) -> anyhow::Result<RestoreSummary> {
@@ -73,7 +169,7 @@ async fn call(client: &mut TierClient, request: RestoreRequest, format: Format) 
     }
 }
 
-fn describe(summary: &RestoreSummary) -> Vec<String> {
+fn describe(summary: &RestoreSummary, restore: &Restore) -> Vec<String> {
     let checkpoint = summary.checkpoint.unwrap_or_default();
     let newest = summary.newest_record_ms.map(|ms| format!("; the newest is from {} UTC", times::shown(ms)));
     let (time, age) = (times::shown(checkpoint.time_ms), times::age(summary.age_ms));
@@ -89,21 +185,44 @@ fn describe(summary: &RestoreSummary) -> Vec<String> {
             counted(summary.tiered_topics, "topic"),
             newest.unwrap_or_default()
         ),
-        format!("also        {}", others.map(|(count, noun)| counted(count, noun)).join(", ")),
     ];
+    let also = match restore.target() {
+        Some(target) => format!("new topic   {target}"),
+        None => format!("also        {}", others.map(|(count, noun)| counted(count, noun)).join(", ")),
+    };
+    let offsets = summary
+        .offsets_ms
+        .filter(|_| summary.groups > 0)
+        .map(|ms| format!("offsets     from {} UTC; jobs repeat the work that they did after that", times::shown(ms)));
     let oldest = summary.kept_checkpoints.first().filter(|oldest| oldest.number < checkpoint.number).map(|oldest| {
         format!("older ones  back to {}, from {} UTC; see --checkpoint", oldest.number, times::shown(oldest.time_ms))
     });
-    lines
-        .into_iter()
-        .chain(oldest)
-        .chain(summary.warnings.iter().map(|warning| format!("warning     {warning}")))
-        .collect()
+    lines.into_iter().chain([also]).chain(offsets).chain(oldest).chain(findings(summary)).collect()
 }
 
-fn to_json(summary: &RestoreSummary) -> Value {
+/// Returns the lines about damage, and the warnings.
+fn findings(summary: &RestoreSummary) -> Vec<String> {
+    let damage = summary.damage.iter().map(|RestoreDamage { topic, partition, start, end, object, problem }| {
+        let loss = match start < end {
+            true => format!("offsets {start} to {} cannot be read", end - 1),
+            false => "its producers are forgotten".to_string(),
+        };
+        format!("damage      {topic}-{partition}: {loss}, because {object} {problem}")
+    });
+    let more = Some(summary.damaged_objects.saturating_sub(summary.damage.len() as u64)).filter(|more| *more > 0);
+    let more = more.map(|more| format!("damage      in {} more", counted(more, "object")));
+    damage.chain(more).chain(summary.warnings.iter().map(|warning| format!("warning     {warning}"))).collect()
+}
+
+fn to_json(summary: &RestoreSummary, restore: &Restore) -> Value {
     let checkpoint = summary.checkpoint.unwrap_or_default();
     let kept = summary.kept_checkpoints.iter().map(|kept| json!({ "number": kept.number, "time_ms": kept.time_ms }));
+    let damage = summary.damage.iter().map(|one| {
+        json!({
+            "topic": one.topic, "partition": one.partition, "start": one.start, "end": one.end, "object": one.object,
+            "problem": one.problem,
+        })
+    });
     json!({
         "kept_checkpoints": Value::from_iter(kept),
         "url": summary.url, "checkpoint": checkpoint.number, "time_ms": checkpoint.time_ms, "age_ms": summary.age_ms,
@@ -111,6 +230,9 @@ fn to_json(summary: &RestoreSummary) -> Value {
         "partitions": summary.partitions, "remote_bytes": summary.remote_bytes,
         "newest_record_ms": summary.newest_record_ms, "users": summary.users, "acls": summary.acls,
         "quotas": summary.quotas, "groups": summary.groups, "links": summary.links, "warnings": summary.warnings,
-        "refusal": summary.refusal, "restored": summary.restored,
+        "refusal": summary.refusal, "restored": summary.restored, "read_only": restore.read_only,
+        "topic": restore.target(), "checked": summary.is_checked, "owner_is_running": summary.is_owner_running,
+        "offsets_ms": summary.offsets_ms, "expired_bytes": summary.expired_bytes, "not_served": summary.not_served,
+        "damaged_objects": summary.damaged_objects, "damage": Value::from_iter(damage),
     })
 }

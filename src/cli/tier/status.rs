@@ -35,6 +35,11 @@ fn print_bucket(status: &DescribeTierResponse) -> anyhow::Result<()> {
         output::line(format!("            but node {} uses {}", node.node, node.url))?;
     }
     output::line(format!("state       {}", status.state))?;
+    if status.state == "read-only" {
+        output::line(
+            "            a restored copy of the bucket's owner; new records stay on the disks, without a backup",
+        )?;
+    }
     if !status.problem.is_empty() {
         output::line(format!("problem     {}", status.problem))?;
     }

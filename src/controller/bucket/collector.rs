@@ -15,6 +15,7 @@ use crate::platform::clock;
 use crate::tier::bucket::Bucket;
 use crate::tier::checkpoint::contents::Contents;
 use crate::tier::checkpoint::error::CheckpointError;
+use crate::tier::checkpoint::hold;
 use crate::tier::checkpoint::storage::{self, Listed};
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,6 +86,10 @@ impl Collector {
         let image = ownership::current_image(&self.quorum).await?;
         if storage::newest_number(&storage::list(&self.bucket).await?) != storage::newest_number(listing) {
             return Err(KeeperError::NumberTaken);
+        }
+        // This comes after the listing of the directories, because a restore writes its hold before its first object.
+        if hold::is_any_in_force(&self.bucket).await? {
+            return Ok(None);
         }
         self.bucket.delete(expired.iter().map(|old| storage::name(old.number)).collect()).await?;
         self.topics.retain(|number, _| *number >= oldest);

@@ -43,7 +43,7 @@ pub struct KeeperStatus {
 pub struct Keeper {
     quorum: Quorum,
     pub bucket: Bucket,
-    peers: Arc<dyn BucketPeers>,
+    pub peers: Arc<dyn BucketPeers>,
     status: Arc<Mutex<KeeperStatus>>,
     requests: mpsc::Sender<CheckpointRequest>,
 }

@@ -2,19 +2,21 @@
 //!
 //! ```text
 //! keeper: one term ─→ ownership: is the newest checkpoint ours? ─→ Claim, or Yield to another cluster
-//!                  ─→ writer: peers' group offsets and the image ─→ the next checkpoint, if they changed
+//!                  ─→ writer: the image, and cuts: the offsets that match its uploads ─→ the next checkpoint
 //!                  ─→ collector: old checkpoints expire ─→ garbage: the objects that no kept checkpoint needs
 //!                  ─→ full_store: no checkpoint fits ─→ deleted records leave without one
 //!
-//! a checkpoint ─→ restore: the changes that rebuild it in a new cluster
+//! a checkpoint ─→ restore: the changes that rebuild it in a new cluster; inherited: its topics keep their configs
 //! ```
 
 mod collector;
+mod cuts;
 pub mod error;
 mod full_store;
 mod garbage;
+pub mod inherited;
 pub mod keeper;
 pub mod ownership;
 pub mod peers;
 pub mod restore;
-mod writer;
+pub mod writer;

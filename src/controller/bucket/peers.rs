@@ -1,7 +1,9 @@
-//! The facts that the controller needs from other nodes. `cluster/bucket_peers.rs` asks for them.
+//! The facts that the controller and a restore need from other nodes. `cluster/bucket_peers.rs` asks for them.
 
-use crate::ids::{BrokerId, LeaderEpoch};
+use crate::controller::replica_states::ReplicaState;
+use crate::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use crate::tier::checkpoint::contents::TopicOffsets;
+use crate::tier::checkpoint::supplement::SavedConfigs;
 use futures::future::BoxFuture;
 
 pub trait BucketPeers: Send + Sync + 'static {
@@ -15,4 +17,17 @@ pub trait BucketPeers: Send + Sync + 'static {
 
     /// Tells whether the node at a cluster address can read the commands of tiered storage.
     fn knows_tiers(&self, address: String) -> BoxFuture<'static, Result<bool, String>>;
+
+    /// Returns the states of a broker's replicas. Those that it does not report are missing.
+    fn replica_states(
+        &self,
+        broker: BrokerId,
+        partitions: Vec<TopicPartition>,
+    ) -> BoxFuture<'static, Vec<ReplicaState>>;
+
+    /// Returns the configs of a node's file that checkpoints keep, or `None` if it runs a release before 0.5.
+    fn saved_configs(&self, node: BrokerId) -> BoxFuture<'static, Result<Option<SavedConfigs>, String>>;
+
+    /// Returns the cluster id of the node at a cluster address, or `None` if nothing listens there.
+    fn cluster_at(&self, address: String) -> BoxFuture<'static, Result<Option<String>, String>>;
 }

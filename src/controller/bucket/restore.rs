@@ -4,11 +4,12 @@
 use crate::controller::placement::{self, PlacementError};
 use crate::ids::*;
 use crate::metadata::access::change::AccessChange;
-use crate::metadata::bucket_change::{BucketChange, RestoredPartition, RestoredPartitions};
+use crate::metadata::bucket_change::{RestoredPartition, RestoredPartitions};
 use crate::metadata::command::{ConfigChange, ConfigResource};
 use crate::metadata::image::Image;
 use crate::metadata::image::tiers::TieredPartition;
 use crate::tier::checkpoint::contents::{Contents, PartitionOffset, SavedPartition, SavedTopic, Secrets, TopicOffsets};
+use crate::tier::checkpoint::supplement;
 use std::collections::BTreeMap;
 
 /// Clients ignore metadata with a lower leader epoch than one that they have seen, and the old cluster may have held
@@ -22,8 +23,13 @@ const PARTITIONS_PER_COMMAND: usize = 250;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreRefusal {
-    #[error("this cluster has used a bucket before; restore into a new cluster with empty data directories")]
+    #[error(
+        "this cluster has used a bucket before, or its restore is complete; restore into a new cluster with empty \
+         data directories, or a single topic with --topic"
+    )]
     NotNew,
+    #[error("this cluster has begun a restore {0}; repeat that, or begin again with empty data directories")]
+    BegunOtherwise(String),
     #[error("another cluster took over the bucket during this restore; begin again with empty data directories")]
     Overtaken,
     #[error("topic {0} exists in this cluster and in the checkpoint; delete it here first")]
@@ -42,7 +48,7 @@ pub fn partitions(
     contents: &Contents,
     image: &Image,
     replicas_max: usize,
-) -> Result<Vec<BucketChange>, RestoreRefusal> {
+) -> Result<Vec<RestoredPartitions>, RestoreRefusal> {
     let (mut changes, mut loads) = (Vec::new(), placement::count_loads(image));
     for (seed, topic) in (0..).zip(topics(contents)) {
         if image.topic_ids.get(&topic.name).is_some_and(|id| *id != topic.id) {
@@ -56,13 +62,13 @@ pub fn partitions(
             let placed = placement::place(&placement::candidates(image, &loads), saved.len(), replica_count, seed)
                 .map_err(|source| RestoreRefusal::Placement { topic: topic.name.clone(), source })?;
             placed.iter().for_each(|replicas| placement::add_replicas(&mut loads, replicas));
-            changes.push(BucketChange::RestorePartitions(RestoredPartitions {
+            changes.push(RestoredPartitions {
                 topic: topic.id,
                 name: topic.name.clone(),
                 configs: if first == 0 { topic.configs.clone() } else { BTreeMap::new() },
                 first,
                 partitions: saved.iter().zip(placed).map(|(saved, replicas)| restored(saved, replicas)).collect(),
-            }));
+            });
             first += saved.len();
         }
     }
@@ -78,12 +84,18 @@ fn restored(saved: &SavedPartition, replicas: Vec<BrokerId>) -> RestoredPartitio
     RestoredPartition { replicas, leader_epoch, tiered: saved.tiered.map(raised) }
 }
 
+/// The defaults of topics get a change of their own. A refusal of another config must not shorten the retention.
 pub fn configs(contents: &Contents, secrets: &Secrets) -> Vec<ConfigChange> {
     let mut all = BTreeMap::<&ConfigResource, BTreeMap<String, Option<String>>>::new();
     for (resource, values) in contents.configs.iter().chain(&secrets.configs) {
         all.entry(resource).or_default().extend(values.iter().map(|(name, value)| (name.clone(), Some(value.clone()))));
     }
-    all.into_iter().map(|(resource, set)| ConfigChange { resource: resource.clone(), set }).collect()
+    let is_default = |name: &str| supplement::inherited_configs().any(|(_, synonym)| synonym == name);
+    let changes = all.into_iter().flat_map(|(resource, set)| {
+        let (defaults, others): (BTreeMap<_, _>, _) = set.into_iter().partition(|(name, _)| is_default(name));
+        [defaults, others].map(|set| ConfigChange { resource: resource.clone(), set })
+    });
+    changes.filter(|change| !change.set.is_empty()).collect()
 }
 
 /// The checkpoint's passwords replace those of the new cluster's first users, which may be outdated.
@@ -117,10 +129,21 @@ pub fn offsets(contents: &Contents) -> Vec<TopicOffsets> {
     capped.filter(|offsets| !offsets.partitions.is_empty()).collect()
 }
 
+/// Replaces the offsets of `contents` by newer ones.
+pub fn use_newest_offsets(contents: &mut Contents, newest: &[TopicOffsets]) {
+    let newest: BTreeMap<_, _> = newest.iter().map(|one| ((one.group.as_str(), one.topic.as_str()), one)).collect();
+    for saved in contents.offsets.values_mut().flatten() {
+        if let Some(newer) = newest.get(&(saved.group.as_str(), saved.topic.as_str())) {
+            saved.partitions = newer.partitions.clone();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::controller::testing::image_with;
+    use crate::metadata::bucket_change::BucketChange;
     use crate::metadata::command::{Answer, Command};
     use crate::metadata::image::tiers::TierSummary;
     use crate::metadata::raft::types::{COMMAND_BYTES_MAX, encode};
@@ -148,9 +171,9 @@ mod tests {
         assert!(matches!(partitions(&contents, &image, usize::MAX), Err(RestoreRefusal::Placement { .. })));
         apply(&mut image, BucketChange::BeginRestore { store_id: Uuid::max(), writer: Uuid::max() });
         let first = partitions(&contents, &image, 2).unwrap().remove(0);
-        apply(&mut image, first.clone());
+        apply(&mut image, BucketChange::RestorePartitions(first.clone()));
         for change in partitions(&contents, &image, 2).unwrap().into_iter().chain([first]) {
-            apply(&mut image, change);
+            apply(&mut image, BucketChange::RestorePartitions(change));
         }
         let last = TopicPartition::new(contents.topics[0].id, 5_999);
         assert_eq!(image.partition(last).map(|last| last.leader_epoch), Some(LeaderEpoch(10_005)));

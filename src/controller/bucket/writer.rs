@@ -1,8 +1,10 @@
 //! Writes the checkpoints of one controller's term.
 
+use super::cuts::{self, ChosenOffsets, Cuts, LogEnds, UNKNOWN_END};
 use super::error::KeeperError;
 use super::ownership;
 use super::peers::BucketPeers;
+use crate::ids::{BrokerId, IncarnationId, TopicPartition};
 use crate::metadata::group_partition::OFFSETS_TOPIC;
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
@@ -14,7 +16,10 @@ use crate::tier::checkpoint::contents::{Contents, GroupOffsets, Secrets};
 use crate::tier::checkpoint::format::{Checkpoint, Header};
 use crate::tier::checkpoint::secrets::SealedSecrets;
 use crate::tier::checkpoint::storage::{self, Listed};
+use crate::tier::checkpoint::supplement::{OwnerContact, SavedConfigs, Supplement};
+use futures::future::join_all;
 use futures::{StreamExt, stream};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -23,6 +28,8 @@ use uuid::Uuid;
 const UNCHANGED_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Partitions of `__consumer_offsets` that are read at a time.
 const OFFSET_READS_MAX: usize = 16;
+/// Nodes whose addresses a checkpoint has.
+pub const ADDRESSES_MAX: usize = 16;
 
 pub(super) struct Writer {
     quorum: Quorum,
@@ -31,6 +38,10 @@ pub(super) struct Writer {
     id: Uuid,
     /// The checkpoints that this writer has announced. Each raises the revision of the tiers, but changes no fact.
     announced: u64,
+    /// `None` until this writer has read the checkpoint of its predecessor.
+    cuts: Option<Cuts>,
+    /// The configs that each broker last told, with the process that did. They are `None` for release 0.4.
+    broker_configs: BTreeMap<BrokerId, (IncarnationId, Option<SavedConfigs>)>,
     /// The last checkpoint that this writer certainly wrote.
     pub written: Option<Written>,
     /// Why the last attempt lacked the present offsets of some groups.
@@ -46,38 +57,65 @@ pub(super) struct Written {
 
 impl Writer {
     pub fn new(quorum: Quorum, bucket: Bucket, peers: Arc<dyn BucketPeers>) -> Writer {
-        Writer { quorum, bucket, peers, id: random::uuid(), announced: 0, written: None, offsets_problem: None }
+        let (id, broker_configs) = (random::uuid(), BTreeMap::new());
+        Writer {
+            quorum,
+            bucket,
+            peers,
+            id,
+            announced: 0,
+            cuts: None,
+            broker_configs,
+            written: None,
+            offsets_problem: None,
+        }
     }
 
     /// Brings the bucket up to date, which costs one listing if nothing has changed. Returns the checkpoints.
     pub async fn update(&mut self, is_forced: bool) -> Result<Vec<Listed>, KeeperError> {
         ownership::check_releases(&self.quorum, &*self.peers).await?;
         match self.quorum.image().tiers.bucket.ownership {
-            Ownership::Restoring => return Err(BucketError::Restoring.into()),
+            Ownership::Restoring => return Err(BucketError::of_restore(&self.quorum.image()).into()),
             Ownership::Lost { to } => return Err(BucketError::lost(&self.quorum.image(), to).into()),
             _ => {}
         }
         let mut listing = storage::list(&self.bucket).await?;
-        let previous = match self.written.as_ref().filter(|written| written.number == storage::newest_number(&listing))
+        if self.written.as_ref().is_none_or(|written| written.number != storage::newest_number(&listing)) {
+            self.written = None;
+            ownership::claim(&self.quorum, &self.bucket, &listing, self.id).await?;
+        }
+        if self.cuts.is_none()
+            && let Some((_, previous)) = storage::newest(&self.bucket, &listing).await?
         {
-            Some(written) => Some(written.checkpoint.clone()),
-            None => {
-                self.written = None;
-                ownership::claim(&self.quorum, &self.bucket, &listing, self.id).await?;
-                storage::newest(&self.bucket, &listing).await?.map(|(_, checkpoint)| Arc::new(checkpoint))
-            }
-        };
+            self.go_on_from(&previous);
+        }
 
-        // The offsets come first. The image then has every topic that they name, and at least their uploads.
+        // The offsets come first. The log ends then include the results of all inputs below them.
         let time_ms = clock::wall_ms();
-        let offsets = self.read_offsets(previous.as_ref().map(|previous| &previous.contents.offsets)).await;
+        let offsets = self.read_offsets().await;
+        let image = self.quorum.image();
+        let needs_ends = self.cuts.get_or_insert_default().needs_ends(&offsets, &image);
+        let ends = if needs_ends { self.read_ends(&image).await } else { LogEnds::new() };
+        self.cuts.get_or_insert_default().add(time_ms, offsets, ends, &image, is_forced);
+        let broker_configs = self.read_broker_configs().await;
         let image = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
+        let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups } =
+            self.cuts.get_or_insert_default().choose(&image);
+        let supplement = Supplement {
+            owner: contact(&self.quorum, &self.bucket),
+            broker_configs,
+            offsets_ms,
+            newest_offsets: newest,
+            new_groups: new_groups.into_iter().collect(),
+            lacks_offsets: self.offsets_problem.is_some(),
+            restored_from: None,
+        };
         let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =
             self.written.as_ref().filter(|written| clock::now() < written.at + UNCHANGED_INTERVAL && !is_forced);
         let known_digest = fresh.map(|written| written.digest);
-        let Some((checkpoint, digest)) = self.build(header, image, offsets, known_digest).await? else {
+        let Some((checkpoint, digest)) = self.build(header, image, offsets, supplement, known_digest).await? else {
             return Ok(listing);
         };
 
@@ -100,25 +138,30 @@ impl Writer {
         header: Header,
         image: Arc<Image>,
         offsets: GroupOffsets,
+        mut supplement: Supplement,
         known_digest: Option<u64>,
     ) -> Result<Option<(Arc<Checkpoint>, u64)>, KeeperError> {
         let key = self.bucket.config().encryption_key.clone();
         let revision = image.tiers.revision.saturating_sub(self.announced);
         let building = storage::off_thread(move || {
             let (contents, secrets) = (Contents::of(&image, offsets), Secrets::of(&image));
+            // The time of the offsets moves on in an idle cluster too, so it is no reason for a checkpoint.
+            let offsets_ms = supplement.offsets_ms.take();
             // The revision also tells of a topic that came and went since the last checkpoint, and left objects behind.
-            let digest = digest(&(&contents, &secrets, revision, ownership::newest_registration(&image)));
+            let registered = ownership::newest_registration(&image);
+            let digest = digest(&(&contents, &secrets, revision, registered, &supplement, offsets_ms.is_some()));
             if known_digest == Some(digest) {
                 return Ok(None);
             }
             let secrets = key.filter(|_| !secrets.is_empty()).map(|key| SealedSecrets::seal(&secrets, &key));
-            Ok(Some((Arc::new(Checkpoint { header, contents, secrets: secrets.transpose()? }), digest)))
+            let supplement = Some(Supplement { offsets_ms, ..supplement });
+            Ok(Some((Arc::new(Checkpoint { header, contents, secrets: secrets.transpose()?, supplement }), digest)))
         });
         Ok(building.await?)
     }
 
-    /// Asks the coordinators for their offsets. A partition without a response keeps those of the previous checkpoint.
-    async fn read_offsets(&mut self, previous: Option<&GroupOffsets>) -> GroupOffsets {
+    /// Asks the coordinators for their offsets. A partition without a response keeps the ones that were last read.
+    async fn read_offsets(&mut self) -> GroupOffsets {
         let topic = self.quorum.image().topic_by_name(OFFSETS_TOPIC).cloned();
         let mut reads = Vec::new();
         for (number, partition) in (0..).zip(topic.iter().flat_map(|topic| &topic.partitions)) {
@@ -135,12 +178,81 @@ impl Writer {
         for (number, read) in stream::iter(reads).buffered(OFFSET_READS_MAX).collect::<Vec<_>>().await {
             let found = read.unwrap_or_else(|error| {
                 self.offsets_problem = Some(format!("{OFFSETS_TOPIC}-{number}: {error}"));
-                previous.and_then(|previous| previous.get(&number)).cloned().unwrap_or_default()
+                self.cuts.as_ref().and_then(|cuts| cuts.newest_offsets().get(&number)).cloned().unwrap_or_default()
             });
             if !found.is_empty() {
                 offsets.insert(number, found);
             }
         }
         offsets
+    }
+
+    /// Asks the leaders for the log ends of all partitions that upload.
+    async fn read_ends(&self, image: &Image) -> LogEnds {
+        let (mut ends, mut by_leader) = (LogEnds::new(), BTreeMap::<BrokerId, Vec<TopicPartition>>::new());
+        for topic in image.topics.values().filter(|topic| cuts::is_uploading(image, &topic.name)) {
+            for (number, partition) in (0..).zip(&topic.partitions) {
+                let id = TopicPartition::new(topic.id, number);
+                ends.insert(id, UNKNOWN_END);
+                if let Some(leader) = partition.leader {
+                    by_leader.entry(leader).or_default().push(id);
+                }
+            }
+        }
+        let reads: Vec<_> = by_leader.into_iter().map(|(leader, ids)| self.peers.replica_states(leader, ids)).collect();
+        for state in join_all(reads).await.into_iter().flatten() {
+            let epoch = image.partition(state.partition).map(|partition| partition.leader_epoch);
+            if state.is_leader && epoch.is_some_and(|epoch| state.leader_epoch >= epoch) {
+                ends.insert(state.partition, state.log_end);
+            }
+        }
+        ends
+    }
+
+    /// Asks each process of a broker once for the configs of its file. Returns `None` while those of a running broker
+    /// are unknown. The controller's own file cannot stand in, because a node that is no broker needs no such configs.
+    async fn read_broker_configs(&mut self) -> Option<BTreeMap<BrokerId, SavedConfigs>> {
+        let image = self.quorum.image();
+        self.broker_configs.retain(|id, _| image.brokers.contains_key(id));
+        let mut reads = Vec::new();
+        for (id, broker) in &image.brokers {
+            let (id, process) = (*id, broker.registration.incarnation);
+            if !broker.fenced && self.broker_configs.get(&id).is_none_or(|(known, _)| *known != process) {
+                let read = self.peers.saved_configs(id);
+                reads.push(async move { Some((id, (process, read.await.ok()?))) });
+            }
+        }
+        let told = join_all(reads).await;
+        self.broker_configs.extend(told.into_iter().flatten());
+        let mut all = BTreeMap::new();
+        for (id, broker) in &image.brokers {
+            match self.broker_configs.get(id).and_then(|(_, configs)| configs.clone()) {
+                Some(configs) => drop(all.insert(*id, configs)),
+                None if broker.fenced => {}
+                None => return None,
+            }
+        }
+        Some(all).filter(|all| !all.is_empty())
+    }
+
+    /// Takes over the offsets and configs of the newest checkpoint. They count until the nodes have responded.
+    fn go_on_from(&mut self, previous: &Checkpoint) {
+        let cluster = self.quorum.image().cluster_id;
+        self.cuts = Some(Cuts::after(previous, cluster));
+        let supplement = previous.supplement.as_ref().filter(|_| previous.contents.cluster == cluster);
+        for (id, configs) in supplement.and_then(|supplement| supplement.broker_configs.clone()).unwrap_or_default() {
+            self.broker_configs.insert(id, (IncarnationId::default(), Some(configs)));
+        }
+    }
+}
+
+/// Returns the ways in which a later restore can find this cluster.
+pub fn contact(quorum: &Quorum, bucket: &Bucket) -> OwnerContact {
+    let mut members = quorum.status().members;
+    members.sort_by_key(|member| (!member.voter, member.node.node));
+    OwnerContact {
+        url: bucket.store().url().to_string(),
+        addresses: members.into_iter().map(|member| member.address).take(ADDRESSES_MAX).collect(),
+        checkpoint_interval_ms: u64::try_from(bucket.config().checkpoint_interval.as_millis()).unwrap_or(u64::MAX),
     }
 }

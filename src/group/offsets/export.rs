@@ -6,15 +6,12 @@ use crate::group::error::GroupError;
 use crate::group::machine::Machine;
 use crate::ids::{LeaderEpoch, Offset, TopicPartition};
 use crate::platform::clock;
-use crate::tier::checkpoint::contents::{PartitionOffset, TopicOffsets};
+use crate::tier::checkpoint::contents::{PartitionOffset, SHARE_START, TopicOffsets};
 
 /// The size from which a page takes no further offset.
 const PAGE_BYTES: usize = 1 << 20;
 /// The size of an offset's numbers and lengths.
 const OFFSET_BYTES: usize = 24;
-/// The metadata that marks the start offset of a share group. Its runs are not exported, so finished records above the
-/// start are delivered again after a restore.
-const SHARE_START: &str = "\0share";
 
 impl Coordinator {
     /// Returns the next offsets of an offsets partition, behind a group, topic and partition. The flag tells whether

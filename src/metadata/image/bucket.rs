@@ -4,6 +4,12 @@ use crate::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// The store id of a cluster that was restored read-only. No probe object has it, and such a cluster stays in
+/// [`Ownership::Restoring`] for good. So a node of release 0.4 cannot write to the bucket either.
+pub const READ_ONLY_STORE: Uuid = Uuid::from_u128(1);
+/// The writer that marks a read-only restore as complete.
+pub const READ_ONLY_COMPLETE: Uuid = Uuid::nil();
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BucketState {
     pub ownership: Ownership,
@@ -34,6 +40,22 @@ pub enum Ownership {
     Foreign {
         owner: ClusterId,
     },
+}
+
+impl BucketState {
+    pub fn is_read_only(&self) -> bool {
+        self.store_id == READ_ONLY_STORE
+    }
+
+    /// Tells whether a restore has begun and is not complete.
+    pub fn is_restoring(&self) -> bool {
+        self.ownership == Ownership::Restoring && !self.writers.contains(&READ_ONLY_COMPLETE)
+    }
+
+    /// Returns the checkpoint of a read-only restore. Its number is the cluster's first writer.
+    pub fn read_only_checkpoint(&self) -> Option<u64> {
+        self.writers.first().filter(|_| self.is_read_only()).map(|writer| writer.as_u64_pair().1)
+    }
 }
 
 impl Ownership {

@@ -232,7 +232,8 @@ fn plan(registry: &PartitionRegistry, asked: Vec<(TopicPartition, Tracked)>, mut
         let partition = tracked.partition.upgrade().filter(|partition| partition.is_tiered())?;
         let local = tracked.local.is_free(now).then(|| partition.next_local_step(now_ms)).flatten();
         let copy = tracked.copy.is_free(now).then(|| partition.next_copy_step(now_ms)).flatten();
-        let bucket = registry.node.config.bucket.as_ref().filter(|_| tracked.bucket.is_free(now)).and_then(|bucket| {
+        let writable = registry.node.config.bucket.as_ref().filter(|bucket| !bucket.is_read_only());
+        let bucket = writable.filter(|_| tracked.bucket.is_free(now)).and_then(|bucket| {
             let (may_compact, has_just_uploaded) =
                 (compactions > 0 && tracked.compaction.is_free(now), tracked.has_just_uploaded);
             partition.next_bucket_step(Circumstances {

@@ -73,8 +73,11 @@ impl Jobs {
                     copies::check_held(partition, objects, &entry).await?;
                 }
                 // An object is missing in the wrong store too.
-                let is_right_store =
-                    node.config.bucket.as_ref().is_some_and(|bucket| bucket.check_probed(&node.image.load()).is_ok());
+                let is_right_store = node
+                    .config
+                    .bucket
+                    .as_ref()
+                    .is_some_and(|bucket| bucket.is_read_only() || bucket.check_probed(&node.image.load()).is_ok());
                 if local::restart(partition.clone(), objects, (epoch, entry), is_elected && is_right_store).await? {
                     node.remote.iter().for_each(|remote| remote.counts.restarts.add(1));
                     partition.note_tier_problem(None);

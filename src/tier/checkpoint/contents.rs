@@ -16,6 +16,10 @@ use crate::metadata::image::topics::Topic;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The metadata that marks the start offset of a share group. Its runs are not saved, so finished records above the
+/// start are delivered again after a restore.
+pub const SHARE_START: &str = "\0share";
+
 pub type ConfigsByResource = BTreeMap<ConfigResource, BTreeMap<String, String>>;
 
 /// The committed offsets of all groups, by the partition of `__consumer_offsets` that holds them.

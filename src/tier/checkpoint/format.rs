@@ -2,11 +2,14 @@
 //!
 //! ```text
 //! "HWCP" │ version u8 │ owner 16 │ writer 16 │ Raft index u64 │ time i64 │ CRC-32C of the body │ CRC-32C of all before │ body
+//!
+//! body: a skippable zstd frame with the supplement │ a zstd frame with the contents and the secrets
 //! ```
 
 use super::contents::Contents;
 use super::error::CheckpointError;
 use super::secrets::SealedSecrets;
+use super::supplement::Supplement;
 use crate::ids::{ClusterId, RaftIndex};
 use crate::metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
 use bytes::{Buf, BufMut, Bytes};
@@ -19,6 +22,8 @@ const VERSION: u8 = 1;
 pub(super) const HEADER_BYTES: usize = 61;
 pub(super) const BYTES_MAX: usize = SNAPSHOT_BYTES_MAX;
 const ZSTD_LEVEL: i32 = 3;
+/// Begins a frame that zstd decoders skip (RFC 8878, section 3.1.2). Its length follows, as a little-endian `u32`.
+const SKIPPABLE_FRAME: [u8; 4] = [0x50, 0x2A, 0x4D, 0x18];
 
 /// Tells who owns the bucket, without the need to download the body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,12 +43,15 @@ pub struct Checkpoint {
     pub contents: Contents,
     /// `None` if the cluster has no secrets, or no key.
     pub secrets: Option<SealedSecrets>,
+    /// `None` in a checkpoint of release 0.4.
+    pub supplement: Option<Supplement>,
 }
 
 impl Checkpoint {
     pub fn encode(&self) -> Result<Vec<Bytes>, CheckpointError> {
         let plain = encode(&(&self.contents, &self.secrets), BYTES_MAX).map_err(CheckpointError::encoding)?;
-        let body = zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(CheckpointError::encoding)?;
+        let mut body = self.supplement.as_ref().map(encode_supplement).transpose()?.unwrap_or_default();
+        body.extend(zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(CheckpointError::encoding)?);
         let mut head = [&MAGIC[..], &[VERSION]].concat();
         head.put_u128(self.header.owner.0.as_u128());
         head.put_u128(self.header.writer.as_u128());
@@ -60,12 +68,35 @@ impl Checkpoint {
         if crc32_iscsi(body) != body_crc {
             return Err(CheckpointError::damaged("its checksum does not match"));
         }
-        let mut plain = Vec::new();
-        let decoder = zstd::stream::read::Decoder::with_buffer(body).map_err(CheckpointError::damaged)?;
-        decoder.take(BYTES_MAX as u64 + 1).read_to_end(&mut plain).map_err(CheckpointError::damaged)?;
-        let (contents, secrets) = decode(&plain, BYTES_MAX).map_err(CheckpointError::damaged)?;
-        Ok(Checkpoint { header, contents, secrets })
+        // As release 0.4 does, this passes the whole body to the decoder.
+        let (contents, secrets) = decode(&decompress(body)?, BYTES_MAX).map_err(CheckpointError::damaged)?;
+        let supplement = body.strip_prefix(&SKIPPABLE_FRAME).map(decode_supplement).transpose()?;
+        Ok(Checkpoint { header, contents, secrets, supplement })
     }
+}
+
+fn decompress(frames: &[u8]) -> Result<Vec<u8>, CheckpointError> {
+    let mut plain = Vec::new();
+    let decoder = zstd::stream::read::Decoder::with_buffer(frames).map_err(CheckpointError::damaged)?;
+    decoder.take(BYTES_MAX as u64 + 1).read_to_end(&mut plain).map_err(CheckpointError::damaged)?;
+    Ok(plain)
+}
+
+fn encode_supplement(supplement: &Supplement) -> Result<Vec<u8>, CheckpointError> {
+    let json = serde_json::to_vec(supplement).map_err(CheckpointError::encoding)?;
+    if json.len() > BYTES_MAX {
+        return Err(CheckpointError::encoding("its supplement is too large"));
+    }
+    let packed = zstd::bulk::compress(&json, ZSTD_LEVEL).map_err(CheckpointError::encoding)?;
+    let length = u32::try_from(packed.len()).map_err(CheckpointError::encoding)?;
+    Ok([&SKIPPABLE_FRAME[..], &length.to_le_bytes(), &packed].concat())
+}
+
+/// `frame` begins behind the magic number.
+fn decode_supplement(frame: &[u8]) -> Result<Supplement, CheckpointError> {
+    let packed = frame.split_first_chunk().and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize));
+    let json = decompress(packed.ok_or_else(|| CheckpointError::damaged("its supplement is cut off"))?)?;
+    serde_json::from_slice(&json).map_err(CheckpointError::damaged)
 }
 
 /// Returns the header and the checksum of the body.
@@ -96,7 +127,9 @@ mod tests {
         #[test]
         fn a_checkpoint_returns_whole_or_not_at_all(links: Vec<String>, time_ms: i64, place: prop::sample::Index) {
             let header = Header { time_ms, writer: Uuid::max(), ..Header::default() };
-            let checkpoint = Checkpoint { header, contents: Contents { links, ..Contents::default() }, secrets: None };
+            let supplement = (time_ms > 0).then(|| Supplement { new_groups: links.clone(), ..Supplement::default() });
+            let contents = Contents { links, ..Contents::default() };
+            let checkpoint = Checkpoint { header, contents, secrets: None, supplement };
             let mut bytes = checkpoint.encode().unwrap().concat();
             prop_assert_eq!(Checkpoint::decode(&bytes), Ok(checkpoint));
             let place = place.index(bytes.len());

@@ -2,11 +2,16 @@
 //!
 //! ```text
 //! image, group offsets ─→ contents ─┬──────────────────→ format: header and body ─→ storage: checkpoints/<number>
-//!                                   └→ secrets: sealed ─┘
+//!                                   ├→ secrets: sealed ─┤
+//! nodes' files and addresses ───────┴→ supplement ──────┘
 //! ```
+//!
+//! `hold` keeps all checkpoints while a single topic is restored.
 
 pub mod contents;
 pub mod error;
 pub mod format;
+pub mod hold;
 pub mod secrets;
 pub mod storage;
+pub mod supplement;

@@ -51,7 +51,12 @@ impl Change<'_> {
             BucketChange::RestorePartitions(_) | BucketChange::FinishRestore { .. } if !is_restoring => {
                 return refuse("no restore is under way");
             }
-            BucketChange::RestorePartitions(ref restored) => self.restore_partitions(restored)?,
+            BucketChange::RestoreTopic(_) if state.ownership != Ownership::Owned => {
+                return refuse("the cluster does not own the bucket");
+            }
+            BucketChange::RestorePartitions(ref restored) | BucketChange::RestoreTopic(ref restored) => {
+                self.restore_partitions(restored)?
+            }
             BucketChange::FinishRestore { checkpoint } => {
                 let store_id = state.store_id;
                 state = inherit(state, store_id, checkpoint);

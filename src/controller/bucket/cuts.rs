@@ -1,0 +1,244 @@
+//! Chooses the group offsets of a checkpoint, so that no job is restored ahead of its output.
+//!
+//! A job writes its results before it commits the offsets of their inputs. A *cut* is the offsets at one time, and the
+//! log ends of all tiered partitions just after that. Once the uploads have reached those ends, the bucket has every
+//! result of the cut's offsets. A checkpoint gets the newest such cut.
+
+use crate::config::topic_tiering::COPY_DISABLE;
+use crate::ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
+use crate::metadata::image::Image;
+use crate::tier::checkpoint::contents::{GroupOffsets, PartitionOffset, SHARE_START, TopicOffsets};
+use crate::tier::checkpoint::format::Checkpoint;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Cuts that wait for uploads. Each holds all offsets.
+const PENDING_MAX: usize = 6;
+/// The end of a log whose leader did not respond. A later cut lowers it.
+pub(super) const UNKNOWN_END: Offset = Offset(i64::MAX);
+
+pub(super) type LogEnds = BTreeMap<TopicPartition, Offset>;
+
+#[derive(Default)]
+pub(super) struct Cuts {
+    /// The newest cut whose records are all in the bucket.
+    uploaded: Cut,
+    /// The oldest first.
+    pending: Vec<Cut>,
+}
+
+#[derive(Default)]
+struct Cut {
+    /// `None` for offsets that may be ahead of the uploads.
+    time_ms: Option<i64>,
+    offsets: GroupOffsets,
+    /// The topics that had these names. Offsets say nothing about a later topic of the same name.
+    topics: BTreeMap<String, TopicId>,
+    /// The ends that the uploads have not reached.
+    ends: LogEnds,
+    /// `tier sync` waits for this cut.
+    is_requested: bool,
+}
+
+/// The offsets for one checkpoint.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ChosenOffsets {
+    pub time_ms: Option<i64>,
+    pub offsets: GroupOffsets,
+    /// The present offsets, where they differ.
+    pub newest: Vec<TopicOffsets>,
+    pub new_groups: BTreeSet<String>,
+}
+
+/// Tells whether the topic's new records go to the bucket.
+pub(super) fn is_uploading(image: &Image, topic: &str) -> bool {
+    image.configs.is_tiered(topic) && image.configs.topic_value(topic, COPY_DISABLE) != Some("true")
+}
+
+impl Cuts {
+    /// Goes on from the checkpoint of a former controller.
+    pub fn after(previous: &Checkpoint, cluster: ClusterId) -> Cuts {
+        let is_own = previous.contents.cluster == cluster && previous.header.index != RaftIndex(0);
+        let uploaded = Cut {
+            time_ms: previous.supplement.as_ref().filter(|_| is_own).and_then(|supplement| supplement.offsets_ms),
+            offsets: previous.contents.offsets.clone(),
+            topics: previous.contents.topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect(),
+            ..Cut::default()
+        };
+        Cuts { uploaded, pending: Vec::new() }
+    }
+
+    pub fn newest_offsets(&self) -> &GroupOffsets {
+        &self.pending.last().unwrap_or(&self.uploaded).offsets
+    }
+
+    /// Tells whether [`Cuts::add`] needs log ends for these offsets.
+    pub fn needs_ends(&self, offsets: &GroupOffsets, image: &Image) -> bool {
+        !offsets.is_empty() && (!self.pending.is_empty() || !self.uploaded.has(offsets, image))
+    }
+
+    /// Adds the offsets that were read at `time_ms`, and the log ends that were read after them.
+    pub fn add(&mut self, time_ms: i64, offsets: GroupOffsets, ends: LogEnds, image: &Image, is_requested: bool) {
+        // A later end covers an earlier cut too. It is lower if a new leader has cut off unacknowledged records.
+        for (id, end) in self.pending.iter_mut().flat_map(|cut| &mut cut.ends) {
+            *end = ends.get(id).map_or(*end, |later| *later.min(end));
+        }
+        let newest = self.pending.last_mut().unwrap_or(&mut self.uploaded);
+        if newest.has(&offsets, image) {
+            (newest.time_ms, newest.is_requested) = (Some(time_ms), newest.is_requested || is_requested);
+            return;
+        }
+        let names = offsets.values().flatten().map(|one| &one.topic);
+        let topics = names.filter_map(|name| Some((name.clone(), *image.topic_ids.get(name)?))).collect();
+        self.pending.push(Cut { time_ms: Some(time_ms), offsets, topics, ends, is_requested });
+        if self.pending.len() > PENDING_MAX {
+            // The oldest cut is uploaded first, so it stays. The others spread over the time since then.
+            let cost = |at: &usize| {
+                let [before, after] = [at - 1, at + 1].map(|at| self.pending[at].time_ms.unwrap_or(0));
+                (self.pending[*at].is_requested, after.saturating_sub(before))
+            };
+            let dropped = (1..PENDING_MAX).min_by_key(cost).unwrap_or(1);
+            self.pending.remove(dropped);
+        }
+    }
+
+    /// Returns the offsets that go with the uploads of `image`.
+    pub fn choose(&mut self, image: &Image) -> ChosenOffsets {
+        self.advance(image);
+        let uploaded = &self.uploaded;
+        let mut chosen = ChosenOffsets { time_ms: uploaded.time_ms, ..ChosenOffsets::default() };
+        let Some(newest) = self.pending.last() else {
+            return ChosenOffsets { offsets: uploaded.offsets.clone(), ..chosen };
+        };
+        let mut earlier = BTreeMap::new();
+        for one in uploaded.offsets.values().flatten() {
+            if uploaded.topics.get(&one.topic) == image.topic_ids.get(&one.topic) {
+                earlier.extend(one.partitions.iter().map(|old| ((&one.group, &one.topic, old.partition), old)));
+            }
+        }
+        for (number, one) in newest.offsets.iter().flat_map(|(number, all)| all.iter().map(move |one| (*number, one))) {
+            let mut partitions = Vec::new();
+            for present in &one.partitions {
+                partitions.push(match earlier.get(&(&one.group, &one.topic, present.partition)).copied() {
+                    Some(old) if old.offset < present.offset && is_share(old) == is_share(present) => old.clone(),
+                    Some(old) if old.offset >= present.offset => present.clone(),
+                    _ => {
+                        let start = at_log_start(image, &one.topic, present);
+                        chosen.new_groups.extend((start.offset < present.offset).then(|| one.group.clone()));
+                        start
+                    }
+                });
+            }
+            if partitions != one.partitions {
+                chosen.newest.push(one.clone());
+            }
+            let (group, topic) = (one.group.clone(), one.topic.clone());
+            chosen.offsets.entry(number).or_default().push(TopicOffsets { group, topic, partitions });
+        }
+        chosen
+    }
+
+    fn advance(&mut self, image: &Image) {
+        for cut in &mut self.pending {
+            cut.ends.retain(|id, end| {
+                let uploaded_end = image.tiers.partitions.get(id).map_or(Offset::ZERO, |entry| entry.covered_end());
+                uploaded_end < *end && image.topic(id.topic).is_some_and(|topic| is_uploading(image, &topic.name))
+            });
+        }
+        let done = self.pending.iter().rposition(|cut| cut.ends.is_empty()).map_or(0, |at| at + 1);
+        if let Some(cut) = self.pending.drain(..done).next_back() {
+            self.uploaded = cut;
+        }
+    }
+}
+
+impl Cut {
+    fn has(&self, offsets: &GroupOffsets, image: &Image) -> bool {
+        let has_same_topic = |one: &TopicOffsets| self.topics.get(&one.topic) == image.topic_ids.get(&one.topic);
+        self.time_ms.is_some() && self.offsets == *offsets && offsets.values().flatten().all(has_same_topic)
+    }
+}
+
+fn is_share(offset: &PartitionOffset) -> bool {
+    offset.metadata == SHARE_START
+}
+
+/// Returns the offset of a group that is newer than the uploaded cut. Without one the group might begin at the end.
+fn at_log_start(image: &Image, topic: &str, present: &PartitionOffset) -> PartitionOffset {
+    let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, present.partition));
+    let start = id.and_then(|id| image.tiers.partitions.get(&id)).map_or(0, |entry| entry.start.0);
+    let metadata = if is_share(present) { SHARE_START } else { "" };
+    PartitionOffset { partition: present.partition, offset: start.min(present.offset), metadata: metadata.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::testing::{image_with, topic};
+    use crate::metadata::command::ConfigResource;
+    use crate::metadata::image::tiers::{TierSummary, TieredPartition};
+
+    /// A job whose output has one record for each input.
+    struct Job {
+        image: Image,
+        cuts: Cuts,
+    }
+
+    impl Job {
+        fn new() -> Job {
+            let mut image = image_with(&[1]);
+            topic(&mut image, "in", 1, &[&[1]]);
+            topic(&mut image, "out", 2, &[&[1]]);
+            let tiered = [("remote.storage.enable".to_string(), "true".to_string())].into_iter().collect();
+            image.configs.overrides.insert(ConfigResource::Topic("out".into()), tiered);
+            Job { image, cuts: Cuts::default() }
+        }
+
+        fn output(&self) -> TopicPartition {
+            TopicPartition::new(self.image.topic_ids["out"], 0)
+        }
+
+        fn commit(&mut self, time_ms: i64, offset: i64, end: Offset, is_requested: bool) {
+            let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }];
+            let offsets = [(0, vec![TopicOffsets { group: "job".into(), topic: "in".into(), partitions }])].into();
+            self.cuts.add(time_ms, offsets, [(self.output(), end)].into(), &self.image, is_requested);
+        }
+
+        fn offset_after_upload(&mut self, end: i64) -> i64 {
+            let stored = Some(TierSummary { end: Offset(end), ..TierSummary::default() });
+            let output = self.output();
+            self.image.tiers.partitions.insert(output, TieredPartition { stored, ..TieredPartition::default() });
+            self.cuts.choose(&self.image).offsets[&0][0].partitions[0].offset
+        }
+    }
+
+    #[test]
+    fn offsets_follow_the_uploads_and_never_pass_them() {
+        let mut job = Job::new();
+        for now in 1..500 {
+            job.commit(now, now, Offset(now), false);
+            let uploaded = now / 10 * 10;
+            let offset = job.offset_after_upload(uploaded);
+            assert!((uploaded - 10..=uploaded).contains(&offset), "{offset} at {now}");
+            assert!(job.cuts.pending.len() <= PENDING_MAX);
+        }
+    }
+
+    #[test]
+    fn a_requested_cut_outlasts_the_periodic_ones() {
+        let mut job = Job::new();
+        (1..100).for_each(|now| job.commit(now, now, Offset(now), now == 42));
+        assert_eq!(job.offset_after_upload(42), 42);
+    }
+
+    #[test]
+    fn a_silent_leader_holds_the_offsets_back_and_a_reset_counts_at_once() {
+        let mut job = Job::new();
+        job.commit(1, 7, UNKNOWN_END, false);
+        assert_eq!(job.offset_after_upload(7), 0);
+        assert_eq!(job.cuts.choose(&job.image).new_groups, ["job".to_string()].into());
+        job.commit(2, 9, Offset(9), false);
+        assert_eq!(job.offset_after_upload(9), 9);
+        job.commit(3, 2, Offset(20), false);
+        assert_eq!(job.offset_after_upload(9), 2);
+    }
+}
