@@ -2,7 +2,7 @@
 
 use super::gate::role::{CallerRole, Role};
 use super::nodes::{self, Nodes};
-use super::parts::AdminParts;
+use super::parts::{AdminParts, LocalGroups};
 use super::proto::configs_client::ConfigsClient;
 use super::proto::configs_server::Configs;
 use super::proto::{AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse};
@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
+mod losses;
+
 const FORWARD_WAIT: Duration = Duration::from_secs(3);
 
 pub struct ConfigsService {
@@ -28,12 +30,13 @@ pub struct ConfigsService {
     quorum: Quorum,
     controller: Arc<dyn ControllerChannel>,
     nodes: Nodes,
+    groups: LocalGroups,
 }
 
 impl ConfigsService {
     pub fn new(parts: &AdminParts, nodes: Nodes) -> ConfigsService {
         let (config, quorum, controller) = (parts.config.clone(), parts.quorum.clone(), parts.controller.clone());
-        ConfigsService { config, quorum, controller, nodes }
+        ConfigsService { config, quorum, controller, nodes, groups: parts.groups.clone() }
     }
 }
 
@@ -69,11 +72,15 @@ impl Configs for ConfigsService {
             role.require(Role::Admin, &format!("changing {}", edit.name))?;
         }
         let image = self.quorum.image();
-        let resource = resource(&image, topic, group, broker)?;
+        let resource = resource(&image, topic.clone(), group, broker)?;
         let change = config_edit::change(&image, &self.config.kafka, self.config.node_id, resource, &edits)
             .map_err(|error| errors::of_intent(&error))?;
         intents::submit_one(&*self.controller, Intent::SetConfigs { changes: vec![change], validate_only }).await?;
-        Ok(Response::new(AlterConfigsResponse {}))
+        let losses = match topic.filter(|_| validate_only) {
+            Some(topic) => losses::of_unset(&image, &self.config, self.groups.get(), &topic, &unset).await,
+            None => Vec::new(),
+        };
+        Ok(Response::new(AlterConfigsResponse { losses }))
     }
 }
 

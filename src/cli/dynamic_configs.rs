@@ -49,7 +49,7 @@ pub enum Command<T: Args> {
 #[derive(Debug, Args)]
 pub struct TopicName {
     /// The name of the topic
-    topic: String,
+    pub topic: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,6 @@
 //! `highwater topic`: create, list, describe, config, grow, reassign, elect, purge, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
-use super::dynamic_configs;
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash};
 use super::waiting_letters;
@@ -13,6 +12,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 
+mod config;
 mod elect;
 mod list;
 mod purge;
@@ -63,15 +63,12 @@ enum Command {
     /// Show the configs of a topic, and the leader, replicas and offsets of each partition
     Describe { name: String },
     /// List, set and unset the configs of a topic
-    #[command(
-        subcommand,
-        after_help = "\
+    #[command(after_help = "\
 Examples:
   highwater topic config list orders --all
   highwater topic config set orders retention.ms=86400000 cleanup.policy=compact,delete
-  highwater topic config unset orders retention.ms"
-    )]
-    Config(dynamic_configs::Command<dynamic_configs::TopicName>),
+  highwater topic config unset orders retention.ms")]
+    Config(config::Config),
     /// Add partitions; new records may go to other partitions than older ones with the same key
     Grow {
         name: String,
@@ -113,7 +110,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         Command::Reassign(reassign) => return reassign::run(reassign, access, format).await,
         Command::Elect(elect) => return elect::run(elect, access, format).await,
         Command::List { internal } => return list::run(internal, access, format).await,
-        Command::Config(command) => return dynamic_configs::run(command, access, format).await,
+        Command::Config(command) => return config::run(command, access, format).await,
         Command::Purge(purge) => return purge::run(purge, access, format).await,
         command => Topic { command },
     };

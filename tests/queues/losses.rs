@@ -143,3 +143,20 @@ fn a_remote_leader_goes_on_with_letters_and_an_absent_one_leaves_numbers_unknown
     cluster.create_topic("dlq.jobs", 1, 1, &[ACCEPTS_LETTERS]);
     wait_for_letters(&cluster, "workers", 2);
 }
+
+#[test]
+fn unsetting_a_config_asks_if_the_inherited_retention_deletes_records() {
+    let cluster = Cluster::start("unset-retention", 1, &SETTINGS);
+    let month_ago_ms = highwater::platform::clock::wall_ms() - 30 * 86_400_000;
+    for (topic, config) in [("kept", "retention.ms=-1"), ("compacted", "cleanup.policy=compact")] {
+        cluster.create_topic(topic, 1, 1, &[config]);
+        let line = json!({"key": "k", "value": "v", "timestamp_ms": month_ago_ms});
+        run(&cluster, &format!("echo '{line}' | highwater produce {topic} --json"));
+        let unset = format!("topic config unset {topic} {}", config.split('=').next().unwrap());
+        assert_refused(&cluster, &unset, "retention.ms=604800000 deletes up to 1 records");
+        assert!(run(&cluster, &format!("highwater topic describe {topic}")).contains(config));
+        run(&cluster, &format!("highwater {unset} --yes"));
+    }
+    cluster.create_topic("young", 1, 1, &["retention.ms=-1"]);
+    run(&cluster, "echo a | highwater produce young; highwater topic config unset young retention.ms");
+}

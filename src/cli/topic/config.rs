@@ -1,0 +1,42 @@
+//! `highwater topic config`. It asks before an inherited config deletes records, because the command does not show that
+//! value.
+
+use crate::admin::proto::AlterConfigsRequest;
+use crate::admin::proto::configs_client::ConfigsClient;
+use crate::cli::cluster_access::{ClusterAccess, call_error};
+use crate::cli::confirmation;
+use crate::cli::dynamic_configs::{self, Command, TopicName};
+use crate::cli::output::{self, Format};
+use anyhow::ensure;
+use clap::Args;
+
+const DELETING_CONFIGS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+
+#[derive(Debug, Args)]
+pub struct Config {
+    #[command(subcommand)]
+    command: Command<TopicName>,
+    /// Unset retention or cleanup.policy without asking for confirmation, even if the inherited values delete records
+    #[arg(long, global = true)]
+    yes: bool,
+}
+
+pub async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    match &command {
+        Command::Unset { target, names, .. } if names.iter().any(|name| DELETING_CONFIGS.contains(&name.as_str())) => {
+            let (topic, unset) = (&target.topic, names.clone());
+            let request =
+                AlterConfigsRequest { topic: Some(topic.clone()), unset, validate_only: true, ..Default::default() };
+            let checked = ConfigsClient::new(access.admin().await?).alter(request).await.map_err(call_error)?;
+            let losses = checked.into_inner().losses;
+            for loss in &losses {
+                output::note(&format!("warning: topic {topic} inherits the brokers' value, and {loss}"));
+            }
+            if !losses.is_empty() && !yes {
+                confirmation::ask(topic, "nothing was changed")?;
+            }
+        }
+        _ => ensure!(!yes, "--yes applies only when you unset {}; leave it out", DELETING_CONFIGS.join(", ")),
+    }
+    dynamic_configs::run(command, access, format).await
+}
