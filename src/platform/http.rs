@@ -1,5 +1,6 @@
-//! Downloads a small document over HTTP or HTTPS.
+//! Downloads a small document over HTTP or HTTPS, or posts a form.
 
+use rustls::pki_types::CertificateDer;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,28 @@ pub fn get_with_token(url: &str, ca_pem: &[u8], token: &str, bytes_max: u64, tim
         }
     }
     body(agent(&roots, timeout).get(url).header("Authorization", format!("Bearer {token}")).call(), bytes_max)
+}
+
+/// Posts an encoded form, and returns the status and the body of the response. Works like [`get`], but trusts only
+/// `roots` if there are any.
+pub fn post_form(
+    url: &str,
+    roots: Option<Vec<CertificateDer<'static>>>,
+    authorization: &str,
+    form: &str,
+    bytes_max: u64,
+    timeout: Duration,
+) -> io::Result<(u16, Vec<u8>)> {
+    let of_system =
+        || if url.starts_with("https:") { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
+    let roots: Vec<_> =
+        roots.unwrap_or_else(of_system).iter().map(|root| Certificate::from_der(root).to_owned()).collect();
+    let request = agent(&roots, timeout).post(url).config().http_status_as_error(false).build();
+    let request = request.header("Authorization", authorization).header("Accept", "application/json");
+    let mut response =
+        request.content_type("application/x-www-form-urlencoded").send(form).map_err(io::Error::other)?;
+    let body = response.body_mut().with_config().limit(bytes_max).read_to_vec().map_err(io::Error::other)?;
+    Ok((response.status().as_u16(), body))
 }
 
 fn agent(roots: &[Certificate<'static>], timeout: Duration) -> ureq::Agent {

@@ -2,6 +2,7 @@
 //! It is our own TOML, or a properties file of a Kafka client.
 
 mod kafka_properties;
+mod oauth;
 
 use self::kafka_properties::TlsMaterial;
 use crate::config::definition::unknown;
@@ -11,12 +12,13 @@ use crate::platform::tls::connector::Connector;
 use crate::platform::tls::pem::PemFile;
 use crate::security::sasl::client::Login;
 use crate::security::sasl::mechanism::Mechanism;
+use crate::security::sasl::token_endpoint::{TokenEndpoint, TokenSource};
 use anyhow::{Context, anyhow, bail, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tonic::metadata::AsciiMetadataValue;
 
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 18] = [
     "admin",
     "bootstrap",
     "protocol",
@@ -28,6 +30,12 @@ const KEYS: [&str; 12] = [
     "user",
     "password",
     "oauth_token",
+    oauth::URL,
+    oauth::CLIENT_ID,
+    oauth::CLIENT_SECRET,
+    oauth::SCOPE,
+    oauth::EXTENSIONS,
+    oauth::CA,
     "token",
 ];
 
@@ -87,7 +95,8 @@ impl ClientSettings {
         let word = |key: &str| values.get(key).map(|word| word.to_uppercase());
         let (ca, certificate, key) = (path("ca")?, path("certificate")?, path("key")?);
         ensure!(certificate.is_some() == key.is_some(), "give both `certificate` and `key`, or neither");
-        let login = login(values)?;
+        let endpoint_ca = path(oauth::CA)?.as_deref().map(PemFile::read).transpose()?;
+        let login = login(values, oauth::endpoint(values, tls.trusted_for_tokens.take().or(endpoint_ca))?)?;
         // Credentials travel in the clear only if the file asks for it.
         let implies_tls = login.is_some() || ca.is_some() || key.is_some() || values.contains_key("token");
         let (kafka_tls, has_sasl) = match word("protocol").as_deref() {
@@ -99,7 +108,10 @@ impl ClientSettings {
             Some(_) => bail!("`protocol` must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
         };
         ensure!(has_sasl || login.is_none(), "a login needs the protocol SASL_SSL or SASL_PLAINTEXT");
-        ensure!(!has_sasl || login.is_some(), "this protocol needs `user` and `password`, or `oauth_token`");
+        ensure!(
+            !has_sasl || login.is_some(),
+            "this protocol needs `user` and `password`, `oauth_token`, or `oauth_token_url`"
+        );
         let admin_tls = match word("admin_protocol").as_deref() {
             None => kafka_tls || values.contains_key("token"),
             Some("PLAINTEXT") => false,
@@ -140,11 +152,19 @@ fn parse(text: &str) -> anyhow::Result<Values> {
     }
 }
 
-fn login(values: &Values) -> anyhow::Result<Option<Login>> {
+fn login(values: &Values, endpoint: Option<TokenEndpoint>) -> anyhow::Result<Option<Login>> {
     let get = |key: &str| values.get(key).cloned();
-    let usual = if values.contains_key("oauth_token") { "OAUTHBEARER" } else { "SCRAM-SHA-512" };
+    let usual = if values.contains_key("oauth_token") || endpoint.is_some() { "OAUTHBEARER" } else { "SCRAM-SHA-512" };
     let mechanism = Mechanism::parse(&get("mechanism").as_deref().unwrap_or(usual).to_uppercase())
         .context("`mechanism` must be SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER")?;
+    if let Some(endpoint) = endpoint {
+        let is_alone = ["user", "password", "oauth_token"].iter().all(|key| !values.contains_key(*key));
+        ensure!(
+            is_alone && mechanism == Mechanism::OAuthBearer,
+            "`oauth_token_url` is for OAUTHBEARER, without `user`, `password` and `oauth_token`"
+        );
+        return Ok(Some(Login::Endpoint(TokenSource::new(endpoint))));
+    }
     Ok(Some(match (mechanism, get("user"), get("password"), get("oauth_token")) {
         (_, None, None, None) => return Ok(None),
         (Mechanism::Plain, Some(user), Some(password), None) => Login::Plain { user, password },
@@ -178,6 +198,10 @@ mod tests {
             ("password = '4711'", "give `user`"),
             ("protocol = 'SASL_SSL'", "needs `user`"),
             ("key = 'k'", "both"),
+            ("oauth_client_secret = '4711'", "needs `oauth_token_url`"),
+            ("oauth_token_url = 'ftp://4711'", "https://"),
+            ("oauth_token_url = 'http://127.0.0.1/4711'", "a client id and a secret"),
+            ("oauth_token_url = 'file:/t'\noauth_extensions = 'auth=4711'", "key=value"),
         ] {
             let error = format!("{:#}", settings(text).err().unwrap());
             assert!(error.contains(advice) && !error.contains("4711"), "{text}: {error}");

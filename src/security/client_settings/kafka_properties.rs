@@ -2,15 +2,18 @@
 //!
 //! Only the addresses, TLS and the login are read. Errors never quote a value, because it may be a secret.
 
+use super::oauth;
 use crate::config::{jaas, paths, properties};
 use crate::platform::tls::key_store;
 use crate::platform::tls::pem::PemFile;
+use crate::security::sasl::token_endpoint::form_encoded;
 use anyhow::{Context, bail, ensure};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Keys that only librdkafka has. Its files know no escapes, so a backslash in a password stays.
-const LIBRDKAFKA_KEYS: [&str; 6] = [
+const LIBRDKAFKA_KEYS: [&str; 7] = [
+    "sasl.oauthbearer.client.secret",
     "sasl.username",
     "sasl.mechanisms",
     "ssl.ca.location",
@@ -34,6 +37,8 @@ pub struct TlsMaterial {
     pub trusted: Option<PemFile>,
     /// The client's own chain of certificates, and its key.
     pub identity: Option<(PemFile, PemFile)>,
+    /// The CAs of an OAuth token endpoint. `None` stands for the system's.
+    pub trusted_for_tokens: Option<PemFile>,
 }
 
 /// Tells a properties file from our TOML, whose keys have no dots.
@@ -63,14 +68,19 @@ pub fn read(file: &Path, text: &str) -> anyhow::Result<(BTreeMap<String, String>
     values.extend(OWN_KEYS.iter().filter_map(|(key, ours)| Some((*ours, given.get(key)?.to_string()))));
     let bootstrap = given.get("bootstrap.servers").or(given.get("metadata.broker.list"));
     values.extend(bootstrap.map(|list| ("bootstrap", addresses(list))));
-    if protocol.starts_with("SASL") {
+    let mut trusted_for_tokens = None;
+    if protocol.starts_with("SASL") && given.mechanism() == "OAUTHBEARER" {
+        let module = given.login_module()?;
+        values.extend(given.token_endpoint(module.as_ref())?);
+        trusted_for_tokens = given.trusted_for_tokens(module.as_ref())?;
+    } else if protocol.starts_with("SASL") {
         values.extend(["mechanism", "user", "password"].into_iter().zip(given.login()?));
     }
     let uses_tls =
         protocol.ends_with("SSL") || values.iter().any(|(key, _)| matches!(*key, "token" | "admin_protocol"));
     let tls = match uses_tls {
-        true => TlsMaterial { trusted: given.trusted()?, identity: given.identity()? },
-        false => TlsMaterial::default(),
+        true => TlsMaterial { trusted: given.trusted()?, identity: given.identity()?, trusted_for_tokens },
+        false => TlsMaterial { trusted_for_tokens, ..TlsMaterial::default() },
     };
     values.push(("protocol", protocol));
     Ok((values.into_iter().map(|(key, value)| (key.to_string(), value)).collect(), tls))
@@ -113,16 +123,61 @@ impl Given<'_> {
         Ok(path.map(|path| if crate::platform::disk::exists(&path) { path } else { beside(path) }))
     }
 
+    fn mechanism(&self) -> String {
+        self.get("sasl.mechanism").or(self.get("sasl.mechanisms")).unwrap_or("GSSAPI").to_uppercase()
+    }
+
+    fn login_module(&self) -> anyhow::Result<Option<jaas::LoginModule>> {
+        let modules = self.get("sasl.jaas.config").map(jaas::parse).transpose().context("`sasl.jaas.config`")?;
+        Ok(modules.and_then(|modules| modules.into_iter().next()))
+    }
+
+    /// Reads the keys of Kafka 4.1, of librdkafka, and the JAAS options of older Java clients.
+    fn token_endpoint(&self, module: Option<&jaas::LoginModule>) -> anyhow::Result<Vec<(&'static str, String)>> {
+        let own = |key: &str| self.get(&format!("sasl.oauthbearer.{key}"));
+        let option = |name: &str| module.and_then(|module| module.option(name));
+        let url = own("token.endpoint.url").context("OAUTHBEARER needs `sasl.oauthbearer.token.endpoint.url`")?;
+        let has_assertion = self.values.keys().any(|key| key.starts_with("sasl.oauthbearer.assertion."));
+        ensure!(
+            !has_assertion && own("grant.type").is_none_or(|grant| grant == "client_credentials"),
+            "only the grant client_credentials with a client secret is supported; let another program write the token \
+             to a file, and give its file: URL as the endpoint"
+        );
+        let is_encoded = own("header.urlencode").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let for_header = |text: &str| if is_encoded { form_encoded(text) } else { text.to_string() };
+        let id = own("client.credentials.client.id").or(own("client.id")).or(option("clientId"));
+        let secret = own("client.credentials.client.secret").or(own("client.secret")).or(option("clientSecret"));
+        let options = module.into_iter().flat_map(|module| &module.options);
+        let extensions =
+            options.filter_map(|(key, value)| Some(format!("{}={value}", key.strip_prefix("extension_")?)));
+        let extensions = Vec::from_iter(extensions.chain(own("extensions").map(String::from))).join(",");
+        let values = [
+            (oauth::URL, Some(url.to_string())),
+            (oauth::CLIENT_ID, id.map(for_header)),
+            (oauth::CLIENT_SECRET, secret.map(for_header)),
+            (oauth::SCOPE, own("scope").or(option("scope")).map(String::from)),
+            (oauth::EXTENSIONS, Some(extensions)),
+        ];
+        Ok(values.into_iter().filter_map(|(key, value)| Some((key, value?))).collect())
+    }
+
+    /// Java names the endpoint's CAs among the JAAS options, and librdkafka under `https.ca`.
+    fn trusted_for_tokens(&self, module: Option<&jaas::LoginModule>) -> anyhow::Result<Option<PemFile>> {
+        let mut values = module.map(|module| module.options.clone()).unwrap_or_default();
+        for (key, as_for_brokers) in [("https.ca.location", "ssl.ca.location"), ("https.ca.pem", "ssl.ca.pem")] {
+            values.extend(self.get(key).map(|value| (as_for_brokers.to_string(), value.to_string())));
+        }
+        Given { file: self.file, values }.trusted()
+    }
+
     /// Returns the mechanism, the user and the password.
     fn login(&self) -> anyhow::Result<[String; 3]> {
-        let mechanism = self.get("sasl.mechanism").or(self.get("sasl.mechanisms")).unwrap_or("GSSAPI").to_uppercase();
+        let (mechanism, module) = (self.mechanism(), self.login_module()?);
         ensure!(
             ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"].contains(&mechanism.as_str()),
-            "set `sasl.mechanism` to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; for OAUTHBEARER, put `oauth_token` into a \
-             TOML file"
+            "set `sasl.mechanism` to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"
         );
-        let modules = self.get("sasl.jaas.config").map(jaas::parse).transpose().context("`sasl.jaas.config`")?;
-        let (user, password) = match modules.as_ref().and_then(|modules| modules.first()) {
+        let (user, password) = match &module {
             Some(module) => {
                 let is_token = module.option("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true"));
                 ensure!(!is_token, "this command cannot log in with a delegation token; use a user and its password");

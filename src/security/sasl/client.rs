@@ -2,6 +2,7 @@
 
 use super::keys;
 use super::mechanism::Mechanism;
+use super::token_endpoint::TokenSource;
 use crate::metadata::access::credential::ScramMechanism;
 use crate::wire::client::{ClientError, Connection};
 use kafka_protocol::ResponseError;
@@ -22,6 +23,7 @@ pub enum Login {
     Plain { user: String, password: String },
     Scram { mechanism: ScramMechanism, user: String, password: String },
     Bearer { token: String },
+    Endpoint(TokenSource),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -36,10 +38,28 @@ pub enum LoginError {
     Refused(String),
     #[error("cannot complete the login: {0}")]
     Exchange(String),
+    #[error("cannot get an OAuth token: {0}")]
+    Token(String),
 }
 
 /// Logs in, or logs in again. Returns how long the session lasts, if it has an end. `timeout` applies to each request.
 pub async fn log_in(
+    connection: &mut Connection,
+    login: &Login,
+    timeout: Duration,
+) -> Result<Option<Duration>, LoginError> {
+    let Login::Endpoint(tokens) = login else { return exchange(connection, login, timeout).await };
+    let mut token = tokens.token().await.map_err(LoginError::Token)?;
+    // The extensions follow the token in the first message, each behind the byte 1 (RFC 7628).
+    token.extend(tokens.endpoint.extensions.iter().map(|extension| format!("\u{1}{extension}")));
+    let session = exchange(connection, &Login::Bearer { token }, timeout).await;
+    if matches!(session, Err(LoginError::Refused(_) | LoginError::Exchange(_))) {
+        tokens.note_refusal().await;
+    }
+    session
+}
+
+async fn exchange(
     connection: &mut Connection,
     login: &Login,
     timeout: Duration,
@@ -100,7 +120,7 @@ impl Login {
         match self {
             Login::Plain { .. } => Mechanism::Plain,
             Login::Scram { mechanism, .. } => Mechanism::Scram(*mechanism),
-            Login::Bearer { .. } => Mechanism::OAuthBearer,
+            Login::Bearer { .. } | Login::Endpoint(_) => Mechanism::OAuthBearer,
         }
     }
 }
@@ -112,6 +132,7 @@ impl SessionCallback for Login {
                 request.satisfy::<AuthId>(user)?.satisfy::<Password>(password.as_bytes())?
             }
             Login::Bearer { token } => request.satisfy::<OAuthBearerToken>(token)?,
+            Login::Endpoint(_) => return Ok(()),
         };
         Ok(())
     }

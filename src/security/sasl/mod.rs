@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `logins` holds a node's settings. `upkeep` creates the first users and removes expired tokens. `client` is the other
-//! side, for the command line. `kafka/login` carries the messages in Kafka's requests.
+//! side, for the command line and for links, and gets OAuth tokens from `token_endpoint`. `kafka/login` carries the
+//! messages in Kafka's requests.
 
 pub mod bearer;
 pub mod client;
@@ -20,6 +21,7 @@ pub mod keys;
 pub mod logins;
 pub mod mechanism;
 pub mod scram;
+pub mod token_endpoint;
 pub mod tokens;
 pub mod upkeep;
 pub mod users_file;
