@@ -1,14 +1,20 @@
 //! Connects the links of `mirror` to the group coordinator, which is in the same layer.
 
 use crate::admin::parts::LocalGroups;
+use crate::group::coordinator::Coordinator;
+use crate::group::error::GroupError;
 use crate::group::log_ends::Question;
 use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use crate::metadata::quorum::Quorum;
+use crate::metadata::share_state::NO_START;
 use crate::mirror::sync::groups::{GroupOffset, MirroredGroups, OffsetCopy};
 use crate::platform::clock;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use std::ops::Range;
+
+const STARTING: &str = "the broker is still starting";
 
 pub struct CoordinatedGroups {
     pub node: BrokerId,
@@ -29,28 +35,82 @@ impl MirroredGroups for CoordinatedGroups {
         self.quorum.image().group_coordinator(group) == Some(self.node)
     }
 
-    fn high_watermarks(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Offset>> {
+    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Range<Offset>>> {
         Box::pin(async move {
             let Some(coordinator) = self.groups.get() else { return BTreeMap::new() };
             let questions = Vec::from_iter(partitions.into_iter().map(Question::of));
-            coordinator.log_ends(questions).await.into_iter().map(|(id, ends)| (id, ends.log_end)).collect()
+            coordinator
+                .log_ends(questions)
+                .await
+                .into_iter()
+                .map(|(id, ends)| (id, ends.log_start..ends.log_end))
+                .collect()
         })
     }
 
+    fn offsets(&self, group: &str, is_share: bool) -> Result<Vec<GroupOffset>, String> {
+        let coordinator = self.groups.get().ok_or(STARTING)?;
+        let found = if is_share { self.starts(coordinator, group) } else { committed(coordinator, group) };
+        let mut offsets = found.map_err(|error| error.to_string())?;
+        offsets.sort();
+        Ok(offsets)
+    }
+
     fn store(&self, copy: OffsetCopy) -> BoxFuture<'_, Result<bool, String>> {
-        let (commit_ms, leader_epoch) = (clock::wall_ms(), LeaderEpoch::NONE.0);
-        let write = |GroupOffset { topic, partition, offset, metadata }| {
-            let committed =
-                Committed { offset: offset.0, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms: None };
-            OffsetWrite { topic, partition, committed }
-        };
-        let OffsetCopy { group, offsets, mirrored_since_ms, is_repeat } = copy;
-        let offsets = offsets.into_iter().map(write).collect();
-        let commit = OffsetCommit { group, generation: -1, offsets, ..OffsetCommit::default() };
         Box::pin(async move {
-            let coordinator = self.groups.get().ok_or("the broker is still starting")?;
-            let stored = coordinator.store_mirrored_offsets(commit, mirrored_since_ms, is_repeat).await;
+            let coordinator = self.groups.get().ok_or(STARTING)?;
+            let OffsetCopy { group, is_share, offsets, mirrored_since_ms, is_repeat } = copy;
+            let stored = if is_share {
+                let image = self.quorum.image();
+                let start = |one: GroupOffset| {
+                    Some((TopicPartition::new(*image.topic_ids.get(&one.topic)?, one.partition), one.offset))
+                };
+                let starts = Vec::from_iter(offsets.into_iter().filter_map(start));
+                coordinator.store_mirrored_starts(&group, starts, mirrored_since_ms, is_repeat).await
+            } else {
+                coordinator.store_mirrored_offsets(commit(group, offsets), mirrored_since_ms, is_repeat).await
+            };
             stored.map_err(|error| error.to_string())
         })
     }
+}
+
+impl CoordinatedGroups {
+    fn starts(&self, coordinator: &Coordinator, group: &str) -> Result<Vec<GroupOffset>, GroupError> {
+        let states = match coordinator.share_states(group) {
+            Err(GroupError::GroupNotFound | GroupError::OtherType(_)) => Vec::new(),
+            states => states?,
+        };
+        let image = self.quorum.image();
+        let starts = states.into_iter().filter(|(_, state)| state.start != NO_START).filter_map(|(id, state)| {
+            let topic = image.topic(id.topic)?.name.clone();
+            Some(GroupOffset { topic, partition: id.partition, offset: state.start, metadata: String::new() })
+        });
+        Ok(starts.collect())
+    }
+}
+
+fn committed(coordinator: &Coordinator, group: &str) -> Result<Vec<GroupOffset>, GroupError> {
+    let mut offsets = Vec::new();
+    for (topic, partitions) in coordinator.fetch_offsets(group, None, false)? {
+        for (partition, found) in partitions {
+            offsets.extend(found?.map(|found| GroupOffset {
+                topic: topic.clone(),
+                partition,
+                offset: Offset(found.offset),
+                metadata: found.metadata.to_string(),
+            }));
+        }
+    }
+    Ok(offsets)
+}
+
+fn commit(group: String, offsets: Vec<GroupOffset>) -> OffsetCommit {
+    let (commit_ms, leader_epoch) = (clock::wall_ms(), LeaderEpoch::NONE.0);
+    let write = |GroupOffset { topic, partition, offset, metadata }| {
+        let committed =
+            Committed { offset: offset.0, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms: None };
+        OffsetWrite { topic, partition, committed }
+    };
+    OffsetCommit { group, generation: -1, offsets: offsets.into_iter().map(write).collect(), ..OffsetCommit::default() }
 }

@@ -45,12 +45,15 @@ pub async fn run(mirror: Mirror, access: &ClusterAccess, format: Format) -> anyh
             let reversed = client(access).await?.reverse(request).await.map_err(mirror_error)?;
             report::findings(&name, reversed.get_ref(), "this cluster now mirrors", format)
         }
-        Command::Delete { target: Target { name, topics }, delete_copies } => {
+        Command::Delete { target: Target { name, topics }, delete_copies, accept_loss } => {
             let is_whole_link = topics.is_empty();
-            let request = DeleteMirrorRequest { name: name.clone(), topics, delete_copies };
+            let request = DeleteMirrorRequest { name: name.clone(), topics, delete_copies, accept_loss };
             let deleted = client(access).await?.delete(request).await.map_err(mirror_error)?;
             match format {
-                Format::Table if is_whole_link => output::line(format!("deleted link {name}")),
+                Format::Table if is_whole_link => {
+                    output::line(format!("deleted link {name}"))?;
+                    report::warnings(&deleted.get_ref().warnings)
+                }
                 _ => report::change(&name, deleted.get_ref(), "took out", format),
             }
         }

@@ -6,8 +6,8 @@ use super::source::offsets::OffsetQuery;
 use super::sync::acls::{self, AclScope};
 use super::sync::context::SyncContext;
 use super::sync::error::SyncError;
-use super::sync::selection::Selection;
-use super::sync::{configs, source_groups, topics};
+use super::sync::selection::{Selection, is_brokers_topic};
+use super::sync::{configs, topics};
 use crate::metadata::intent::Intent;
 use crate::records::batch::BatchHeader;
 use crate::records::error::RecordError;
@@ -16,6 +16,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use std::cmp::Reverse;
 
+mod groups;
 mod report;
 
 pub use report::{Finding, Report, Severity};
@@ -61,16 +62,53 @@ impl Check<'_> {
             return Ok(());
         }
         report.topics = self.selection.topics_in(&metadata).into_iter().map(|(name, _)| name.clone()).collect();
+        self.choice_of_topics(&metadata, report);
         if report.topics.is_empty() {
             let remedy = "The pattern must match whole names, and the link's principal needs Describe on the topics.";
             report.add(Severity::Warning, "source", "", "No topic matches yet.", remedy);
         }
         self.topics(&metadata, report).await?;
         self.records(&metadata, report).await;
-        self.groups(&metadata, report).await?;
+        groups::check(self.source, self.selection, &metadata, report).await?;
         self.acls(report).await?;
         self.users_and_quotas(report).await;
         Ok(())
+    }
+
+    /// Lists the topics that stay behind, and the effects of new settings on a link that exists.
+    fn choice_of_topics(&self, metadata: &SourceMetadata, report: &mut Report) {
+        let image = self.context.quorum.image();
+        let link = image.mirrors.links.get(self.link);
+        for (name, _) in metadata.topics.iter().filter(|(name, topic)| !topic.is_internal && !is_brokers_topic(name)) {
+            let mirror = image.topic_ids.get(name).and_then(|id| image.mirrors.topics.get(id));
+            match mirror.filter(|mirror| mirror.link.as_deref() == Some(self.link)) {
+                Some(mirror) if !mirror.is_promoted() && !self.selection.has_topic(name) => {
+                    let problem = "It no longer matches, but the link goes on copying it.";
+                    let remedy =
+                        "Promote it, or take it out with `highwater mirror delete LINK TOPIC --delete-copies`.";
+                    report.add(Severity::Warning, "topic", name, problem, remedy);
+                }
+                None if !self.selection.has_topic(name) => {
+                    let problem = "It does not match --topics, or is excluded, so it stays behind.";
+                    report.add(Severity::Note, "topic", name, problem, "Widen the patterns if you need it here.");
+                }
+                None if link.is_some_and(|link| link.removed_topics.contains(name)) => {
+                    let problem = "It was taken out of the link, so it is not copied although it matches.";
+                    report.add(Severity::Warning, "topic", name, problem, "Create another link if you need a copy.");
+                }
+                _ => {}
+            }
+        }
+        let Some(link) = link else { return };
+        report.topics.retain(|name| !link.removed_topics.contains(name));
+        if link.paused {
+            let problem = "It is paused, and stays paused with new settings.";
+            report.add(Severity::Warning, "link", self.link, problem, "Run `highwater mirror resume`.");
+        }
+        if !self.selection.copies_acls && !link.copied_acls.is_empty() {
+            let problem = "Those that the link has copied stay here, even if the source revokes them.";
+            report.add(Severity::Warning, "ACLs", "", problem, "Remove them with `highwater acl remove`.");
+        }
     }
 
     async fn topics(&self, metadata: &SourceMetadata, report: &mut Report) -> Result<(), SyncError> {
@@ -94,9 +132,8 @@ impl Check<'_> {
                 report.add(Severity::Note, "topic", &name, problem, "Set it with `highwater topic config set`.");
             }
             let link_of = |id| image.mirrors.topics.get(id).and_then(|topic| topic.link.as_deref());
-            let is_removed = image.mirrors.links.get(self.link).is_some_and(|link| link.removed_topics.contains(&name));
             match (image.topic_ids.get(&name), metadata.topics.get(&name)) {
-                (Some(id), _) if link_of(id) != Some(self.link) && !is_removed => {
+                (Some(id), _) if link_of(id) != Some(self.link) => {
                     let remedy = "Delete it here, or leave it out with --exclude-topics.";
                     report.add(Severity::Error, "topic", &name, "This cluster has a topic of that name.", remedy);
                 }
@@ -119,10 +156,20 @@ impl Check<'_> {
     /// Reads the oldest batches. That shows a missing permission, an unreachable broker and an old format.
     async fn records(&self, metadata: &SourceMetadata, report: &mut Report) {
         let mut partitions = Vec::new();
-        for (name, topic) in self.selection.topics_in(metadata) {
+        for (name, topic) in report.topics.iter().filter_map(|name| metadata.topics.get_key_value(name)) {
             partitions.extend((0..).zip(&topic.partitions).map(|(index, _)| (name.clone(), index)));
         }
         partitions.sort_by_key(|(_, index)| *index);
+        if partitions.len() > PROBES_MAX {
+            let problem = format!("The check read only {PROBES_MAX} of {} partitions.", partitions.len());
+            report.add(
+                Severity::Note,
+                "source",
+                "",
+                problem,
+                "`highwater mirror status` shows problems of the others.",
+            );
+        }
         partitions.truncate(PROBES_MAX);
         let starts = self.source.offsets(metadata, &partitions, OffsetQuery::Start).await;
         let ends = self.source.offsets(metadata, &partitions, OffsetQuery::End).await;
@@ -149,34 +196,10 @@ impl Check<'_> {
         }
     }
 
-    async fn groups(&self, metadata: &SourceMetadata, report: &mut Report) -> Result<(), SyncError> {
-        if !self.selection.copies_groups() {
-            let problem = "No group's offsets are copied, so groups would begin at their auto.offset.reset.";
-            report.add(Severity::Warning, "groups", "", problem, "Add --groups '.*', or a narrower pattern.");
-            return Ok(());
-        }
-        for broker in metadata.brokers.keys().copied() {
-            let listed = source_groups::list(self.source, broker).await;
-            let listed = listed.inspect_err(|error| report.failure("groups", "", error, "Describe on the groups"));
-            let mut names = Vec::from_iter(listed.unwrap_or_default().into_iter().map(|group| group.name));
-            names.retain(|name| self.selection.has_group(name));
-            if !names.is_empty() {
-                for (name, offsets) in source_groups::offsets(self.source, broker, &names, false).await? {
-                    offsets.err().iter().for_each(|e| report.failure("group", &name, e, "Describe on the group"));
-                }
-            }
-            report.groups.extend(names);
-        }
-        report.groups.sort();
-        if report.groups.is_empty() {
-            let remedy = "The pattern must match whole names, and the link's principal needs Describe on the groups.";
-            report.add(Severity::Warning, "groups", "", "No group matches yet.", remedy);
-        }
-        Ok(())
-    }
-
     async fn acls(&self, report: &mut Report) -> Result<(), SyncError> {
         if !self.selection.copies_acls {
+            let remedy = "Add those that you need with `highwater acl add`.";
+            report.add(Severity::Note, "ACLs", "", "With --no-acls, all of them stay behind.", remedy);
             return Ok(());
         }
         let found = match acls::describe(self.source).await {
@@ -209,14 +232,26 @@ impl Check<'_> {
     /// The link needs neither, so a source that does not show them is no failure.
     async fn users_and_quotas(&self, report: &mut Report) {
         let all_users = DescribeUserScramCredentialsRequest::default().with_users(None);
-        let users = self.source.call(Target::Any, 0..=0, &all_users).await.map(|response| response.results);
+        let users = self.source.call(Target::Any, 0..=0, &all_users).await.ok();
+        let users = users.filter(|response| response.error_code == 0).map(|response| response.results);
         let image = self.context.quorum.image();
         for user in users.iter().flatten().filter(|found| !image.access.users.contains_key(found.user.as_str())) {
             let problem = "The source does not reveal SCRAM passwords, so the user is not copied.";
             report.add(Severity::Warning, "user", &user.user, problem, "Create it with `highwater user create`.");
         }
         let quotas = self.source.call(Target::Any, 0..=1, &DescribeClientQuotasRequest::default()).await;
-        let count = quotas.ok().and_then(|response| response.entries).map_or(0, |entries| entries.len());
+        let quotas = quotas.ok().filter(|response| response.error_code == 0);
+        for (subject, _) in [("users", users.is_none()), ("quotas", quotas.is_none())].into_iter().filter(|it| it.1) {
+            let problem = "The source does not show them to the link, and they are not copied.";
+            report.add(
+                Severity::Note,
+                subject,
+                "",
+                problem,
+                "List them at the source, and create those that you need.",
+            );
+        }
+        let count = quotas.and_then(|response| response.entries).map_or(0, |entries| entries.len());
         if count > 0 {
             let problem = format!("The source has {count}, and quotas are not copied.");
             report.add(Severity::Note, "quotas", "", problem, "Set those that you need with `highwater quota set`.");

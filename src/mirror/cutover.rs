@@ -226,7 +226,8 @@ impl Engine {
 impl Candidate<'_> {
     /// Returns the reason why this partition is no complete copy of the source's.
     fn shortfall(&self, metadata: &SourceMetadata, end: Offset, stable_end: Offset) -> Option<String> {
-        let Some(topic) = metadata.topics.get(self.name).filter(|topic| topic.id == self.mirror.source_topic_id) else {
+        let Some(topic) = metadata.topics.get(self.name).filter(|topic| topic.may_have_id(self.mirror.source_topic_id))
+        else {
             return Some("the source has another topic of this name now".into());
         };
         let epoch = metadata.leader(self.name, self.id.partition).ok().map(|(_, epoch)| epoch);

@@ -66,7 +66,7 @@ fn wrong_input_changes_nothing_and_verify_finds_a_planted_difference() {
     let server = std::thread::spawn(move || answer_once(&listener, &[0, 0, 0x7f, 0xff, 0xff, 0xff]));
     assert_refused(&create(&spare, &orders), "malformed");
     server.join().expect("the server ends");
-    assert_old_source_refused(&here, 11, "must be Kafka 3.0 or later");
+    assert_old_source_refused(&here, 11, "must be Kafka 2.7 or later");
     assert_old_source_refused(&here, 12, "a format before Kafka 0.11");
     for command in ["status", "verify", "pause", "resume", "promote", "delete"] {
         assert_refused(&mirror(&here, &[command, "old"]), "there is no link 'old'");
@@ -97,6 +97,7 @@ fn wrong_input_changes_nothing_and_verify_finds_a_planted_difference() {
     assert!(here.cli(1, &["doctor"]).stdout().contains("no longer keeps orders"));
     assert_refused(&create(&from, &["--topics", "orders", "--replace"]), "the address leads to cluster");
     assert_eq!(read(&here, "orders").len(), 21);
-    mirror(&here, &["delete", "old", "--delete-copies"]).assert_ok("delete");
+    assert_refused(&mirror(&here, &["delete", "old", "--delete-copies"]), "--accept-loss");
+    mirror(&here, &["delete", "old", "--delete-copies", "--accept-loss"]).assert_ok("delete");
     assert!(!here.cli(1, &["topic", "list"]).stdout().contains("orders"));
 }

@@ -7,7 +7,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
+pub fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(topic, 0, Offset::Offset(offset)).expect("an offset");
     offsets.find_partition(topic, 0).expect("added").set_metadata("a note");
@@ -15,14 +15,14 @@ fn commit(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     wait_for("the offset is committed", DEADLINE, || consumer.commit(&offsets, CommitMode::Sync).ok());
 }
 
-fn wait_committed(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
+pub fn wait_committed(cluster: &Cluster, group: &str, topic: &str, offset: i64) {
     wait_for(&format!("{group} is at {offset} here"), DEADLINE, || {
         committed(&cluster.bootstrap(), group, topic).filter(|found| *found == (offset, "a note".into()))
     });
 }
 
 /// Waits until a topic's config has this value, wherever that comes from.
-fn wait_config(cluster: &Cluster, topic: &str, name: &str, value: &str) {
+pub fn wait_config(cluster: &Cluster, topic: &str, name: &str, value: &str) {
     wait_for(&format!("{topic} has {name}={value}"), DEADLINE, || {
         let listed = cluster.cli(1, &["topic", "config", "list", topic, "--all"]).stdout();
         listed
@@ -32,7 +32,7 @@ fn wait_config(cluster: &Cluster, topic: &str, name: &str, value: &str) {
     });
 }
 
-fn group_state<'a>(status: &'a Value, group: &str) -> &'a Value {
+pub fn group_state<'a>(status: &'a Value, group: &str) -> &'a Value {
     &named(&status["groups"], group)["state"]
 }
 

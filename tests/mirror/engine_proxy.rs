@@ -1,7 +1,7 @@
-//! A proxy in front of a source of one node. It cuts the link, or changes the source's Fetch responses.
+//! A proxy in front of a source of one node. It cuts the link, or changes the source's responses.
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ApiVersionsResponse, FetchResponse};
+use kafka_protocol::messages::{ApiVersionsResponse, DescribeConfigsResponse, FetchResponse, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,7 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 const FETCH: i16 = 1;
+const METADATA: i16 = 3;
+const OFFSET_FETCH: i16 = 9;
 const API_VERSIONS: i16 = 18;
+const DESCRIBE_CONFIGS: i16 = 32;
 
 #[derive(Clone, Copy)]
 pub enum Mode {
@@ -20,6 +23,10 @@ pub enum Mode {
     Change(fn(&mut FetchResponse)),
     /// Replaces the body of each Fetch response that has records.
     Replace(&'static [u8]),
+    /// Serves OffsetFetch up to version 7, and shows `message.timestamp.before.max.ms` as the limit for both directions.
+    KafkaTwo {
+        has_topic_ids: bool,
+    },
 }
 
 pub struct Proxy {
@@ -76,6 +83,9 @@ impl Shared {
 
     fn change(&self, key: i16, version: i16, mut frame: Vec<u8>) -> Option<Vec<u8>> {
         let mode = *self.mode.lock().unwrap();
+        if let Mode::KafkaTwo { has_topic_ids } = mode {
+            frame = as_kafka_two(key, version, frame, has_topic_ids)?;
+        }
         // A flexible header has its tagged fields behind the correlation id.
         let header_bytes = if key == FETCH { 5 } else { 4 };
         let (mut body, mut changed) = (Bytes::copy_from_slice(&frame[header_bytes..]), BytesMut::new());
@@ -108,6 +118,35 @@ impl Shared {
         }
         Some([&frame[..header_bytes], &changed[..]].concat())
     }
+}
+
+fn as_kafka_two(key: i16, version: i16, frame: Vec<u8>, has_topic_ids: bool) -> Option<Vec<u8>> {
+    let header_bytes = if key == API_VERSIONS { 4 } else { 5 };
+    let (mut body, mut changed) = (Bytes::copy_from_slice(&frame[header_bytes..]), BytesMut::new());
+    match key {
+        API_VERSIONS => {
+            let mut response = ApiVersionsResponse::decode(&mut body, version).ok()?;
+            response.api_keys.iter_mut().find(|api| api.api_key == OFFSET_FETCH)?.max_version = 7;
+            response.encode(&mut changed, version).ok()?;
+        }
+        METADATA if !has_topic_ids => {
+            let mut response = MetadataResponse::decode(&mut body, version).ok()?;
+            response.topics.iter_mut().for_each(|topic| topic.topic_id = Default::default());
+            response.encode(&mut changed, version).ok()?;
+        }
+        DESCRIBE_CONFIGS => {
+            let mut response = DescribeConfigsResponse::decode(&mut body, version).ok()?;
+            for result in &mut response.results {
+                result.configs.retain(|config| config.name.as_str() != "message.timestamp.after.max.ms");
+                for config in result.configs.iter_mut().filter(|it| it.name.ends_with("timestamp.before.max.ms")) {
+                    config.name = "message.timestamp.difference.max.ms".into();
+                }
+            }
+            response.encode(&mut changed, version).ok()?;
+        }
+        _ => return Some(frame),
+    }
+    Some([&frame[..header_bytes], &changed[..]].concat())
 }
 
 fn read_frame(stream: &mut TcpStream) -> Option<Vec<u8>> {

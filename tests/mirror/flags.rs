@@ -38,6 +38,7 @@ const FORWARD: &[Row] = &[
     ("promote l a --timeout 1s|promote l a --timeout 80s", "--allow-active-groups", "later commits are not copied"),
     ("promote l b --timeout 80s|promote l c --timeout 80s", "--deny-writes", "may not write topic c"),
     ("failover l d", "--yes", "confirm with --yes"),
+    ("delete none", "--accept-loss", "--delete-copies"),
     ("delete l e", "--delete-copies", r#""name": "e""#),
 ];
 

@@ -1,5 +1,6 @@
 //! Tests links: copies of another cluster in which every record keeps its offset.
 
+mod access;
 mod apache_kafka;
 mod bad_input;
 mod batches;
@@ -9,6 +10,9 @@ mod engine;
 mod engine_failures;
 mod engine_proxy;
 mod flags;
+mod group_offsets;
+mod left_behind;
+mod oauth;
 mod old_source;
 mod reverse;
 mod secured;

@@ -160,7 +160,7 @@ fn listed(path: &str) -> Option<Method> {
         "Mirrors/Promote" => {
             change(Operator, fields!(PromoteMirrorRequest: name, topics, deny_writes, allow_active_groups))
         }
-        "Mirrors/Delete" => change(Operator, fields!(DeleteMirrorRequest: name, topics, delete_copies)),
+        "Mirrors/Delete" => change(Operator, fields!(DeleteMirrorRequest: name, topics, delete_copies, accept_loss)),
         "Mirrors/CopyOffsets" => change(Operator, fields!(CopyMirrorOffsetsRequest: name)),
         "Reassignments/Alter" => change(Operator, Some(reassignments)),
 

@@ -4,14 +4,19 @@
 //! service ─┬→ setup:    check, create, reverse ─→ mirror/check; reversal, mirror/reverse
 //!          ├→ status:   the image, and the progress of every broker ─→ time_left
 //!          ├→ verify:   metadata, and the partition's leader ─→ mirror/verify
-//!          └→ takeover: promote, failover ─→ mirror/cutover, and every coordinator
+//!          ├→ changes:  pause, resume, delete ─→ last_copies: does the source still have the records?
+//!          └→ takeover: promote, failover ─→ promotion ─→ mirror/cutover, and every coordinator
 //! ```
 //!
 //! `links` finds links and their topics for all of them, and `settings` checks a link's settings. `local_groups`
-//! reads and resets this cluster's groups.
+//! reads and resets this cluster's groups. `bans` denies writes at the source, and allows them again.
 
+mod bans;
+mod changes;
+mod last_copies;
 mod links;
 mod local_groups;
+mod promotion;
 mod reversal;
 pub mod service;
 mod settings;

@@ -1,7 +1,7 @@
 //! The methods of the `Mirrors` service.
 
-use super::links::{self, LinkTopics, Links};
-use super::{setup, status, takeover, verify};
+use super::links::Links;
+use super::{changes, promotion, setup, status, takeover, verify};
 use crate::admin::gate::refused_items::RefusedItems;
 use crate::admin::groups::GroupsService;
 use crate::admin::nodes::Nodes;
@@ -13,8 +13,6 @@ use crate::admin::proto::{
     DescribeMirrorsRequest, DescribeMirrorsResponse, FindMirrorDifferencesRequest, FindMirrorDifferencesResponse,
     MirrorReport, MirrorSeverity, PromoteMirrorRequest, ReverseMirrorRequest,
 };
-use crate::ids::TopicId;
-use crate::metadata::mirror_change::MirrorChange;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -61,13 +59,11 @@ impl Mirrors for MirrorsService {
     }
 
     async fn pause(&self, request: Request<ChangeMirrorRequest>) -> Reply<ChangeMirrorResponse> {
-        let ChangeMirrorRequest { name, topics } = request.into_inner();
-        self.change(&name, &topics, |link, topics| MirrorChange::Pause { link, topics }).await
+        changes::pause(&self.links, request.into_inner()).await.map(Response::new)
     }
 
     async fn resume(&self, request: Request<ChangeMirrorRequest>) -> Reply<ChangeMirrorResponse> {
-        let ChangeMirrorRequest { name, topics } = request.into_inner();
-        self.change(&name, &topics, |link, topics| MirrorChange::Resume { link, topics }).await
+        changes::resume(&self.links, request.into_inner()).await.map(Response::new)
     }
 
     async fn promote(&self, request: Request<PromoteMirrorRequest>) -> Reply<ChangeMirrorResponse> {
@@ -83,8 +79,7 @@ impl Mirrors for MirrorsService {
     }
 
     async fn delete(&self, request: Request<DeleteMirrorRequest>) -> Reply<ChangeMirrorResponse> {
-        let DeleteMirrorRequest { name, topics, delete_copies: deletes_copies } = request.into_inner();
-        self.change(&name, &topics, |link, topics| MirrorChange::Delete { link, topics, deletes_copies }).await
+        changes::delete(&self.links, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_node(&self, request: Request<DescribeMirrorsRequest>) -> Reply<DescribeMirrorsResponse> {
@@ -92,7 +87,7 @@ impl Mirrors for MirrorsService {
     }
 
     async fn copy_offsets(&self, request: Request<CopyMirrorOffsetsRequest>) -> Reply<CopyMirrorOffsetsResponse> {
-        takeover::copy_offsets(&self.links, request.into_inner()).await.map(Response::new)
+        promotion::copy_offsets(&self.links, request.into_inner()).await.map(Response::new)
     }
 }
 
@@ -108,26 +103,6 @@ impl MirrorsService {
         let takeovers = Arc::new(Semaphore::new(TAKEOVERS_MAX));
         let [comparisons, metadata_comparisons] = [COMPARISONS_MAX; 2].map(Semaphore::new);
         MirrorsService { links, comparisons, metadata_comparisons, takeovers }
-    }
-
-    /// Makes a change of the named topics, or of the whole link. Responds with the topics that it has changed.
-    async fn change(
-        &self,
-        link: &str,
-        names: &[String],
-        change: impl FnOnce(String, Vec<TopicId>) -> MirrorChange,
-    ) -> Reply<ChangeMirrorResponse> {
-        let mut topics: LinkTopics = links::topics(&*self.links.current_image().await?, link, names)?;
-        let ids = if names.is_empty() { Vec::new() } else { links::ids(&topics) };
-        self.links.change(change(link.into(), ids)).await?;
-        let image = self.links.image();
-        topics.retain(|name, (id, before)| {
-            let after = image.mirrors.topics.get(&*id);
-            after.is_none_or(|it| {
-                (&it.link, &it.state, it.trouble(name)) != (&before.link, &before.state, before.trouble(name))
-            })
-        });
-        Ok(Response::new(ChangeMirrorResponse { topics: topics.into_keys().collect(), ..Default::default() }))
     }
 
     /// Runs the work in a task of its own, so that a caller who leaves does not stop it half-way.

@@ -2,7 +2,7 @@
 
 use crate::admin::proto::MirrorSettings;
 use crate::metadata::image::mirrors::LinkSettings;
-use crate::mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP_ACLS, Selection};
+use crate::mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP_ACLS, Selection, UNDERSCORED_TOPICS};
 use tonic::Status;
 
 pub fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status> {
@@ -22,6 +22,7 @@ pub fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status
         (EXCLUDE_TOPICS, exclude_topics),
         (SKIP_ACLS, skip_acls.then(|| "true".to_string())),
         (REPLICATION_FACTOR, replication_factor.map(|count| count.to_string())),
+        (UNDERSCORED_TOPICS, Some("true".to_string())),
     ];
     let options = options.into_iter().filter_map(|(name, value)| Some((name.to_string(), value?))).collect();
     let settings = LinkSettings { bootstrap, credentials, topics, groups, options };

@@ -5,11 +5,13 @@ use super::reversal::Reversal;
 use super::settings;
 use crate::admin::errors;
 use crate::admin::proto::{CreateMirrorRequest, MirrorFinding, MirrorReport, MirrorSeverity, ReverseMirrorRequest};
+use crate::metadata::access::acl::Acl;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::intent::Intent;
 use crate::metadata::mirror_change::MirrorChange;
 use crate::mirror::check::{Check, Report, Severity};
-use crate::mirror::sync::acls;
+use crate::mirror::sync::selection::UNDERSCORED_TOPICS;
+use crate::mirror::sync::{acls, ban_marks};
 use crate::platform::clock;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -46,8 +48,8 @@ pub async fn check(links: &Links, request: CreateMirrorRequest, creates: bool) -
     if !link.paused {
         let remedy = "The link keeps trying, and `highwater mirror status` shows its problems.";
         match links.copier.copy_metadata(&link).await {
-            Ok(problems) => {
-                problems.iter().for_each(|(it, why)| report.add(Severity::Warning, "topic", it, why, remedy))
+            Ok(copied) => {
+                copied.problems.iter().for_each(|(it, why)| report.add(Severity::Warning, "topic", it, why, remedy))
             }
             Err(error) => report.add(Severity::Warning, "source", "", error.to_string(), remedy),
         }
@@ -63,7 +65,10 @@ pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<Mir
         image.mirrors.links.get(&name).map_or(given.clone(), |it| settings::merge(given.clone(), &it.settings));
     // A topic that is named may lie outside of the link's earlier patterns.
     let reversible = settings::reversible(if topics.is_empty() { &merged } else { &given })?;
-    let (settings, selection) = settings::decode(merged)?;
+    let (mut settings, selection) = settings::decode(merged)?;
+    if image.mirrors.links.get(&name).is_some_and(|it| !it.settings.options.contains_key(UNDERSCORED_TOPICS)) {
+        settings.options.remove(UNDERSCORED_TOPICS);
+    }
     let plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
@@ -83,13 +88,19 @@ pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<Mir
     }
     engine.reverse(&name, settings, &plan).await.map_err(errors::of_cutover)?;
     // The topics are read-only now. The ACLs of the other cluster's promotion would outlast the next one here.
-    let bans = report.topics.iter().map(|topic| acls::write_ban(topic)).filter(|acl| acls::exists(&image, acl));
-    let bans = Vec::from_iter(bans.map(AccessChange::RemoveAcl));
+    let lifted = ban_marks::marked_here(&image, &report.topics);
+    let bans = Vec::from_iter(lifted.iter().cloned().map(AccessChange::RemoveAcl));
     if !bans.is_empty()
         && let Err(error) = links.copier.context.submit_all(Intent::ChangeAccess(bans)).await
     {
         let problem = format!("The ACLs that deny writes to the topics may still exist: {error}.");
         report.add(Severity::Warning, "ACLs", "", problem, "Remove them with `highwater acl remove`.");
+    }
+    let is_unmarked = |ban: &Acl| acls::exists(&image, ban) && !lifted.contains(ban);
+    for topic in report.topics.clone().iter().filter(|topic| is_unmarked(&acls::write_ban(topic))) {
+        let problem = "An ACL here denies User:* all writes to it, and will do so after a promotion too.";
+        let remedy = "If `promote --deny-writes` of release 0.4 added it, use `highwater acl remove`.";
+        report.add(Severity::Warning, "topic", topic, problem, remedy);
     }
     reversal.finish(&losses, &mut report).await?;
     Ok(encode(report))

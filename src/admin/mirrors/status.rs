@@ -102,13 +102,14 @@ pub fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirro
 pub fn groups(all: &BTreeMap<String, GroupProgress>, topics: &[String]) -> Vec<MirrorGroup> {
     let topics = BTreeSet::from_iter(topics);
     let groups = all.iter().filter_map(|(name, progress)| {
-        let state = match progress.state(|topic| topics.is_empty() || topics.contains(topic))? {
+        let counts = |topic: &String| topics.is_empty() || topics.contains(topic);
+        let state = match progress.state(counts)? {
             GroupState::Active => MirrorGroupState::Active,
             GroupState::Behind => MirrorGroupState::Behind,
             GroupState::Copied => MirrorGroupState::Copied,
             GroupState::Moved => MirrorGroupState::Moved,
         };
-        Some(MirrorGroup { name: name.clone(), state: state.into() })
+        Some(MirrorGroup { name: name.clone(), state: state.into(), remark: progress.remark(counts) })
     });
     groups.collect()
 }

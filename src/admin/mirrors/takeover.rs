@@ -1,23 +1,15 @@
-//! The steps by which this cluster takes topics over: a promotion, which loses nothing, and a failover.
+//! The commands by which this cluster takes topics over: a promotion, which loses nothing, and a failover.
 
+use super::bans;
 use super::links::{self, LinkTopics, Links};
-use super::status;
+use super::promotion::{Promotion, RETRY_PAUSE};
 use crate::admin::doctor::finding::named;
 use crate::admin::errors;
-use crate::admin::peers::MESSAGE_BYTES_MAX;
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{
-    ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, MirrorGroup,
-    MirrorGroupState, PromoteMirrorRequest,
-};
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::group_partition::OFFSETS_TOPIC;
+use crate::admin::proto::{ChangeMirrorRequest, ChangeMirrorResponse, PromoteMirrorRequest};
 use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::Link;
+use crate::metadata::image::mirrors::{Link, MirrorState};
 use crate::mirror::cutover::CutoverError;
-use crate::mirror::sync::write_ban::WriteBan;
-use futures::future::join_all;
-use std::collections::BTreeSet;
+use crate::mirror::sync::acls;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -25,189 +17,114 @@ use tonic::Status;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The source's ends must stand still for this long. Otherwise a running producer could be overlooked between two writes.
-const STILL_TIME: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
-const COORDINATOR_WAIT: Duration = Duration::from_secs(30);
-
-struct Promotion<'a> {
-    links: &'a Links,
-    link: &'a Link,
-    topics: &'a LinkTopics,
-    allows_active_groups: bool,
-    deadline: Instant,
-}
 
 pub async fn promote(links: Links, request: PromoteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
-    let PromoteMirrorRequest { name, topics: names, deny_writes, allow_active_groups, timeout_ms } = request;
-    let timeout = if timeout_ms == 0 { TIMEOUT_DEFAULT } else { Duration::from_millis(timeout_ms.into()) };
-    let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
-    let link = links::find(&*links.current_image().await?, &name)?;
-    let refusal = |reason: String| Status::failed_precondition(format!("nothing was promoted: {reason}"));
-    if link.paused {
-        return Err(refusal(format!("link '{name}' is paused; resume it first")));
-    }
-    // The source may have gained a topic, a partition or an ACL since the last round.
-    let problems = loop {
-        match links.copier.copy_metadata(&link).await {
-            Ok(problems) => break problems,
-            Err(error) if error.is_denial() || Instant::now() >= deadline => return Err(refusal(error.to_string())),
-            Err(_) => sleep(RETRY_PAUSE).await,
-        }
+    let image = links.current_image().await?;
+    let link = links::find(&image, &request.name)?;
+    let was_interrupted = image.mirrors.topics_of(&link.name).any(|(_, topic)| topic.state == MirrorState::Promoting);
+    let failure = match try_to_promote(&links, &link, &request).await {
+        Ok(response) => return Ok(response),
+        Err(failure) => failure,
     };
-    if let Some((topic, problem)) = problems.iter().find(|(topic, _)| names.is_empty() || names.contains(topic)) {
-        return Err(refusal(format!("topic {topic}: {problem}")));
-    }
-    let topics = unpromoted(&links.image(), &name, &names)?;
+    // An earlier run may have left its ban, so look for one also without --deny-writes.
+    let mut names = Vec::from_iter(links::topics(&links.image(), &link.name, &[]).unwrap_or_default().into_keys());
+    names.retain(|name| request.topics.is_empty() || request.topics.contains(name));
+    let mut sentences = bans::release(&links, &link, &names, request.deny_writes || was_interrupted).await;
+    sentences.insert(0, failure.message().to_string());
+    Err(Status::new(failure.code(), sentences.join("; ")))
+}
+
+async fn try_to_promote(
+    links: &Links,
+    link: &Link,
+    request: &PromoteMirrorRequest,
+) -> Result<ChangeMirrorResponse, Status> {
+    let timeout = Some(Duration::from_millis(request.timeout_ms.into())).filter(|timeout| !timeout.is_zero());
+    let deadline = Instant::now() + timeout.unwrap_or(TIMEOUT_DEFAULT).min(TIMEOUT_MAX);
+    let is_repeat = !request.topics.is_empty()
+        && unpromoted(&links.image(), &link.name, &request.topics).is_ok_and(|left| left.is_empty());
+    let mut warnings =
+        if is_repeat { Vec::new() } else { copy_metadata(links, link, &request.topics, deadline).await? };
+    let topics = unpromoted(&links.image(), &link.name, &request.topics)?;
     // Refuse now, before an ACL stops the producers.
     if let Some(obstacle) = topics.iter().find_map(|(name, (_, topic))| topic.obstacle(name)) {
         return Err(refusal(obstacle));
     }
     let names = Vec::from_iter(topics.keys().cloned());
     if names.is_empty() {
-        return Ok(ChangeMirrorResponse::default());
+        if request.deny_writes {
+            let promoted = Vec::from_iter(links::topics(&links.image(), &link.name, &request.topics)?.into_keys());
+            bans::impose(links, link, &promoted).await.map_err(Status::failed_precondition)?;
+        }
+        return Ok(ChangeMirrorResponse { warnings, ..Default::default() });
     }
 
-    let source = links.copier.engine.source(&link);
-    let no_authorizer = || refusal("the source has no ACLs; stop its producers, and leave out --deny-writes".into());
-    let ban = match deny_writes {
-        true => {
-            Some(WriteBan::plan(&source, &names).await.map_err(|e| refusal(e.to_string()))?.ok_or_else(no_authorizer)?)
-        }
-        false => None,
-    };
+    if request.deny_writes {
+        bans::impose(links, link, &names).await.map_err(refusal)?;
+    }
     let promotion =
-        Promotion { links: &links, link: &link, topics: &topics, allows_active_groups: allow_active_groups, deadline };
-    let imposed = match &ban {
-        Some(ban) => ban.impose(&source).await,
-        None => Ok(()),
-    };
-    let outcome = match imposed {
-        Ok(()) => promotion.run().await,
-        Err(error) => Err(CutoverError::Refused(format!("{error}; --deny-writes needs Alter on the source's cluster"))),
-    };
-    let mut reason = match outcome {
-        Ok(warnings) => return Ok(ChangeMirrorResponse { topics: names, warnings, lag_records: None }),
-        // The topics may be promoted, so the source must not take writes again.
-        Err(error @ CutoverError::Submit(_)) => return Err(errors::of_cutover(error)),
-        Err(error) => error.to_string(),
-    };
-    // Another call may have promoted some of the topics meanwhile. The source must not take writes for those again.
-    let are_all_unpromoted = unpromoted(&links.image(), &name, &names).is_ok_and(|left| left.len() == names.len());
-    if ban.is_some() && !are_all_unpromoted {
-        reason += ". The topics changed meanwhile, so the source still denies writes to them";
-    } else if let Some(ban) = ban
-        && let Err(error) = ban.lift(&source).await
+        Promotion { links, link, topics: &topics, allows_active_groups: request.allow_active_groups, deadline };
+    match promotion.run().await {
+        Ok(of_groups) => warnings.extend(of_groups),
+        Err(error) => warnings.push(promoted_anyway(links, &topics, error).await?),
+    }
+    // Another run that was refused at the same time may have lifted the ban.
+    if request.deny_writes
+        && let Err(reason) = bans::impose(links, link, &names).await
     {
-        reason += &format!(". The source may still deny writes to the topics ({error}); remove those ACLs there");
+        warnings.push(format!("cannot confirm that the source still denies writes ({reason}); repeat the command"));
     }
-    Err(refusal(reason))
+    let image = links.image();
+    warnings.extend(consequences(&image, link, &names));
+    let left = Vec::from_iter(unpromoted(&image, &link.name, &request.topics).unwrap_or_default().into_keys());
+    if !left.is_empty() {
+        warnings.push(format!("the source has gained {} meanwhile; promote again", named("topic", &left)));
+    }
+    Ok(ChangeMirrorResponse { topics: names, warnings, lag_records: None })
 }
 
-impl Promotion<'_> {
-    /// Returns warnings. After a failure the topics are mirroring again.
-    async fn run(&self) -> Result<Vec<String>, CutoverError> {
-        let (engine, ids) = (&self.links.copier.engine, links::ids(self.topics));
-        loop {
-            let time_left = self.deadline.saturating_duration_since(Instant::now()).max(STILL_TIME);
-            let drained = engine.drain(&self.link.name, &ids, time_left).await?;
-            sleep(STILL_TIME).await;
-            let warnings = match self.wait_for_groups().await {
-                Ok(warnings) => warnings,
-                Err(missing) => {
-                    engine.cancel(drained).await;
-                    return Err(CutoverError::Incomplete(missing));
-                }
-            };
-            match engine.promote(drained).await {
-                Err(CutoverError::Incomplete(_) | CutoverError::Source(_)) if Instant::now() < self.deadline => {}
-                promoted => return promoted.map(|_| warnings),
-            }
-        }
+/// The source may have gained a topic, a partition or an ACL since the last round. Returns warnings.
+async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: Instant) -> Result<Vec<String>, Status> {
+    if link.paused {
+        return Err(refusal(format!("link '{}' is paused; resume it first", link.name)));
     }
-
-    async fn wait_for_groups(&self) -> Result<Vec<String>, String> {
-        loop {
-            match self.copy_all_offsets().await.and_then(|groups| self.judge(&groups)) {
-                Err(_) if Instant::now() + RETRY_PAUSE < self.deadline => sleep(RETRY_PAUSE).await,
-                outcome => return outcome,
-            }
+    let copied = loop {
+        match links.copier.copy_metadata(link).await {
+            Ok(copied) => break copied,
+            Err(error) if error.is_denial() || Instant::now() >= deadline => return Err(refusal(error.to_string())),
+            Err(_) => sleep(RETRY_PAUSE).await,
         }
-    }
-
-    fn judge(&self, groups: &[MirrorGroup]) -> Result<Vec<String>, String> {
-        let in_state = |state| Vec::from_iter(groups.iter().filter(|it| it.state() == state).map(|it| &it.name));
-        let (active, behind) = (in_state(MirrorGroupState::Active), in_state(MirrorGroupState::Behind));
-        let members = format!("the source still has members of {}", named("group", &active));
-        if !active.is_empty() && !self.allows_active_groups {
-            return Err(format!(
-                "{members}; stop them and wait for their sessions to end, or add --allow-active-groups"
-            ));
-        }
-        if !behind.is_empty() {
-            return Err(format!("the last offsets of {} are not copied yet", named("group", &behind)));
-        }
-        Ok(Vec::from_iter((!active.is_empty()).then(|| format!("{members}; their later commits are not copied"))))
-    }
-
-    /// Lets every coordinator copy its groups. Fails if a group may have had no coordinator meanwhile.
-    async fn copy_all_offsets(&self) -> Result<Vec<MirrorGroup>, String> {
-        if self.link.settings.groups.is_empty() {
-            return Ok(Vec::new());
-        }
-        let image = self.links.image();
-        let no_coordinator = || "some groups have no coordinator in this cluster right now".to_string();
-        let leaders = |image: &Image| -> Option<Vec<_>> {
-            let partitions = image.topic_by_name(OFFSETS_TOPIC)?.partitions.iter();
-            partitions.map(|partition| Some((partition.leader?, partition.leader_epoch))).collect()
-        };
-        let before = leaders(&image).ok_or_else(no_coordinator)?;
-        let request = CopyMirrorOffsetsRequest {
-            name: self.link.name.clone(),
-            topics: self.topics.keys().cloned().collect(),
-            metadata_index: image.index.0,
-        };
-        let brokers = BTreeSet::from_iter(before.iter().map(|(leader, _)| *leader));
-        let copies = Vec::from_iter(brokers.into_iter().map(|broker| self.copy_offsets_at(broker, request.clone())));
-        let copied: Vec<Vec<MirrorGroup>> = join_all(copies).await.into_iter().collect::<Result<_, _>>()?;
-        let image = self.links.current_image().await.map_err(|status| status.message().to_string())?;
-        if leaders(&image) == Some(before) { Ok(copied.concat()) } else { Err(no_coordinator()) }
-    }
-
-    async fn copy_offsets_at(
-        &self,
-        broker: BrokerId,
-        request: CopyMirrorOffsetsRequest,
-    ) -> Result<Vec<MirrorGroup>, String> {
-        let copied = if broker == self.links.nodes.me {
-            copy_offsets(self.links, request).await
-        } else {
-            let call = |channel| async move {
-                MirrorsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).copy_offsets(request).await
-            };
-            self.links.nodes.call(broker, COORDINATOR_WAIT, call).await
-        };
-        let failed = |status: Status| format!("broker {broker} cannot copy group offsets: {}", status.message());
-        copied.map(|copied| copied.groups).map_err(failed)
+    };
+    match copied.problems.iter().find(|(topic, _)| names.is_empty() || names.contains(topic)) {
+        Some((topic, problem)) => Err(refusal(format!("topic {topic}: {problem}"))),
+        None => Ok(copied.left_behind),
     }
 }
 
-/// Makes the last copy of the offsets of the groups that this node coordinates.
-pub async fn copy_offsets(
-    links: &Links,
-    request: CopyMirrorOffsetsRequest,
-) -> Result<CopyMirrorOffsetsResponse, Status> {
-    if !links.copier.context.quorum.await_applied(RaftIndex(request.metadata_index), COORDINATOR_WAIT).await {
-        return Err(Status::unavailable("its metadata is behind the controller's"));
+/// Looks at the topics after a failure, because another run or a lost response may have promoted them. Returns a
+/// warning if all are promoted.
+async fn promoted_anyway(links: &Links, topics: &LinkTopics, error: CutoverError) -> Result<String, Status> {
+    let image = links.current_image().await.unwrap_or_else(|_| links.image());
+    let complete = MirrorState::Promoted { by_failover: false };
+    let promoted =
+        topics.iter().filter(|(_, (id, _))| image.mirrors.topics.get(id).is_some_and(|it| it.state == complete));
+    let promoted = Vec::from_iter(promoted.map(|(name, _)| name));
+    match error {
+        _ if promoted.len() == topics.len() => {
+            Ok("the topics were promoted while this command waited, so it compared no group offsets".into())
+        }
+        CutoverError::Submit(_) => Err(errors::of_cutover(error)),
+        _ if promoted.is_empty() => Err(refusal(error.to_string())),
+        _ => Err(Status::failed_precondition(format!(
+            "the promotion reached only {}; repeat it for the others: {error}",
+            named("topic", &promoted)
+        ))),
     }
-    let link = links::find(&links.image(), &request.name)?;
-    let groups = links.copier.copy_offsets(&link, true).await.map_err(|e| Status::unavailable(e.to_string()))?;
-    Ok(CopyMirrorOffsetsResponse { groups: status::groups(&groups, &request.topics) })
 }
 
-/// Group offsets need no step here: no copy was ever above the high watermark.
 pub async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
-    let topics = unpromoted(&*links.current_image().await?, &request.name, &request.topics)?;
+    let image = links.current_image().await?;
+    let (link, topics) = (links::find(&image, &request.name)?, unpromoted(&image, &request.name, &request.topics)?);
     if topics.is_empty() {
         return Ok(ChangeMirrorResponse::default());
     }
@@ -216,9 +133,44 @@ pub async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<Cha
         links.copier.engine.failover(&request.name, &ids, FAILOVER_TIMEOUT).await.map_err(errors::of_cutover)?;
     let lag_records =
         seals.values().try_fold(0i64, |sum, seal| Some(sum.saturating_add((seal.source_end? - seal.end).max(0))));
-    let warning = "records that the source took after the last contact are missing too, and a transaction may be \
-                   complete in one partition and aborted in another";
-    Ok(ChangeMirrorResponse { topics: topics.into_keys().collect(), warnings: vec![warning.into()], lag_records })
+    let missing = match lag_records {
+        Some(_) => "records that the source took after the last contact are missing too",
+        None => "it is not known how many records are missing",
+    };
+    let mut warnings =
+        vec![format!("{missing}, and a transaction may be complete in one partition and aborted in another")];
+    let (image, names) = (links.image(), Vec::from_iter(topics.into_keys()));
+    if !link.settings.groups.is_empty() {
+        let repeats = "groups go on from older offsets, so even an exactly-once job may repeat work and write results \
+                       twice; a job without transactions may lack results that were not copied";
+        warnings.push(repeats.into());
+        if unpromoted(&image, &link.name, &[]).is_ok_and(|left| !left.is_empty()) {
+            let others = "offsets in the link's other topics are still copied; fail over a job's input with its output";
+            warnings.push(others.into());
+        }
+    }
+    warnings.extend(consequences(&image, &link, &names));
+    Ok(ChangeMirrorResponse { topics: names, warnings, lag_records })
+}
+
+/// Returns warnings about things that clients will meet in the topics that this cluster has taken over.
+fn consequences(image: &Image, link: &Link, topics: &[String]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if link.settings.groups.is_empty() {
+        warnings.push("the link copies no group offsets, so groups begin at their auto.offset.reset".into());
+    }
+    let frozen = Vec::from_iter(topics.iter().filter(|topic| acls::exists(image, &acls::write_ban(topic))));
+    if !frozen.is_empty() {
+        warnings.push(format!(
+            "an ACL here denies User:* all writes to {}; if that is not wanted, use `highwater acl remove`",
+            named("topic", &frozen)
+        ));
+    }
+    warnings
+}
+
+fn refusal(reason: String) -> Status {
+    Status::failed_precondition(format!("nothing was promoted: {reason}"))
 }
 
 fn unpromoted(image: &Image, link: &str, names: &[String]) -> Result<LinkTopics, Status> {

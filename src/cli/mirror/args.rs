@@ -80,6 +80,9 @@ pub enum Command {
         /// Delete the topics that are not promoted, instead of refusing
         #[arg(long)]
         delete_copies: bool,
+        /// Delete them even if the source lacks their records, or cannot be asked
+        #[arg(long, requires = "delete_copies")]
+        accept_loss: bool,
     },
 }
 

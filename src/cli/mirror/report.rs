@@ -64,5 +64,9 @@ pub fn change(link: &str, changed: &ChangeMirrorResponse, verb: &str, format: Fo
     if let Some(records) = lag_records {
         output::line(format!("{} known to be missing", counted(records.unsigned_abs(), "record")))?;
     }
+    self::warnings(warnings)
+}
+
+pub fn warnings(warnings: &[String]) -> anyhow::Result<()> {
     warnings.iter().try_for_each(|warning| output::line(format!("warning: {warning}")))
 }

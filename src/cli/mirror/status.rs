@@ -97,7 +97,8 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
             "copied" => "start it here",
             _ => "none: it has run here",
         };
-        groups.row(vec![group.name.clone(), state, step.into()]);
+        let step = if group.remark.is_empty() { step.into() } else { format!("{step} ({})", group.remark) };
+        groups.row(vec![group.name.clone(), state, step]);
     }
     let shown = [(topics, !link.topics.is_empty()), (partitions, with_partitions), (groups, !link.groups.is_empty())];
     for (table, _) in shown.into_iter().filter(|(_, is_shown)| *is_shown) {
@@ -144,7 +145,8 @@ fn link_json(link: &MirrorLink) -> Value {
         });
         with_lag(fields, topic.lag)
     };
-    let group = |group: &MirrorGroup| json!({ "name": group.name, "state": group_state(group) });
+    let group =
+        |group: &MirrorGroup| json!({ "name": group.name, "state": group_state(group), "remark": group.remark });
     let fields = json!({
         "name": link.name, "source": settings.source, "source_cluster_id": link.source_cluster_id,
         "topics_patterns": settings.topics, "exclude_topics": settings.exclude_topics,

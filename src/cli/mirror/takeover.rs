@@ -4,7 +4,9 @@ use super::args::{Promote, Target};
 use super::calls::{self, client, mirror_error};
 use super::{report, status};
 use crate::admin::doctor::finding::named;
-use crate::admin::proto::{ChangeMirrorRequest, DescribeMirrorsRequest, MirrorGroupState, PromoteMirrorRequest};
+use crate::admin::proto::{
+    ChangeMirrorRequest, DescribeMirrorsRequest, MirrorGroupState, MirrorState, PromoteMirrorRequest,
+};
 use crate::cli::cluster_access::ClusterAccess;
 use crate::cli::output::{self, Format};
 use crate::telemetry::escape::escaped;
@@ -36,6 +38,7 @@ pub async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format
     if !yes {
         let state = progress(access, &target).await?;
         output::note(&format!("Records that are not copied yet stay behind at the source. The link is: {state}."));
+        output::note("Groups go on from older offsets, so their jobs may repeat work.");
         let stdin = io::stdin();
         anyhow::ensure!(
             stdin.is_terminal(),
@@ -67,6 +70,11 @@ async fn progress(access: &ClusterAccess, Target { name, topics }: &Target) -> a
     let lag = link.lag.unwrap_or_default();
     let mut parts = vec![status::summary(lag)];
     parts.extend((lag.written_per_second >= 1.0).then(|| format!("it gains {:.0} records/s", lag.written_per_second)));
+    // The link's lag leaves these topics out.
+    let halted = link.topics.iter().filter(|topic| matches!(topic.state(), MirrorState::Paused | MirrorState::Stopped));
+    let halted = halted.map(|topic| format!("{} ({})", topic.name, status::summary(topic.lag.unwrap_or_default())));
+    let halted = Vec::from_iter(halted);
+    parts.extend((!halted.is_empty()).then(|| format!("it does not copy {} now", named("topic", &halted))));
     let active = link.groups.iter().filter(|group| group.state() == MirrorGroupState::Active);
     let active = Vec::from_iter(active.map(|group| &group.name));
     parts.extend((!active.is_empty()).then(|| format!("members of {} run there", named("group", &active))));

@@ -4,7 +4,6 @@ use super::requests::OffsetCommit;
 use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::machine::Machine;
-use crate::metadata::group_change::{Rebalance, RebalanceReason};
 
 impl Coordinator {
     /// Resolves once the offsets are replicated. Returns false, and stores nothing, if the group has had a member here
@@ -28,10 +27,9 @@ impl Coordinator {
                 return (Err(GroupError::NotAvailable), Vec::new());
             }
             let image = self.runtime.image();
-            let is_run = |rebalance: &Rebalance| rebalance.at_ms >= since_ms && !is_expiry(rebalance);
             let mut has_run = !state.machine.is_empty()
                 || matches!(state.machine, Machine::Share(_))
-                || image.groups.groups.get(&commit.group).is_some_and(|stored| stored.history.iter().any(is_run));
+                || image.groups.groups.get(&commit.group).is_some_and(|stored| stored.has_run_since(since_ms));
             records.retain(|record| {
                 let (key, Some(copy)) = (&record.key, &record.value) else { return false };
                 let Some(present) = state.offsets.get(&key.topic, key.partition) else { return true };
@@ -48,15 +46,5 @@ impl Coordinator {
             Some(write) => self.runtime.wait_for_write(write).await.map(|()| true),
             None => Ok(false),
         }
-    }
-}
-
-/// Whether a rebalance only removed dead members. A site that comes back after a failover still has such members when
-/// it becomes the mirror.
-fn is_expiry(rebalance: &Rebalance) -> bool {
-    match rebalance.reason {
-        RebalanceReason::MemberTimedOut(_) | RebalanceReason::MemberTooSlow(_) => true,
-        RebalanceReason::CoordinatorMoved => rebalance.members == 0,
-        _ => false,
     }
 }

@@ -8,7 +8,7 @@
 //! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `members`, `state_store` and `upkeep` take locks. The other files decide without a clock or a network.
+//! Only `members`, `mirrored`, `state_store` and `upkeep` take locks. The other files decide without a clock or a network.
 
 mod assignor;
 #[cfg(test)]
@@ -16,6 +16,7 @@ mod golden;
 pub(super) mod group;
 mod heartbeat;
 mod members;
+mod mirrored;
 mod rebalance;
 pub mod records;
 pub mod requests;

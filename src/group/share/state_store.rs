@@ -208,7 +208,7 @@ fn check_empty(state: &mut GroupState) -> Result<(), GroupError> {
 }
 
 /// Returns the number of partitions of the topic, if the partition exists.
-fn partition_count(image: &Image, id: TopicPartition) -> Result<usize, GroupError> {
+pub(super) fn partition_count(image: &Image, id: TopicPartition) -> Result<usize, GroupError> {
     let topic = image.partition(id).and(image.topic(id.topic)).ok_or(GroupError::UnknownTopicOrPartition)?;
     Ok(topic.partitions.len())
 }

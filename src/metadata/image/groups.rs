@@ -36,6 +36,18 @@ pub struct Group {
     pub history: Vector<Rebalance>,
 }
 
+impl Group {
+    /// Whether the group has had a member since this time. A rebalance that only removed dead members does not count,
+    /// because a site that comes back after a failover still has such members when it becomes the mirror.
+    pub fn has_run_since(&self, since_ms: i64) -> bool {
+        self.history.iter().filter(|rebalance| rebalance.at_ms >= since_ms).any(|rebalance| match rebalance.reason {
+            RebalanceReason::MemberTimedOut(_) | RebalanceReason::MemberTooSlow(_) => false,
+            RebalanceReason::CoordinatorMoved => rebalance.members > 0,
+            _ => true,
+        })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Blob {
     pub bytes: Bytes,

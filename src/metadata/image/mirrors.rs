@@ -44,7 +44,8 @@ pub struct Link {
     pub paused: bool,
     /// Names of topics that were taken out of the link. They are not copied again, although they match.
     pub removed_topics: BTreeSet<String>,
-    /// The ACLs that the link created here. It deletes them once the source has revoked them.
+    /// The ACLs that the link created here. It deletes them once the source has revoked them. The set also holds
+    /// receipts, which are no ACLs (`mirror/sync/acl_changes.rs`).
     pub copied_acls: BTreeSet<Acl>,
     pub created_ms: i64,
 }
@@ -239,6 +240,11 @@ impl MirrorTopic {
 }
 
 impl MirrorPartition {
+    /// Whether the source's offsets name other records than ours, so that a group with them would skip ours.
+    pub fn has_parted(&self) -> bool {
+        matches!(self.fault, Some(Fault::Diverged { .. } | Fault::UncopiedTail { .. }))
+    }
+
     pub(super) fn unseal(&mut self) {
         self.seal = None;
         self.attempt = self.attempt.wrapping_add(1);

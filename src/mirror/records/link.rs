@@ -133,7 +133,7 @@ impl Dispatcher {
             };
             let source_topic_id = topic.source_topic_id;
             let reason = metadata.topics.get(&*copy.topic).and_then(|theirs| match theirs.error {
-                0 => (theirs.id != source_topic_id && !source_topic_id.0.is_nil()).then_some(StopReason::TopicReplaced),
+                0 => (!theirs.may_have_id(source_topic_id)).then_some(StopReason::TopicReplaced),
                 code => (code == ErrorCode::UnknownTopicOrPartition.code()).then_some(StopReason::TopicDeleted),
             });
             if let Some(reason) = reason {
@@ -228,7 +228,7 @@ fn note_idle_end(image: &Image, metadata: &SourceMetadata, copy: &PartitionCopy,
     else {
         return;
     };
-    if theirs.id != topic.source_topic_id || copy.is_active(image) {
+    if !theirs.may_have_id(topic.source_topic_id) || copy.is_active(image) {
         return;
     }
     let sealed = image.mirrors.partition(copy.id).filter(|it| it.is_writable).and_then(|it| it.seal);

@@ -48,7 +48,8 @@ struct KnownBrokers {
 impl Source {
     /// With a `cluster_id`, connections to any other cluster fail.
     pub fn new(settings: LinkSettings, cluster_id: Option<String>, credentials: CredentialsDir) -> Source {
-        Source { access: Arc::new(SourceAccess { settings, credentials, cluster_id }), known: Arc::default() }
+        let access = SourceAccess { settings, credentials, cluster_id, tokens: Mutex::default() };
+        Source { access: Arc::new(access), known: Arc::default() }
     }
 
     /// Whether this client was made with these arguments.

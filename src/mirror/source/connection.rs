@@ -5,9 +5,11 @@ use super::error::{SourceError, printable};
 use crate::metadata::image::mirrors::LinkSettings;
 use crate::platform::clock;
 use crate::security::sasl::client::{Login, log_in};
+use crate::security::sasl::token_endpoint::TokenSource;
 use crate::wire::client::Connection;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FetchRequest, MetadataRequest};
 use kafka_protocol::protocol::Request;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -27,6 +29,18 @@ pub struct SourceAccess {
     pub credentials: CredentialsDir,
     /// `None` accepts any cluster, because no link exists yet.
     pub cluster_id: Option<String>,
+    /// The token endpoint of the last login, with its token.
+    pub tokens: Mutex<Option<TokenSource>>,
+}
+
+impl SourceAccess {
+    /// Lets all connections share one token for as long as the credentials name the same endpoint.
+    fn with_shared_token(&self, login: &Login) -> Login {
+        let Login::Endpoint(new) = login else { return login.clone() };
+        let mut tokens = self.tokens.lock();
+        tokens.take_if(|known| known.endpoint != new.endpoint);
+        Login::Endpoint(tokens.get_or_insert_with(|| new.clone()).clone())
+    }
 }
 
 pub struct SourceConnection {
@@ -80,7 +94,7 @@ impl SourceConnection {
         wanted.clone().rev().find(|version| served.is_some_and(|served| served.contains(version))).ok_or_else(|| {
             let api = ApiKey::try_from(R::KEY).map_or_else(|_| format!("API {}", R::KEY), |api| format!("{api:?}"));
             SourceError::Unsupported(format!(
-                "{} does not serve {api} in versions {} to {}; the source must be Kafka 3.0 or later, or Highwater",
+                "{} does not serve {api} in versions {} to {}; the source must be Kafka 2.7 or later, or Highwater",
                 printable(self.address()),
                 wanted.start(),
                 wanted.end()
@@ -104,8 +118,8 @@ impl SourceConnection {
 
     async fn log_in(&mut self, login: Option<&Login>) -> Result<(), SourceError> {
         let Some(login) = login else { return Ok(()) };
-        let began = clock::now();
-        let session = log_in(&mut self.connection, login, STEP_TIMEOUT).await?;
+        let (login, began) = (self.access.with_shared_token(login), clock::now());
+        let session = log_in(&mut self.connection, &login, STEP_TIMEOUT).await?;
         self.log_in_again_at = session.and_then(|session| began.checked_add(session / 2));
         Ok(())
     }

@@ -50,6 +50,7 @@ impl From<LoginError> for SourceError {
     fn from(error: LoginError) -> SourceError {
         match error {
             LoginError::Connection(error) => error.into(),
+            LoginError::Token(_) => SourceError::Credentials(printable(error)),
             _ => SourceError::Login(printable(error)),
         }
     }

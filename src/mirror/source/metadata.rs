@@ -91,6 +91,12 @@ impl SourceTopic {
         Ok(SourceTopic { id, error, is_internal, partitions: partitions.collect() })
     }
 
+    /// Whether this may be the topic that had this id. Topics of a ZooKeeper cluster have none until it is upgraded to
+    /// the protocol of Kafka 2.8, and then keep their records. The comparison of the logs tells the rest.
+    pub fn may_have_id(&self, id: TopicId) -> bool {
+        self.id == id || self.id.0.is_nil() || id.0.is_nil()
+    }
+
     pub fn origin(&self) -> TopicOrigin {
         let source_epoch = self.partitions.iter().map(|partition| partition.epoch).max().unwrap_or_default();
         TopicOrigin { source_topic_id: self.id, source_epoch }

@@ -3,6 +3,7 @@
 //! ```text
 //! client: Source ─→ connection: TLS, versions, login, cluster id ─→ wire::client ─→ wire::guard
 //!   ├─ metadata: brokers, topics and leaders      └─ credentials: a file on this node
+//!   ├─ producers: which partitions have transactions
 //!   └─ offsets: ListOffsets, and single fetches
 //! ```
 
@@ -12,3 +13,4 @@ pub mod credentials;
 pub mod error;
 pub mod metadata;
 pub mod offsets;
+mod producers;

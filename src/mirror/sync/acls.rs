@@ -1,5 +1,10 @@
 //! Copies the ACLs that clients of the mirrored topics and groups need, and removes those that the source revokes.
 
+pub use super::acl_changes::{MovedClients, exists};
+pub use super::ban_marks::write_ban;
+
+use super::acl_changes::{AclChanges, covers};
+use super::ban_marks::{self, MarkedBan};
 use super::context::SyncContext;
 use super::error::SyncError;
 use super::foreign_denials::ForeignDenial;
@@ -16,7 +21,6 @@ use crate::wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
 /// Keeps one command below its size limit, even with long names.
 const ACLS_PER_CHANGE: usize = 50;
@@ -25,7 +29,10 @@ const ANY: i8 = 1;
 
 #[derive(Clone, Debug, Default)]
 pub struct SourceAcls {
+    /// The bans of promotions are not among them.
     pub acls: BTreeSet<Acl>,
+    /// Those bans, by topic.
+    pub bans: BTreeMap<String, MarkedBan>,
     /// The number of ACLs that this cluster cannot express.
     pub unsupported: usize,
     /// Permissions that are not in `acls`, each with a denial that limits it and that this cluster cannot enforce.
@@ -47,6 +54,7 @@ impl SourceAcls {
                 }
             }
         }
+        found.bans = ban_marks::take_marked(&mut found.acls);
         for denial in denials {
             let limited = found.acls.extract_if(.., |acl| denial.limits(acl));
             found.withheld.extend(limited.map(|acl| (acl, denial.text.clone())));
@@ -81,27 +89,14 @@ impl AclScope<'_> {
         let is_prefix = *pattern_type == PatternType::Prefixed;
         let is_wildcard = !is_prefix && name == "*";
         match resource_type {
-            _ if self.topics.is_empty() || *acl == write_ban(name) => false,
-            ResourceType::Topic => {
-                let next = self.topics.range::<str, _>((Bound::Included(name.as_str()), Bound::Unbounded)).next();
-                is_wildcard || next.is_some_and(|topic| if is_prefix { topic.starts_with(name) } else { topic == name })
-            }
+            _ if self.topics.is_empty() => false,
+            ResourceType::Topic => covers(&acl.pattern, &self.topics),
             ResourceType::Group if is_prefix || is_wildcard => self.selection.copies_groups(),
             ResourceType::Group => self.selection.has_group(name),
             ResourceType::TransactionalId => true,
             ResourceType::Cluster => acl.entry.operation == Operation::IdempotentWrite,
             ResourceType::DelegationToken | ResourceType::User => false,
         }
-    }
-}
-
-/// Returns the ACL by which a promotion stops the source's producers. It is never copied.
-pub fn write_ban(topic: &str) -> Acl {
-    let (resource_type, pattern_type) = (ResourceType::Topic, PatternType::Literal);
-    let (operation, permission) = (Operation::Write, Permission::Deny);
-    Acl {
-        pattern: ResourcePattern { resource_type, pattern_type, name: topic.into() },
-        entry: AclEntry { principal: Principal::user("*"), host: "*".into(), operation, permission },
     }
 }
 
@@ -138,33 +133,23 @@ fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl
     Some(Acl { pattern, entry }).filter(|acl| validate(acl).is_ok())
 }
 
-pub fn exists(image: &Image, acl: &Acl) -> bool {
-    image.access.acls.get(&acl.pattern).is_some_and(|entries| entries.contains(&acl.entry))
-}
-
-/// Makes this cluster's ACLs follow the source's. The image lists those that the link added, and only these are ever
-/// removed. An ACL is listed before it is added and until it is removed, so a crash in between leaves none behind.
-/// Returns the problem of permissions that are withheld, if there are any.
+/// Makes this cluster's ACLs follow those that were `found` at the source. An ACL is listed in the image before it is
+/// added and until it is removed, so a crash in between leaves none behind. Returns the ACLs that stay behind, for people.
 pub async fn copy(
     context: &SyncContext,
-    source: &Source,
+    found: &SourceAcls,
     link: &str,
     selection: &Selection,
-) -> Result<Option<String>, SyncError> {
-    let Some(found) = describe(source).await? else { return Ok(None) };
-    let acls = &found.acls;
+) -> Result<Vec<String>, SyncError> {
     // A node that was away may not know of a promotion, after which the source's ACLs no longer count.
     context.catch_up().await?;
     let image = context.quorum.image();
-    let Some(copied) = image.mirrors.links.get(link).map(|link| &link.copied_acls) else { return Ok(None) };
+    let Some(stored) = image.mirrors.links.get(link) else { return Ok(Vec::new()) };
     let mirrored = image.mirrors.topics_of(link).filter(|(_, topic)| !topic.is_promoted());
     let topics = mirrored.filter_map(|(id, _)| Some(image.topic(id)?.name.as_str())).collect();
     let scope = AclScope { topics, selection };
-    let mut added: Vec<Acl> = acls.iter().filter(|acl| scope.has(acl) && !exists(&image, acl)).cloned().collect();
-    let mut removed: Vec<Acl> = copied.iter().filter(|acl| scope.has(acl) && !acls.contains(acl)).cloned().collect();
-    // Denials come first and go last, so that no client has more permissions than at the source in between.
-    added.sort_by_key(|acl| acl.entry.permission != Permission::Deny);
-    removed.sort_by_key(|acl| acl.entry.permission == Permission::Deny);
+    let AclChanges { added, removed, new_receipts, old_receipts, lockouts } =
+        AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl));
     let note = |added: &[Acl], removed: &[Acl]| {
         let (added, removed) = (added.to_vec(), removed.to_vec());
         Intent::ChangeMirrors(vec![MirrorChange::NoteCopiedAcls { link: link.into(), added, removed }])
@@ -174,12 +159,28 @@ pub async fn copy(
         let changes = Vec::from_iter(acls.iter().cloned().map(AccessChange::AddAcl));
         context.submit_all(Intent::ChangeAccess(changes)).await?;
     }
+    for receipts in new_receipts.chunks(ACLS_PER_CHANGE) {
+        context.submit_all(note(receipts, &[])).await?;
+    }
+    // A receipt goes before its ACL, so that a removal by the link never looks like a revocation here.
+    for receipts in old_receipts.chunks(ACLS_PER_CHANGE) {
+        context.submit_all(note(&[], receipts)).await?;
+    }
     for acls in removed.chunks(ACLS_PER_CHANGE) {
         let changes = Vec::from_iter(acls.iter().cloned().map(AccessChange::RemoveAcl));
         context.submit_all(Intent::ChangeAccess(changes)).await?;
         context.submit_all(note(&[], acls)).await?;
     }
-    Ok(found.withheld_problem(&scope, &context.quorum.image()))
+    let lockout = lockouts.first().map(|Acl { pattern, entry }| {
+        format!(
+            "a new Deny of the source is not copied, because it would lock out clients that have moved here ({} on {}, \
+             and {} more); if it should apply here too, use `highwater acl add`",
+            entry.principal,
+            pattern.name,
+            lockouts.len() - 1
+        )
+    });
+    Ok(found.withheld_problem(&scope, &context.quorum.image()).into_iter().chain(lockout).collect())
 }
 
 #[cfg(test)]
@@ -240,6 +241,6 @@ mod tests {
         assert_eq!(names.map(|name| has(ResourceType::Topic, PatternType::Prefixed, name)), [true, true, false, false]);
         assert!(!has(ResourceType::Group, PatternType::Literal, "*"));
         assert!(!has(ResourceType::Cluster, PatternType::Literal, "kafka-cluster"));
-        assert!(!scope.has(&write_ban("orders")));
+        assert!(scope.has(&write_ban("orders")), "a team's own ban is copied");
     }
 }

@@ -16,6 +16,11 @@ const TOPICS_PER_REQUEST: usize = 200;
 const TOPIC_RESOURCE: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
 
+const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
+const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
+/// Before Kafka 4 this config limits both directions.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+
 /// Configs that decide which records a topic takes and keeps. The copy gets their values even where the source's topic
 /// only inherits them: a cluster that keeps records for ever must not lose them to this cluster's default.
 const ALWAYS_COPIED: [&str; 11] = [
@@ -24,8 +29,8 @@ const ALWAYS_COPIED: [&str; 11] = [
     "delete.retention.ms",
     topic::MAX_COMPACTION_LAG,
     "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
+    TIMESTAMP_AFTER,
+    TIMESTAMP_BEFORE,
     "message.timestamp.type",
     topic::MIN_COMPACTION_LAG,
     "retention.bytes",
@@ -71,6 +76,10 @@ pub async fn describe(source: &Source, topics: &[String]) -> Result<TopicConfigs
             described.insert(result.resource_name.to_string(), configs);
         }
     }
+    for name in topics {
+        let missing = || Err(SyncError::Local("the source's response lacks its configs".into()));
+        described.entry(name.clone()).or_insert_with(missing);
+    }
     Ok(described)
 }
 
@@ -83,7 +92,7 @@ pub fn defaults(image: &Image, node: &NodeConfig) -> BTreeMap<&'static str, Stri
 
 pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) -> ConfigPlan {
     let mut plan = ConfigPlan::default();
-    for SourceConfig { name, value, is_set_on_topic } in source {
+    for SourceConfig { name, value, is_set_on_topic } in &with_split_difference(source) {
         if !is_set_on_topic && !ALWAYS_COPIED.contains(&name.as_str()) {
             continue;
         }
@@ -97,6 +106,20 @@ pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) 
         }
     }
     plan
+}
+
+/// Replaces the limit for both directions by one for each. As in Kafka 3.6 to 3.9, a direction's own limit comes first.
+fn with_split_difference(source: &[SourceConfig]) -> Vec<SourceConfig> {
+    let mut configs = source.to_vec();
+    let Some(place) = configs.iter().position(|config| config.name == TIMESTAMP_DIFFERENCE) else { return configs };
+    let difference = configs.remove(place);
+    for name in [TIMESTAMP_AFTER, TIMESTAMP_BEFORE] {
+        if !configs.iter().any(|config| config.name == name && config.value.parse() != Ok(i64::MAX)) {
+            configs.retain(|config| config.name != name);
+            configs.push(SourceConfig { name: name.into(), ..difference.clone() });
+        }
+    }
+    configs
 }
 
 /// Returns the changes that give the copy its planned configs. `None` deletes a config.
@@ -139,5 +162,18 @@ mod tests {
         assert_eq!(Vec::from_iter(planned.values.keys()), ["retention.ms", "segment.ms"]);
         assert_eq!(planned.local, ["min.insync.replicas=3"]);
         assert_eq!(planned.unsupported, ["confluent.tier.enable=true"]);
+    }
+
+    #[test]
+    fn the_timestamp_difference_limits_each_direction_that_has_no_limit_of_its_own() {
+        let config = |name: &str, value: i64| SourceConfig {
+            name: name.into(),
+            value: value.to_string(),
+            is_set_on_topic: true,
+        };
+        let source = [config(TIMESTAMP_DIFFERENCE, 5), config(TIMESTAMP_AFTER, 7), config(TIMESTAMP_BEFORE, i64::MAX)];
+        let limits = |source| Vec::from_iter(plan(source, &BTreeMap::new()).values.into_values());
+        assert_eq!(limits(&source[..1]), ["5", "5"]);
+        assert_eq!(limits(&source[..]), ["7", "5"]);
     }
 }

@@ -6,17 +6,18 @@ use super::groups::GroupProgress;
 use super::offsets::OffsetCopier;
 use super::pace::{Pace, SourcePace};
 use super::selection::Selection;
-use super::topics::TopicProblems;
+use super::topics::MetadataCopy;
+use super::write_ban::WriteBans;
 use super::{acls, topics};
 use crate::ids::TopicPartition;
-use crate::metadata::image::mirrors::Link;
+use crate::metadata::image::mirrors::{Link, MirrorState};
 use crate::mirror::engine::Engine;
 use crate::mirror::progress::PartitionProgress;
 use crate::platform::clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
@@ -26,6 +27,8 @@ const TOPICS_INTERVAL: Duration = Duration::from_secs(2);
 /// Configs and ACLs are compared in one of this many rounds of topics.
 const ROUNDS_PER_FULL_ROUND: u64 = 2;
 const TICK: Duration = Duration::from_secs(1);
+/// Groups count as behind if their last comparison is older, as while the source is silent.
+const COMPARISON_AGE_MAX: Duration = Duration::from_secs(15);
 /// The most problems of one kind that a node reports for a link.
 const PROBLEMS_MAX: usize = 10;
 
@@ -48,6 +51,7 @@ struct LinkState {
 #[derive(Default)]
 struct Outcome {
     groups: BTreeMap<String, GroupProgress>,
+    groups_compared_at: Option<Instant>,
     /// The failures of the last rounds, by their subject.
     problems: BTreeMap<&'static str, Vec<String>>,
 }
@@ -69,26 +73,41 @@ impl Copier {
     }
 
     /// Copies topics, partition counts, configs and ACLs now.
-    pub async fn copy_metadata(&self, link: &Link) -> Result<TopicProblems, SyncError> {
-        let problems = self.copy_topics(link, true).await?;
-        self.copy_acls(link).await.map(|_| problems)
+    pub async fn copy_metadata(&self, link: &Link) -> Result<MetadataCopy, SyncError> {
+        let (mut copied, selection) = (self.copy_topics(link, true).await?, selection(link)?);
+        if selection.copies_acls
+            && let Some(found) = acls::describe(&self.engine.source(link)).await?
+        {
+            copied.left_behind.extend(acls::copy(&self.context, &found, &link.name, &selection).await?);
+        }
+        Ok(copied)
     }
 
-    /// Copies the offsets of the groups that this broker coordinates, and returns their progress.
+    /// Copies the offsets of the groups that this broker coordinates, and returns their progress. The last copy of a
+    /// promotion names its `sealed_topics`.
     pub async fn copy_offsets(
         &self,
         link: &Link,
-        is_final: bool,
+        sealed_topics: Option<&[String]>,
     ) -> Result<BTreeMap<String, GroupProgress>, SyncError> {
         let (state, source, selection) = (self.state(&link.name), self.engine.source(link), selection(link)?);
         let mut offsets = state.offsets.lock().await;
-        let copied = offsets.round(&self.context, &source, &link.name, &selection, is_final).await;
-        state.outcome.lock().groups = offsets.progress();
+        let copied = offsets.round(&self.context, &source, link, &selection, sealed_topics).await;
+        let held = offsets.held_problem().map(|problem| format!("group offsets: {problem}"));
+        self.note(&link.name, "held offsets", Vec::from_iter(held));
+        let mut outcome = state.outcome.lock();
+        (outcome.groups, outcome.groups_compared_at) = (offsets.progress(), Some(clock::now()));
         copied.map(|()| offsets.progress())
     }
 
     pub fn groups(&self, link: &str) -> BTreeMap<String, GroupProgress> {
-        self.links.lock().get(link).map(|state| state.outcome.lock().groups.clone()).unwrap_or_default()
+        let state = self.links.lock().get(link).cloned().unwrap_or_default();
+        let outcome = state.outcome.lock();
+        let mut groups = outcome.groups.clone();
+        if outcome.groups_compared_at.is_some_and(|at| at + COMPARISON_AGE_MAX < clock::now()) {
+            groups.values_mut().for_each(GroupProgress::mark_unchecked);
+        }
+        groups
     }
 
     /// Returns the present failures of a link on this node. `progress` is that of [`Engine::progress`].
@@ -145,8 +164,8 @@ impl Copier {
                 Some(link) if round % ROUNDS_PER_FULL_ROUND == 0 => {
                     let copied = self.copy_topics(&link, true).await;
                     self.note(name, "topics", topic_problems(copied));
-                    let problem = self.copy_acls(&link).await.unwrap_or_else(|error| Some(error.to_string()));
-                    self.note(name, "ACLs", Vec::from_iter(problem.map(|problem| format!("ACLs: {problem}"))));
+                    let problems = self.follow_acls(&link).await.unwrap_or_else(|error| vec![error.to_string()]);
+                    self.note(name, "ACLs", problems.iter().map(|problem| format!("ACLs: {problem}")).collect());
                 }
                 // The next full round meets the same failures, and reports them.
                 Some(link) => drop(self.copy_topics(&link, false).await),
@@ -158,8 +177,9 @@ impl Copier {
     async fn follow_offsets(&self, name: &str) {
         loop {
             let began = clock::now();
-            let failure = match self.running_link(name) {
-                Some(link) => self.copy_offsets(&link, false).await.err(),
+            let link = self.context.quorum.image().mirrors.links.get(name).cloned();
+            let failure = match link {
+                Some(link) => self.copy_offsets(&link, None).await.err(),
                 None => None,
             };
             self.note(name, "offsets", Vec::from_iter(failure.map(|error| format!("group offsets: {error}"))));
@@ -167,16 +187,38 @@ impl Copier {
         }
     }
 
-    async fn copy_topics(&self, link: &Link, with_configs: bool) -> Result<TopicProblems, SyncError> {
+    async fn copy_topics(&self, link: &Link, with_configs: bool) -> Result<MetadataCopy, SyncError> {
         topics::copy(&self.context, &self.engine.source(link), link, &selection(link)?, with_configs).await
     }
 
-    async fn copy_acls(&self, link: &Link) -> Result<Option<String>, SyncError> {
-        let selection = selection(link)?;
-        if !selection.copies_acls {
-            return Ok(None);
+    /// Copies the ACLs, and looks for the bans of promotions that have not finished. Returns problems.
+    async fn follow_acls(&self, link: &Link) -> Result<Vec<String>, SyncError> {
+        let (selection, image) = (selection(link)?, self.context.quorum.image());
+        let is_promoting = image.mirrors.topics_of(&link.name).any(|(_, topic)| topic.state == MirrorState::Promoting);
+        if !selection.copies_acls && !is_promoting {
+            return Ok(Vec::new());
         }
-        acls::copy(&self.context, &self.engine.source(link), &link.name, &selection).await
+        let bans = WriteBans::read(self.engine.source(link), image.cluster_id.to_string()).await;
+        let Some(bans) = (if selection.copies_acls { bans? } else { bans.ok().flatten() }) else {
+            return Ok(Vec::new());
+        };
+        let mut problems = Vec::new();
+        if selection.copies_acls {
+            problems = acls::copy(&self.context, &bans.found, &link.name, &selection).await?;
+        }
+        let image = self.context.quorum.image();
+        let open = image.mirrors.topics_of(&link.name).filter(|(_, topic)| !topic.is_promoted());
+        let mut banned = open.filter_map(|(id, _)| image.topic(id)).filter(|topic| bans.has_own(&topic.name));
+        if let Some(first) = banned.next() {
+            problems.push(format!(
+                "the source denies writes for a promotion that has not finished ({}, and {} more); if it no longer \
+                 runs, repeat it, or end it with `highwater mirror resume {}`",
+                first.name,
+                banned.count(),
+                link.name
+            ));
+        }
+        Ok(problems)
     }
 
     fn running_link(&self, name: &str) -> Option<Arc<Link>> {
@@ -200,9 +242,12 @@ fn selection(link: &Link) -> Result<Selection, SyncError> {
     Selection::of(&link.settings).map_err(|error| SyncError::Local(error.to_string()))
 }
 
-fn topic_problems(copied: Result<TopicProblems, SyncError>) -> Vec<String> {
+fn topic_problems(copied: Result<MetadataCopy, SyncError>) -> Vec<String> {
     match copied {
-        Ok(problems) => problems.iter().take(PROBLEMS_MAX).map(|(name, why)| format!("topic {name}: {why}")).collect(),
+        Ok(MetadataCopy { problems, left_behind }) => {
+            let problems = problems.iter().take(PROBLEMS_MAX).map(|(name, why)| format!("topic {name}: {why}"));
+            problems.chain(left_behind).collect()
+        }
         Err(error) => vec![format!("topics: {error}")],
     }
 }

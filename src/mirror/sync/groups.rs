@@ -3,8 +3,9 @@
 use crate::ids::{Offset, TopicPartition};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-/// A committed offset of a group.
+/// A committed offset of a group, or a start offset of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupOffset {
     pub topic: String,
@@ -17,6 +18,7 @@ pub struct GroupOffset {
 #[derive(Clone, Debug)]
 pub struct OffsetCopy {
     pub group: String,
+    pub is_share: bool,
     pub offsets: Vec<GroupOffset>,
     /// A group that has run here since this time keeps its own offsets.
     pub mirrored_since_ms: i64,
@@ -30,8 +32,11 @@ pub trait MirroredGroups: Send + Sync + 'static {
 
     fn is_coordinated_here(&self, group: &str) -> bool;
 
-    /// Asks the leaders. Partitions whose leaders do not respond are missing from the result.
-    fn high_watermarks(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Offset>>;
+    /// Asks the leaders for log starts and high watermarks. Partitions whose leaders do not respond are missing.
+    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Range<Offset>>>;
+
+    /// Returns the sorted offsets of a group that this broker coordinates.
+    fn offsets(&self, group: &str, is_share: bool) -> Result<Vec<GroupOffset>, String>;
 
     /// Resolves once the offsets are replicated. Returns false, and stores nothing, if the group has run here.
     fn store(&self, copy: OffsetCopy) -> BoxFuture<'_, Result<bool, String>>;
@@ -51,15 +56,31 @@ pub enum GroupState {
 /// The outcome of the last copy of one group's offsets.
 #[derive(Clone, Debug, Default)]
 pub struct GroupProgress {
-    /// The mirror topics in which the group has offsets at the source.
+    /// The link's unpromoted topics in which the group has offsets at the source.
     pub topics: BTreeSet<String>,
     /// Those of them in which an offset here is not the source's.
     pub behind: BTreeSet<String>,
+    /// For people, by topic: an offset with which the group would skip records that it has not read at the source.
+    pub ahead: BTreeMap<String, String>,
+    /// For people, by topic: any other difference, or its reason.
+    pub remarks: BTreeMap<String, String>,
     pub has_source_members: bool,
     pub has_moved: bool,
 }
 
 impl GroupProgress {
+    /// Counts the group as behind, because its offsets have not been compared lately.
+    pub fn mark_unchecked(&mut self) {
+        let remark = |topic: &String| (topic.clone(), "its offsets cannot be compared with the source's now".into());
+        (self.behind, self.remarks) = (self.topics.clone(), self.topics.iter().map(remark).collect());
+    }
+
+    /// Returns the most important remark about the topics that count, or an empty text.
+    pub fn remark(&self, counts: impl Fn(&String) -> bool) -> String {
+        let mut remarks = self.ahead.iter().chain(&self.remarks);
+        remarks.find(|(topic, _)| counts(topic)).map(|(_, remark)| remark.clone()).unwrap_or_default()
+    }
+
     /// Returns the group's state in the topics that count. `None` if it has no offsets in them.
     pub fn state(&self, counts: impl Fn(&String) -> bool) -> Option<GroupState> {
         self.topics.iter().any(&counts).then(|| match self {

@@ -8,6 +8,21 @@ use regex::{RegexBuilder, RegexSet, RegexSetBuilder};
 pub const EXCLUDE_TOPICS: &str = "exclude.topics";
 pub const SKIP_ACLS: &str = "skip.acls";
 pub const REPLICATION_FACTOR: &str = "replication.factor";
+/// Patterns may match users' topics that begin with `__`. Links of release 0.4 lack this option and keep their choice
+/// of topics, because this cluster's own clients may use such names by now.
+pub const UNDERSCORED_TOPICS: &str = "underscored.topics";
+
+/// Topics that brokers or their plugins write about their own cluster. Kafka marks only some of them as internal.
+const BROKERS_TOPICS: [&str; 8] = [
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__cluster_metadata",
+    "__remote_log_metadata",
+    "__CruiseControlMetrics",
+    "__amazon_msk_canary",
+    "__amazon_msk_canary_state",
+];
 
 const COMPILED_BYTES_MAX: usize = 4 << 20;
 
@@ -23,6 +38,7 @@ pub struct Selection {
     topics: RegexSet,
     excluded_topics: RegexSet,
     groups: RegexSet,
+    has_underscored_topics: bool,
     pub copies_acls: bool,
     /// −1 stands for the cluster's default.
     pub replication_factor: i16,
@@ -35,14 +51,23 @@ impl Selection {
             topics: whole_names(&settings.topics)?,
             excluded_topics: whole_names(options.get(EXCLUDE_TOPICS).cloned().as_slice())?,
             groups: whole_names(&settings.groups)?,
+            has_underscored_topics: options.contains_key(UNDERSCORED_TOPICS),
             copies_acls: !options.contains_key(SKIP_ACLS),
             replication_factor: options.get(REPLICATION_FACTOR).and_then(|text| text.parse().ok()).unwrap_or(-1),
         })
     }
 
-    /// Brokers keep their own state in topics that begin with two underscores, so no pattern matches those.
     pub fn has_topic(&self, name: &str) -> bool {
-        !name.starts_with("__") && self.topics.is_match(name) && !self.excluded_topics.is_match(name)
+        self.matches(name) && (self.has_underscored_topics || !name.starts_with("__"))
+    }
+
+    /// Whether the topic would be copied if the link had [`UNDERSCORED_TOPICS`].
+    pub fn overlooks_topic(&self, name: &str) -> bool {
+        self.matches(name) && !self.has_topic(name)
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        !is_brokers_topic(name) && self.topics.is_match(name) && !self.excluded_topics.is_match(name)
     }
 
     pub fn topics_in<'a>(&self, metadata: &'a SourceMetadata) -> Vec<(&'a String, &'a SourceTopic)> {
@@ -56,6 +81,10 @@ impl Selection {
     pub fn copies_groups(&self) -> bool {
         !self.groups.is_empty()
     }
+}
+
+pub fn is_brokers_topic(name: &str) -> bool {
+    BROKERS_TOPICS.contains(&name)
 }
 
 fn whole_names(patterns: &[String]) -> Result<RegexSet, InvalidPattern> {
@@ -90,5 +119,14 @@ mod tests {
         let all = selection(".*").unwrap();
         assert!(all.has_topic("_schemas") && !all.has_topic("__consumer_offsets") && !all.has_group("shop"));
         assert!(selection("*").is_err() && selection("a)|(b").is_err());
+    }
+
+    #[test]
+    fn only_a_link_with_the_option_copies_users_topics_with_two_underscores() {
+        let old = selection(".*").unwrap();
+        assert!(!old.has_topic("__heartbeat") && old.overlooks_topic("__heartbeat"));
+        let new = Selection { has_underscored_topics: true, ..old.clone() };
+        assert!(new.has_topic("__heartbeat") && !new.overlooks_topic("__heartbeat"));
+        assert!(!new.has_topic("__remote_log_metadata") && !old.overlooks_topic("__remote_log_metadata"));
     }
 }

@@ -1,22 +1,33 @@
-//! Lists the source's groups, and reads their committed offsets.
+//! Lists the source's groups, and reads their committed offsets, or the start offsets of share groups.
 
 use super::error::SyncError;
 use super::groups::GroupOffset;
 use crate::ids::{BrokerId, Offset};
 use crate::mirror::source::client::{Source, Target};
 use crate::wire::error_code::ErrorCode;
+use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
+use futures::future::join_all;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 
 const GROUPS_PER_REQUEST: usize = 100;
+/// The first version of OffsetFetch that takes several groups, from Kafka 3.0.
+const MANY_GROUPS: i16 = 8;
+/// Requests at a time to an older source.
+const SINGLE_GROUPS_AT_ONCE: usize = 4;
+
+type OffsetsOfGroups = BTreeMap<String, Result<SourceOffsets, SyncError>>;
 
 #[derive(Clone, Debug)]
 pub struct ListedGroup {
     pub name: String,
     pub has_members: bool,
+    pub is_share: bool,
+    /// The source knows types of groups. Older ones have no configs of groups either.
+    pub may_have_configs: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -33,49 +44,132 @@ pub async fn list(source: &Source, broker: BrokerId) -> Result<Vec<ListedGroup>,
     let groups = response.groups.iter().map(|group| ListedGroup {
         name: group.group_id.to_string(),
         has_members: !matches!(group.group_state.as_str(), "Empty" | "Dead"),
+        is_share: group.group_type.eq_ignore_ascii_case("share"),
+        may_have_configs: !group.group_type.is_empty(),
     });
     Ok(groups.collect())
 }
 
-/// Asks the coordinator of these groups for all their offsets.
-pub async fn offsets(
+/// Asks the coordinator of these groups for their offsets or start offsets. Returns one result for each, in order.
+pub async fn positions(
+    source: &Source,
+    coordinator: BrokerId,
+    groups: &[ListedGroup],
+    require_stable: bool,
+) -> Result<Vec<Result<SourceOffsets, SyncError>>, SyncError> {
+    let names = |is_share| Vec::from_iter(groups.iter().filter(|it| it.is_share == is_share).map(|it| it.name.clone()));
+    let (consumer_groups, share_groups) = (names(false), names(true));
+    let mut found = offsets(source, coordinator, &consumer_groups, require_stable).await?;
+    for names in share_groups.chunks(GROUPS_PER_REQUEST) {
+        match start_offsets(source, coordinator, names).await {
+            Ok(starts) => found.extend(starts),
+            Err(error) => found.extend(names.iter().map(|name| (name.clone(), Err(error.clone())))),
+        }
+    }
+    let missing = |name: &str| Err(SyncError::Local(format!("the source's response lacks the group {name}")));
+    Ok(groups.iter().map(|group| found.remove(&group.name).unwrap_or_else(|| missing(&group.name))).collect())
+}
+
+/// Asks the coordinator of these groups for all their committed offsets. A share group has none.
+async fn offsets(
     source: &Source,
     coordinator: BrokerId,
     groups: &[String],
     require_stable: bool,
-) -> Result<BTreeMap<String, Result<SourceOffsets, SyncError>>, SyncError> {
-    let mut found = BTreeMap::new();
+) -> Result<OffsetsOfGroups, SyncError> {
+    let mut found = OffsetsOfGroups::new();
     for names in groups.chunks(GROUPS_PER_REQUEST) {
-        let all_topics = |name: &String| {
-            let id = GroupId(StrBytes::from_string(name.clone()));
-            OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None)
-        };
-        let asked = names.iter().map(all_topics).collect();
-        let request = OffsetFetchRequest::default().with_groups(asked).with_require_stable(require_stable);
-        let response = source.call(Target::Broker(coordinator), 8..=9, &request).await?;
-        found.extend(response.groups.iter().map(|group| (group.group_id.to_string(), offsets_of(group))));
+        let (version, first) = fetch_offsets(source, coordinator, names, require_stable).await?;
+        found.extend(first);
+        let others = if version < MANY_GROUPS { &names[1..] } else { &[] };
+        for others in others.chunks(SINGLE_GROUPS_AT_ONCE) {
+            let calls =
+                Vec::from_iter(others.chunks(1).map(|one| fetch_offsets(source, coordinator, one, require_stable)));
+            for response in join_all(calls).await {
+                found.extend(response?.1);
+            }
+        }
     }
     Ok(found)
 }
 
-fn offsets_of(group: &OffsetFetchResponseGroup) -> Result<SourceOffsets, SyncError> {
-    // Share groups are listed too, and have no offsets of this kind.
-    if group.error_code != ErrorCode::GroupIdNotFound.code() {
-        SyncError::check(group.error_code, "show the offsets of a group")?;
-    }
-    let mut found = SourceOffsets::default();
-    for topic in &group.topics {
-        if topic.partitions.iter().any(|partition| partition.error_code != 0) {
-            found.withheld_topics.push(topic.name.to_string());
+/// Makes one request, and returns its version. An old version covers only the first of the groups.
+async fn fetch_offsets(
+    source: &Source,
+    coordinator: BrokerId,
+    names: &[String],
+    require_stable: bool,
+) -> Result<(i16, OffsetsOfGroups), SyncError> {
+    let first = names.first().cloned().unwrap_or_default();
+    let request = |version: i16| {
+        let request = OffsetFetchRequest::default().with_require_stable(require_stable);
+        let all_topics = |name: &String| OffsetFetchRequestGroup::default().with_group_id(id(name)).with_topics(None);
+        match version < MANY_GROUPS {
+            true => request.with_group_id(id(&first)).with_topics(None),
+            false => request.with_groups(names.iter().map(all_topics).collect()),
         }
-        let committed = topic.partitions.iter().filter(|one| one.error_code == 0 && one.committed_offset >= 0);
-        found.offsets.extend(committed.map(|partition| GroupOffset {
-            topic: topic.name.to_string(),
-            partition: partition.partition_index,
-            offset: Offset(partition.committed_offset),
-            metadata: partition.metadata.as_deref().unwrap_or_default().to_string(),
-        }));
+    };
+    let (version, response) = source.call_with(Target::Broker(coordinator), 7..=9, request).await?;
+    let mut found = OffsetsOfGroups::new();
+    if version < MANY_GROUPS {
+        let mut offsets = SourceOffsets::default();
+        for topic in &response.topics {
+            for one in &topic.partitions {
+                offsets.add(&topic.name, one.partition_index, one.error_code, one.committed_offset, &one.metadata);
+            }
+        }
+        found.insert(first, offsets.unless_refused(response.error_code));
     }
-    found.offsets.sort();
+    for group in &response.groups {
+        let mut offsets = SourceOffsets::default();
+        for topic in &group.topics {
+            for one in &topic.partitions {
+                offsets.add(&topic.name, one.partition_index, one.error_code, one.committed_offset, &one.metadata);
+            }
+        }
+        found.insert(group.group_id.to_string(), offsets.unless_refused(group.error_code));
+    }
+    Ok((version, found))
+}
+
+async fn start_offsets(source: &Source, coordinator: BrokerId, names: &[String]) -> Result<OffsetsOfGroups, SyncError> {
+    let all_topics =
+        |name: &String| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(name)).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest { groups: names.iter().map(all_topics).collect() };
+    let mut found = OffsetsOfGroups::new();
+    for group in source.call(Target::Broker(coordinator), 0..=1, &request).await?.groups {
+        let mut offsets = SourceOffsets::default();
+        for topic in &group.topics {
+            for one in &topic.partitions {
+                offsets.add(&topic.topic_name, one.partition_index, one.error_code, one.start_offset, &None);
+            }
+        }
+        found.insert(group.group_id.to_string(), offsets.unless_refused(group.error_code));
+    }
     Ok(found)
+}
+
+impl SourceOffsets {
+    fn add(&mut self, topic: &str, partition: i32, error_code: i16, offset: i64, metadata: &Option<StrBytes>) {
+        if error_code != 0 {
+            self.withheld_topics.push(topic.into());
+        } else if offset >= 0 {
+            let metadata = metadata.as_deref().unwrap_or_default().to_string();
+            self.offsets.push(GroupOffset { topic: topic.into(), partition, offset: Offset(offset), metadata });
+        }
+    }
+
+    fn unless_refused(mut self, error_code: i16) -> Result<SourceOffsets, SyncError> {
+        // The group was deleted after it was listed, or is of another type.
+        if error_code != ErrorCode::GroupIdNotFound.code() {
+            SyncError::check(error_code, "show the offsets of a group")?;
+        }
+        self.offsets.sort();
+        self.withheld_topics.dedup();
+        Ok(self)
+    }
+}
+
+fn id(name: &str) -> GroupId {
+    GroupId(StrBytes::from_string(name.into()))
 }

@@ -15,6 +15,14 @@ use std::collections::BTreeMap;
 /// The reason for each topic that could not be created or brought up to date.
 pub type TopicProblems = BTreeMap<String, String>;
 
+/// The outcome of a round.
+#[derive(Debug, Default)]
+pub struct MetadataCopy {
+    pub problems: TopicProblems,
+    /// For people: things that the link does not copy, and that hold up no promotion.
+    pub left_behind: Vec<String>,
+}
+
 /// The topic of this cluster that has the name of one at the source.
 enum Namesake {
     None,
@@ -34,14 +42,20 @@ pub async fn copy(
     link: &Link,
     selection: &Selection,
     with_configs: bool,
-) -> Result<TopicProblems, SyncError> {
+) -> Result<MetadataCopy, SyncError> {
     let metadata = source.metadata(None).await?;
     let image = context.quorum.image();
     let mut problems = TopicProblems::new();
     let (mut new, mut grown, mut described) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, topic) in metadata.topics.iter().filter(|(_, topic)| topic.error == 0 && !topic.partitions.is_empty()) {
-        let is_selected = !topic.is_internal && selection.has_topic(name);
+    let mut overlooked = Vec::new();
+    for (name, topic) in metadata.topics.iter().filter(|(_, topic)| !topic.is_internal) {
+        let is_selected = selection.has_topic(name);
         match namesake(&image, link, name, topic) {
+            Namesake::None if selection.overlooks_topic(name) => overlooked.push(name),
+            Namesake::None if is_selected && (topic.error != 0 || topic.partitions.is_empty()) => {
+                let refusal = SyncError::Refused { action: "describe its partitions", code: topic.error };
+                problems.insert(name.clone(), refusal.to_string());
+            }
             Namesake::None if is_selected => {
                 new.push((name, topic));
                 described.push(name.clone());
@@ -93,7 +107,14 @@ pub async fn copy(
         }
     }
     submit(context, names, Intent::SetConfigs { changes, validate_only: false }, &mut problems).await?;
-    Ok(problems)
+    let left_behind = overlooked.first().map(|first| {
+        format!(
+            "topics that begin with __ match and are not copied ({first}, and {} more), because release 0.4 created the \
+             link; `highwater mirror create --replace` includes them, unless you exclude them",
+            overlooked.len() - 1
+        )
+    });
+    Ok(MetadataCopy { problems, left_behind: Vec::from_iter(left_behind) })
 }
 
 pub fn intent(name: &str, topic: &SourceTopic, selection: &Selection, plan: ConfigPlan) -> TopicIntent {
@@ -116,7 +137,7 @@ fn namesake(image: &Image, link: &Link, name: &str, original: &SourceTopic) -> N
     }
     let Some(topic) = image.topic_by_name(name) else { return Namesake::None };
     match image.mirrors.topics.get(&topic.id).filter(|copy| copy.link.as_ref() == Some(&link.name)) {
-        Some(copy) if copy.is_copying() && copy.source_topic_id == original.id => {
+        Some(copy) if copy.is_copying() && original.may_have_id(copy.source_topic_id) => {
             Namesake::Copy { partitions: topic.partitions.len() }
         }
         Some(_) => Namesake::LeftAlone,

@@ -11,7 +11,7 @@ use crate::metadata::image::mirrors::Link;
 use crate::mirror::source::client::Source;
 use crate::mirror::source::metadata::SourceMetadata;
 use crate::mirror::source::offsets::OffsetQuery;
-use crate::mirror::sync::acls::{self, AclScope};
+use crate::mirror::sync::acls::{self, AclScope, MovedClients};
 use crate::mirror::sync::configs;
 use crate::mirror::sync::error::SyncError;
 use crate::mirror::sync::selection::Selection;
@@ -97,10 +97,9 @@ impl Comparison<'_> {
         }
         topics.retain(|name, (_, ours)| {
             let subject = format!("topic {name}");
-            let is_original = |id| ours.source_topic_id.0.is_nil() || ours.source_topic_id == id;
             match self.metadata.topics.get(name) {
                 None => outcome.unchecked(subject, "the source has deleted it, or hides it from the link's user"),
-                Some(theirs) if theirs.error == 0 && !is_original(theirs.id) => {
+                Some(theirs) if theirs.error == 0 && !theirs.may_have_id(ours.source_topic_id) => {
                     outcome.differs(subject, "the source has deleted it and created it again");
                 }
                 Some(theirs) => {
@@ -174,11 +173,13 @@ impl Comparison<'_> {
             }
         }
         let is_left = |acl| scope.has(acl) && !theirs.acls.contains(acl) && acls::exists(&self.image, acl);
+        let moved = MovedClients::of(&self.image, &self.link);
         for acl in self.link.copied_acls.iter().filter(|acl| is_left(*acl)) {
-            outcome.differs(
-                "ACLs",
-                format!("the source has removed '{}', and this cluster has not", sentence::write(acl)),
-            );
+            let removed = format!("the source has removed '{}'", sentence::write(acl));
+            match moved.depend_on(acl) {
+                true => outcome.note("ACLs", format!("{removed}; it stays for the clients that have moved here")),
+                false => outcome.differs("ACLs", format!("{removed}, and this cluster has not")),
+            }
         }
         if let Some(problem) = theirs.withheld_problem(&scope, &self.image) {
             outcome.differs("ACLs", problem);

@@ -50,22 +50,22 @@ impl OffsetComparison<'_> {
         unselected: &mut Vec<String>,
         outcome: &mut Outcome,
     ) -> Result<(), SyncError> {
-        let listed = source_groups::list(self.source, broker).await?.into_iter().map(|group| group.name);
-        let (names, others): (Vec<String>, Vec<String>) = listed.partition(|name| self.selection.has_group(name));
-        unselected.extend(others);
+        let listed = source_groups::list(self.source, broker).await?.into_iter();
+        let (groups, others): (Vec<_>, Vec<_>) = listed.partition(|group| self.selection.has_group(&group.name));
+        unselected.extend(others.into_iter().map(|group| group.name));
+        let names = Vec::from_iter(groups.iter().map(|group| group.name.clone()));
         // This cluster is read first, so that no copy is newer than the source's offset.
         let ours = local_groups::describe(&self.links.groups, &names).await;
-        let mut theirs = source_groups::offsets(self.source, broker, &names, false).await?;
-        let partitions = theirs.values().flatten().flat_map(|found| &found.offsets);
+        let theirs = source_groups::positions(self.source, broker, &groups, false).await?;
+        let partitions = theirs.iter().flatten().flat_map(|found| &found.offsets);
         let partitions = partitions.filter(|it| self.topics.contains_key(&it.topic));
         let partitions = Vec::from_iter(BTreeSet::from_iter(partitions.map(|it| (it.topic.clone(), it.partition))));
         let ends = self.source.offsets(self.metadata, &partitions, OffsetQuery::End).await;
         let ends = BTreeMap::from_iter(partitions.into_iter().zip(ends));
 
-        for (name, ours) in names.iter().zip(ours) {
+        for ((name, ours), theirs) in names.iter().zip(ours).zip(theirs) {
             let subject = format!("group {name}");
-            let missing = || Err(SyncError::Local("the source's response lacks the group".into()));
-            let theirs = theirs.remove(name).unwrap_or_else(missing).map_err(|error| error.to_string());
+            let theirs = theirs.map_err(|error| error.to_string());
             let (theirs, ours) = match (theirs, ours.map_err(|status| status.message().to_string())) {
                 (Ok(theirs), Ok(ours)) => (theirs, ours),
                 (Err(error), _) | (_, Err(error)) => {

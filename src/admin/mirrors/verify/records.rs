@@ -55,7 +55,7 @@ pub async fn step(
     let (config, source) = (&links.copier.context.config, links.copier.engine.source(&link));
     let metadata = source.metadata(Some(slice::from_ref(topic))).await.map_err(|error| failed(error.to_string()))?;
     let original = metadata.topics.get(topic).filter(|original| original.error == 0);
-    if original.is_some_and(|original| !copy.source_topic_id.0.is_nil() && original.id != copy.source_topic_id) {
+    if original.is_some_and(|original| !original.may_have_id(copy.source_topic_id)) {
         return Err(Status::failed_precondition(format!("the source has deleted {topic} and created it again")));
     }
     let is_compacted = ConfigLayers::new(&image.configs, &config.kafka, config.node_id).topic_config(topic).compact;

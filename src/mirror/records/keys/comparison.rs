@@ -89,8 +89,7 @@ async fn compare(context: &CopyContext, copy: &PartitionCopy) -> Result<(Offset,
     let (partition, _) = copy.leader(context).ok_or("the partition's leader has changed")?;
     let source = context.source(link);
     let metadata = source.metadata(Some(&[copy.topic.to_string()])).await.map_err(text)?;
-    let copied_id = Some(topic.source_topic_id).filter(|id| !id.0.is_nil());
-    if metadata.topics.get(&*copy.topic).is_some_and(|theirs| copied_id.is_some_and(|id| id != theirs.id)) {
+    if metadata.topics.get(&*copy.topic).is_some_and(|theirs| !theirs.may_have_id(topic.source_topic_id)) {
         return Err("the source has deleted the topic".into());
     }
     let comparison = Comparison { context, copy, partition, source, metadata };

@@ -1,0 +1,116 @@
+//! Pauses, resumes and deletes links and their topics.
+
+use super::links::{self, LinkTopics, Links};
+use super::{bans, last_copies};
+use crate::admin::doctor::finding::{listed, named};
+use crate::admin::proto::{ChangeMirrorRequest, ChangeMirrorResponse, DeleteMirrorRequest};
+use crate::ids::TopicId;
+use crate::metadata::image::mirrors::{Fault, Link, MirrorState};
+use crate::metadata::mirror_change::MirrorChange;
+use std::sync::Arc;
+use tonic::Status;
+
+/// The topics that a command names, or all of its link, before the change.
+struct Chosen {
+    link: Arc<Link>,
+    topics: LinkTopics,
+    is_whole_link: bool,
+}
+
+pub async fn pause(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+    let chosen = Chosen::find(links, &request.name, &request.topics).await?;
+    let mut response = chosen.change(links, |link, topics| MirrorChange::Pause { link, topics }).await?;
+    if chosen.has_promotion() {
+        response.warnings = chosen.release_bans(links).await;
+    }
+    Ok(response)
+}
+
+pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+    let chosen = Chosen::find(links, &request.name, &request.topics).await?;
+    let mut response = chosen.change(links, |link, topics| MirrorChange::Resume { link, topics }).await?;
+    response.warnings = chosen.release_bans(links).await;
+    let mut gaps = Vec::new();
+    for (name, (_, topic)) in chosen.topics.iter().filter(|(_, (_, topic))| topic.state != MirrorState::FailingOver) {
+        for (number, partition) in topic.partitions.iter().enumerate() {
+            if let Some(Fault::Overtaken { end, source_start }) = partition.fault {
+                gaps.push(format!("{end} to {} of {name}-{number}", source_start.0 - 1));
+            }
+        }
+    }
+    if !gaps.is_empty() {
+        let gaps = listed(gaps);
+        let warning = format!("the link goes on without offsets {gaps}, and deletes the records before them here too");
+        response.warnings.push(warning);
+    }
+    if chosen.link.paused && !chosen.is_whole_link {
+        response.warnings.push(format!(
+            "the link itself stays paused, so it copies no group offsets, configs or ACLs; `highwater mirror resume {}` \
+             resumes it",
+            request.name
+        ));
+    }
+    Ok(response)
+}
+
+pub async fn delete(links: &Links, request: DeleteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+    let DeleteMirrorRequest { name, topics, delete_copies: deletes_copies, accept_loss } = request;
+    if accept_loss && !deletes_copies {
+        return Err(Status::invalid_argument("--accept-loss applies only together with --delete-copies"));
+    }
+    let chosen = Chosen::find(links, &name, &topics).await?;
+    let mut copies = chosen.topics.clone();
+    copies.retain(|_, (_, topic)| deletes_copies && !topic.is_promoted());
+    let losses = last_copies::losses(links, &chosen.link, &copies).await;
+    if !losses.is_empty() && !accept_loss {
+        return Err(Status::failed_precondition(format!(
+            "nothing was deleted, because this may be the only copy of some records: {}. Keep them with `highwater \
+             mirror failover`, or add --accept-loss",
+            listed(&losses)
+        )));
+    }
+    let mut response =
+        chosen.change(links, |link, topics| MirrorChange::Delete { link, topics, deletes_copies }).await?;
+    if !copies.is_empty() {
+        response.warnings = chosen.release_bans(links).await;
+        response.warnings.push(format!("deleted the copy of {}", named("topic", &Vec::from_iter(copies.keys()))));
+    }
+    if !losses.is_empty() {
+        response.warnings.push(format!("records may be lost: {}", listed(&losses)));
+    }
+    Ok(response)
+}
+
+impl Chosen {
+    async fn find(links: &Links, link: &str, names: &[String]) -> Result<Chosen, Status> {
+        let image = links.current_image().await?;
+        let topics = links::topics(&image, link, names)?;
+        Ok(Chosen { link: links::find(&image, link)?, topics, is_whole_link: names.is_empty() })
+    }
+
+    /// Makes a change, and responds with the topics that it has changed.
+    async fn change(
+        &self,
+        links: &Links,
+        change: impl FnOnce(String, Vec<TopicId>) -> MirrorChange,
+    ) -> Result<ChangeMirrorResponse, Status> {
+        let ids = if self.is_whole_link { Vec::new() } else { links::ids(&self.topics) };
+        links.change(change(self.link.name.clone(), ids)).await?;
+        let image = links.image();
+        let changed = self.topics.iter().filter(|(name, (id, before))| {
+            image.mirrors.topics.get(id).is_none_or(|it| {
+                (&it.link, &it.state, it.trouble(name)) != (&before.link, &before.state, before.trouble(name))
+            })
+        });
+        Ok(ChangeMirrorResponse { topics: changed.map(|(name, _)| name.clone()).collect(), ..Default::default() })
+    }
+
+    fn has_promotion(&self) -> bool {
+        self.topics.values().any(|(_, topic)| topic.state == MirrorState::Promoting)
+    }
+
+    async fn release_bans(&self, links: &Links) -> Vec<String> {
+        let names = Vec::from_iter(self.topics.keys().cloned());
+        bans::release(links, &self.link, &names, self.has_promotion()).await
+    }
+}

@@ -1,0 +1,100 @@
+//! Looks at the source before mirror topics are deleted, because they may be the only copy of their records.
+
+use super::links::{LinkTopics, Links};
+use crate::ids::{BrokerId, Offset, TopicPartition};
+use crate::metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
+use crate::mirror::source::error::SourceError;
+use crate::mirror::source::metadata::SourceMetadata;
+use crate::mirror::source::offsets::OffsetQuery;
+use crate::wire::error_code::ErrorCode;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The log of each partition, from its start to its end.
+type LogRanges = BTreeMap<TopicPartition, Range<Offset>>;
+
+/// Returns one sentence for each topic with records that the source was not just seen to have.
+pub async fn losses(links: &Links, link: &Link, copies: &LinkTopics) -> Vec<String> {
+    let here = ranges_here(links, copies).await;
+    let (mut asked, mut ids) = (Vec::new(), Vec::new());
+    for (name, (topic, mirror)) in copies {
+        let all = (0..).take(mirror.partitions.len()).map(|number| TopicPartition::new(*topic, number));
+        for id in all.filter(|id| !here.get(id).is_some_and(Range::is_empty)) {
+            asked.push((name.clone(), id.partition));
+            ids.push(id);
+        }
+    }
+    if asked.is_empty() {
+        return Vec::new();
+    }
+    let source = links.copier.engine.source(link);
+    let metadata = match source.metadata(Some(&Vec::from_iter(copies.keys().cloned()))).await {
+        Ok(metadata) => metadata,
+        Err(error) => return vec![format!("the source cannot be asked for them ({error})")],
+    };
+    let starts = source.offsets(&metadata, &asked, OffsetQuery::Start).await;
+    let ends = source.offsets(&metadata, &asked, OffsetQuery::End).await;
+    let mut losses = BTreeMap::new();
+    for (((name, _), id), (start, end)) in asked.iter().zip(ids).zip(starts.into_iter().zip(ends)) {
+        let theirs = start.and_then(|start| Ok(start..end?));
+        let Some((_, mirror)) = copies.get(name) else { continue };
+        if let Some(loss) = loss(name, mirror, id.partition, &metadata, here.get(&id), theirs) {
+            losses.entry(name).or_insert(loss);
+        }
+    }
+    losses.into_values().collect()
+}
+
+fn loss(
+    name: &str,
+    mirror: &MirrorTopic,
+    number: i32,
+    metadata: &SourceMetadata,
+    ours: Option<&Range<Offset>>,
+    theirs: Result<Range<Offset>, SourceError>,
+) -> Option<String> {
+    let partition = mirror.partitions.get(usize::try_from(number).ok()?)?;
+    let is_gone = metadata.topics.get(name).is_none_or(|topic| match topic.error {
+        0 => !topic.may_have_id(mirror.source_topic_id),
+        code => code == ErrorCode::UnknownTopicOrPartition.code(),
+    });
+    // A running copy deletes the records below the source's start by itself within a second.
+    let follows_start = mirror.is_copying() && partition.fault.is_none();
+    Some(match (ours, theirs) {
+        _ if is_gone => format!("the source has deleted topic {name}"),
+        _ if mirror.state == MirrorState::FailingOver => format!("topic {name} takes writes here"),
+        _ if partition.has_parted() => format!("{name}-{number} has other records than the source"),
+        (None, _) => format!("the leader of {name}-{number} here does not respond"),
+        (_, Err(error)) => format!("the source cannot be asked for {name}-{number} ({error})"),
+        (Some(ours), Ok(theirs)) if theirs.end < ours.end => {
+            format!("the source lacks offsets {} to {} of {name}-{number}", theirs.end, ours.end.0 - 1)
+        }
+        (Some(ours), Ok(theirs)) if theirs.start > ours.start && !follows_start => {
+            format!(
+                "the source lacks offsets {} to {} of {name}-{number}",
+                ours.start,
+                theirs.start.min(ours.end).0 - 1
+            )
+        }
+        _ => return None,
+    })
+}
+
+/// Asks the leaders. A partition is missing from the result if its leader does not respond.
+async fn ranges_here(links: &Links, copies: &LinkTopics) -> LogRanges {
+    let (image, mut by_leader) = (links.image(), BTreeMap::<BrokerId, Vec<TopicPartition>>::new());
+    for topic in copies.values().filter_map(|(id, _)| image.topic(*id)) {
+        for (number, partition) in (0..).zip(&topic.partitions) {
+            if let Some(leader) = partition.leader {
+                by_leader.entry(leader).or_default().push(TopicPartition::new(topic.id, number));
+            }
+        }
+    }
+    let mut ranges = LogRanges::new();
+    for (leader, partitions) in by_leader {
+        let states = links.replicas.ask(leader, partitions).await.unwrap_or_default();
+        let online = states.into_iter().filter(|state| !state.is_offline());
+        ranges.extend(online.map(|state| (state.partition, state.log_start..state.log_end)));
+    }
+    ranges
+}

@@ -1,0 +1,55 @@
+//! Stores the start offsets that a link copies from another cluster, unless the share group has run here.
+
+use super::members::share_group;
+use super::requests::WaitingLetters;
+use super::state_store::{Replicated, fresh_state_epoch, partition_count};
+use super::states::StateChanges;
+use crate::group::coordinator::Coordinator;
+use crate::group::error::GroupError;
+use crate::group::handle::GroupState;
+use crate::ids::{Offset, TopicPartition};
+use crate::metadata::share_state::NO_START;
+
+impl Coordinator {
+    /// Resolves once the starts are replicated. Returns false, and stores nothing, if the group has had a member here
+    /// since `since_ms`, or is no share group here. With `only_missing`, no start is replaced.
+    pub async fn store_mirrored_starts(
+        &self,
+        group: &str,
+        starts: Vec<(TopicPartition, Offset)>,
+        since_ms: i64,
+        only_missing: bool,
+    ) -> Result<bool, GroupError> {
+        let (partition, handle) = match self.share_group_or_new(group).await {
+            Err(GroupError::OtherType(_)) => return Ok(false),
+            found => found?,
+        };
+        let append = |state: &mut GroupState| -> Result<Option<Replicated>, GroupError> {
+            let image = self.runtime.image();
+            let has_run = image.groups.groups.get(group).is_some_and(|stored| stored.has_run_since(since_ms));
+            if has_run || share_group(state)?.member_count() > 0 {
+                return Ok(None);
+            }
+            let (states, mut changes) = (&state.offsets.shares, StateChanges::new());
+            for (id, start) in starts {
+                let present = states.all().get(&id).filter(|present| present.start != NO_START);
+                if present.is_none_or(|it| !only_missing && (it.start != start || !it.runs.is_empty())) {
+                    let count = partition_count(&image, id)?;
+                    states.reset(id, count, (start, fresh_state_epoch(&partition)), &mut changes);
+                }
+            }
+            // Without `only_missing` an earlier write may have failed, and an empty append waits behind it.
+            if changes.is_empty() && only_missing {
+                let nothing: Replicated = Box::pin(async { Ok(()) });
+                return Ok(Some(nothing));
+            }
+            self.runtime.check_letters(group, states, &changes, WaitingLetters::Protect)?;
+            self.runtime.append_share_states(&partition, group, state, changes).map(Some)
+        };
+        // The tick stores a new group in the metadata.
+        match self.runtime.with_group(&partition, &handle, |state, now| (append(state), state.machine.tick(now)))? {
+            Some(replicated) => replicated.await.map(|()| true),
+            None => Ok(false),
+        }
+    }
+}
