@@ -23,7 +23,7 @@ pub enum Mode {
     Change(fn(&mut FetchResponse)),
     /// Replaces the body of each Fetch response that has records.
     Replace(&'static [u8]),
-    /// Serves OffsetFetch up to version 7, and shows `message.timestamp.before.max.ms` as the limit for both directions.
+    /// Serves OffsetFetch up to version 7, and shows `message.timestamp.before.max.ms` as the two-way limit.
     KafkaTwo {
         has_topic_ids: bool,
     },

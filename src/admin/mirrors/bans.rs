@@ -22,8 +22,7 @@ pub async fn impose(links: &Links, link: &Link, topics: &[String]) -> Result<(),
 
 /// Lifts this cluster's bans from those of the topics that are neither promoted nor being promoted. Returns sentences
 /// for the operator. They mention a source that cannot be asked only if a ban `is_expected`.
-pub async fn release(links: &Links, link: &Link, topics: &[String], is_expected: bool) -> Vec<String> {
-    let mut is_expected = is_expected;
+pub async fn release(links: &Links, link: &Link, topics: &[String], mut is_expected: bool) -> Vec<String> {
     let released = timeout(RELEASE_TIMEOUT, lift_unneeded(links, link, topics, &mut is_expected)).await;
     match released.unwrap_or_else(|_| Err("the source did not respond".into())) {
         Ok(sentences) => sentences,

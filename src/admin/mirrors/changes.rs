@@ -45,8 +45,8 @@ pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<Chang
     }
     if chosen.link.paused && !chosen.is_whole_link {
         response.warnings.push(format!(
-            "the link itself stays paused, so it copies no group offsets, configs or ACLs; `highwater mirror resume {}` \
-             resumes it",
+            "the link itself stays paused, so it copies no group offsets, configs or ACLs; `highwater mirror resume \
+             {}` resumes it",
             request.name
         ));
     }

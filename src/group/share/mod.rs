@@ -8,7 +8,8 @@
 //! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `members`, `mirrored`, `state_store` and `upkeep` take locks. The other files decide without a clock or a network.
+//! Only `members`, `mirrored`, `state_store` and `upkeep` take locks. The other files decide without a clock or a
+//! network.
 
 mod assignor;
 #[cfg(test)]

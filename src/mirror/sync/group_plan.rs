@@ -96,8 +96,8 @@ impl<'a> LinkView<'a> {
             let remark = match ours {
                 Some(ours) if has_moved && ours > *offset => {
                     let remark = format!(
-                        "it is ahead of the source, at {ours} in {place} here and at {offset} there; after a mere trial \
-                         here it would skip records"
+                        "it is ahead of the source, at {ours} in {place} here and at {offset} there; after a mere \
+                         trial here it would skip records"
                     );
                     progress.ahead.entry(topic.clone()).or_insert(remark);
                     continue;

@@ -4,14 +4,15 @@ use super::error::SyncError;
 use super::groups::GroupOffset;
 use crate::ids::{BrokerId, Offset};
 use crate::mirror::source::client::{Source, Target};
+use crate::mirror::source::offsets::OffsetQuery;
 use crate::wire::error_code::ErrorCode;
-use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
+use crate::wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
 use futures::future::join_all;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const GROUPS_PER_REQUEST: usize = 100;
 /// The first version of OffsetFetch that takes several groups, from Kafka 3.0.
@@ -132,21 +133,51 @@ async fn fetch_offsets(
     Ok((version, found))
 }
 
+/// Kafka shows a start that still lies before the last acknowledged records. So a partition without lag gets its end.
 async fn start_offsets(source: &Source, coordinator: BrokerId, names: &[String]) -> Result<OffsetsOfGroups, SyncError> {
     let all_topics =
         |name: &String| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id(name)).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest { groups: names.iter().map(all_topics).collect() };
+    let mut groups = source.call(Target::Broker(coordinator), 0..=1, &request).await?.groups;
+    let ends = ends_without_lag(source, &groups).await?;
+    if !ends.is_empty() {
+        // Only a lag that was measured after an end proves that all records below that end are finished.
+        groups = source.call(Target::Broker(coordinator), 0..=1, &request).await?.groups;
+    }
     let mut found = OffsetsOfGroups::new();
-    for group in source.call(Target::Broker(coordinator), 0..=1, &request).await?.groups {
+    for group in groups {
         let mut offsets = SourceOffsets::default();
         for topic in &group.topics {
             for one in &topic.partitions {
-                offsets.add(&topic.topic_name, one.partition_index, one.error_code, one.start_offset, &None);
+                let end = ends.get(&(topic.topic_name.to_string(), one.partition_index)).filter(|_| one.lag == 0);
+                let start = end.map_or(one.start_offset, |end| end.0.max(one.start_offset));
+                offsets.add(&topic.topic_name, one.partition_index, one.error_code, start, &None);
             }
         }
         found.insert(group.group_id.to_string(), offsets.unless_refused(group.error_code));
     }
     Ok(found)
+}
+
+/// Returns the ends of the partitions in which a group has finished all records.
+async fn ends_without_lag(
+    source: &Source,
+    groups: &[DescribedGroup],
+) -> Result<BTreeMap<(String, i32), Offset>, SyncError> {
+    let (mut topics, mut partitions) = (BTreeSet::new(), BTreeSet::new());
+    for topic in groups.iter().flat_map(|group| &group.topics) {
+        for finished in topic.partitions.iter().filter(|one| one.error_code == 0 && one.lag == 0) {
+            topics.insert(topic.topic_name.to_string());
+            partitions.insert((topic.topic_name.to_string(), finished.partition_index));
+        }
+    }
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let (topics, partitions) = (Vec::from_iter(topics), Vec::from_iter(partitions));
+    let metadata = source.metadata(Some(&topics)).await?;
+    let ends = source.offsets(&metadata, &partitions, OffsetQuery::End).await;
+    Ok(partitions.into_iter().zip(ends).filter_map(|(partition, end)| Some((partition, end.ok()?))).collect())
 }
 
 impl SourceOffsets {
