@@ -39,6 +39,8 @@ pub struct Findings {
 struct PartitionFindings {
     /// Each error, with the offsets that it makes unreadable.
     errors: Vec<(TierError, Range<Offset>)>,
+    /// Further missing and damaged segments.
+    unnamed: u64,
     expired_bytes: u64,
 }
 
@@ -68,6 +70,7 @@ pub async fn run(
         for (error, offsets) in found.errors {
             findings.note(&topic, partition, &error, offsets)?;
         }
+        findings.damaged_objects += found.unnamed;
         if found.expired_bytes > 0 {
             *findings.expired.entry(topic).or_default() += found.expired_bytes;
         }
@@ -150,7 +153,11 @@ async fn inspect(
             Err(error) if error.damaged_object().is_none() => return Err(error),
             Err(error) => error,
         };
-        found.errors.push((error, segment.base.max(entry.start)..segment.end));
+        if found.errors.len() < NAMED_MAX {
+            found.errors.push((error, segment.base.max(entry.start)..segment.end));
+        } else {
+            found.unnamed += 1;
+        }
     }
     Ok(found)
 }

@@ -80,8 +80,9 @@ fn is_loopback(address: &str) -> bool {
 
 impl OwnerState {
     pub fn warning(&self, source: &Source) -> Option<String> {
-        const CONSEQUENCE: &str = "This restore takes the bucket away from it: its uploads and backups stop, and it loses \
-                                   the records that this cluster deletes in the bucket. For a drill, give --read-only";
+        const CONSEQUENCE: &str = "This restore takes the bucket away from it: its uploads and backups stop, and it \
+                                   loses the records that this cluster deletes in the bucket. For a drill, give \
+                                   --read-only";
         let owner = source.newest.owner;
         match self {
             OwnerState::Running(evidence) => {

@@ -75,7 +75,7 @@ pub async fn run(
         None if hold.create(bucket, name).await.map_err(refused)? => {}
         None => return Err(refused(format!("another command has just begun to restore topic {name}"))),
     }
-    tracing::info!(checkpoint = source.number, topic = %request.topic, new_name = %name, "restoring a topic from the bucket");
+    tracing::info!(checkpoint = source.number, from = %request.topic, to = %name, "restoring a topic");
     let (copied, unreadable) = tokio::select! {
         biased;
         failure = keep(bucket, name, hold) => return Err(failure),

@@ -13,6 +13,7 @@ use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
 use crate::platform::store::Store;
 use crate::tier::bucket::Bucket;
+use crate::tier::checkpoint::hold;
 use crate::tier::checkpoint::storage::{self, Listed};
 use crate::tier::error::TierError;
 use crate::tier::name::{self, ObjectKind};
@@ -52,6 +53,9 @@ pub(super) async fn delete_records(quorum: &Quorum, bucket: &Bucket, image: &Ima
     // The order is that of an ordinary pass, so that no topic of a newer image or of another cluster counts as deleted.
     let directories = store.directories(TOPICS_DIRECTORY).await?;
     let (listing, present) = ownership::owned_checkpoints(quorum, bucket).await?;
+    if hold::is_any_in_force(bucket).await? {
+        return Err(KeeperError::Waiting("the restore of a topic holds back deletions in the full store".to_string()));
+    }
     for topic in directories.iter().filter_map(|directory| directory.parse().ok().map(TopicId)) {
         if image.topic(topic).is_none() && present.topic(topic).is_none() {
             let objects = store.list(&format!("{TOPICS_DIRECTORY}/{topic}"), None).await?;
