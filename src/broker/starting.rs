@@ -279,7 +279,7 @@ impl StartedParts {
 
     /// Starts the probe of the bucket, and the work that this node does on it while it is the controller.
     fn start_bucket(&self, quorum: &Quorum, peers: Arc<ReplicaClient>) -> Option<Keeper> {
-        let bucket = self.bucket.clone()?;
+        let bucket = peers.local_replicas().bucket.get_or_init(|| self.bucket.clone()).clone()?;
         bucket.store().spawn(probe::follow(bucket.clone(), quorum.clone(), self.control_stop.subscribe()));
         Some(Keeper::start(quorum.clone(), bucket, peers, self.control_stop.subscribe()))
     }

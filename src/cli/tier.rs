@@ -139,7 +139,7 @@ async fn verify(request: VerifyTierRequest, access: &ClusterAccess, format: Form
     }
     ensure!(
         problems.is_empty(),
-        "found {}; `highwater tier repair{}` writes the objects of partitions again, and names the records that are lost",
+        "found {}; `highwater tier repair{}` writes the objects of partitions again, and names lost records",
         counted(problems.len() as u64, "problem"),
         if is_deep { " --deep" } else { "" }
     );

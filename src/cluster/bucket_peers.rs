@@ -10,6 +10,7 @@ use crate::metadata::raft::types::{decode_message, encode_message};
 use crate::platform::threads;
 use crate::tier::checkpoint::contents::TopicOffsets;
 use crate::tier::checkpoint::supplement::SavedConfigs;
+use crate::tier::probe;
 use crate::wire::grpc_error;
 use futures::future::BoxFuture;
 use std::error::Error;
@@ -19,6 +20,8 @@ use tonic::Status;
 
 /// Time for one page of offsets.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for another node to read one small object.
+const MARK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pages of one offsets partition, each of about 1 MiB. More would not fit into a checkpoint.
 const PAGES_MAX: usize = 1_024;
 
@@ -42,6 +45,13 @@ impl LocalReplicas {
             Ok(proto::GroupOffsetsAnswer { cluster_id: request.cluster_id.clone(), offsets, has_more })
         });
         reading.await.map_err(|_| Status::unavailable("the broker is stopping"))?
+    }
+
+    pub async fn answer_find_mark(&self, request: proto::FindMarkRequest) -> Result<proto::FindMarkAnswer, Status> {
+        let bucket = self.bucket.get().ok_or_else(|| Status::unavailable("the node is starting"))?;
+        let Some(bucket) = bucket else { return Ok(proto::FindMarkAnswer { is_found: None }) };
+        let found = probe::has_mark(bucket.store(), &request.mark).await;
+        Ok(proto::FindMarkAnswer { is_found: Some(found.map_err(|error| Status::unavailable(error.to_string()))?) })
     }
 }
 
@@ -96,6 +106,19 @@ impl BucketPeers for ReplicaClient {
                 }
             }
             Err("it has too many offsets".to_string())
+        })
+    }
+
+    fn find_mark(&self, address: String, mark: String) -> BoxFuture<'static, Result<Option<bool>, String>> {
+        let (connector, request) = (self.connector(), proto::FindMarkRequest { cluster_id: self.cluster_id(), mark });
+        Box::pin(async move {
+            let mut client = peers::client(&connector, &address).map_err(|status| grpc_error::reason(&status))?;
+            match tokio::time::timeout(MARK_TIMEOUT, client.find_mark(request)).await {
+                Ok(Ok(answer)) => Ok(answer.into_inner().is_found),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => Ok(None),
+                Ok(Err(status)) => Err(grpc_error::reason(&status)),
+                Err(_) => Err("no response".to_string()),
+            }
         })
     }
 

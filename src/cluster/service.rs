@@ -228,6 +228,11 @@ impl cluster_server::Cluster for ClusterService {
         Ok(Response::new(self.replicas.answer_group_offsets(request.into_inner()).await?))
     }
 
+    async fn find_mark(&self, request: Request<FindMarkRequest>) -> Result<Response<FindMarkAnswer>, Status> {
+        self.node.cluster.check(&request.get_ref().cluster_id)?;
+        Ok(Response::new(self.replicas.answer_find_mark(request.into_inner()).await?))
+    }
+
     async fn await_applied(
         &self,
         request: Request<AwaitAppliedRequest>,

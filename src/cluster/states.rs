@@ -14,6 +14,7 @@ use crate::platform::threads;
 use crate::platform::tls::connector::Connector;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::share::manager::Shares;
+use crate::tier::bucket::Bucket;
 use crate::tier::checkpoint::supplement::{self, SavedConfigs};
 use crate::wire::grpc_error;
 use std::sync::{Arc, OnceLock};
@@ -36,6 +37,8 @@ pub struct LocalReplicas {
     /// The share partitions that this node leads, once it is a broker.
     pub shares: Arc<OnceLock<Shares>>,
     pub(super) saved_configs: Arc<SavedConfigs>,
+    /// The node's bucket, if it has one, once it is in the cluster.
+    pub bucket: Arc<OnceLock<Option<Bucket>>>,
 }
 
 impl LocalReplicas {

@@ -47,9 +47,9 @@ pub enum BucketError {
     )]
     NoNewCheckpoint(String),
     #[error(
-        "{url} lacks this cluster's checkpoint {expected}, so it is a copy of the bucket that is not up to date; give all \
-         nodes the same highwater.tier.url, and copy all objects while they are stopped. `highwater tier claim \
-         --dry-run` shows what going on with this store would lose"
+        "{url} lacks this cluster's checkpoint {expected}, so it is a copy of the bucket that is not up to date; \
+         give all nodes the same highwater.tier.url, and copy all objects while they are stopped. \
+         `highwater tier claim --dry-run` shows what going on with this store would lose"
     )]
     OlderCopy { url: String, expected: u64 },
     #[error(
@@ -182,7 +182,7 @@ impl Bucket {
         self.sighting(image).map(drop)
     }
 
-    /// As [`Bucket::check_probed`]. A cluster that owns the bucket must also have written to it since this node started.
+    /// As [`Bucket::check_probed`]. The owner must also have written a checkpoint since this node started.
     pub(super) fn check_current(&self, image: &Image) -> Result<(), BucketError> {
         if self.sighting(image)?.is_since_start(image) || image.tiers.bucket.ownership != Ownership::Owned {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Proves that all nodes see one store.
 //!
 //! The first controller writes a random id into the probe object and into the image. A copy of the bucket has that id
-//! too, but it lacks the checkpoints that were written since. So a node writes to the bucket, and drops records that the
-//! bucket has, only while it reads the id there, and sees the checkpoints that the controller writes.
+//! too, but it lacks the checkpoints that were written since. So a node writes to the bucket, and drops records that
+//! the bucket has, only while it reads the id there, and sees the checkpoints that the controller writes.
 
 use super::bucket::{Bucket, BucketError, Sighting};
 use super::checkpoint::error::CheckpointError;
@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 const NAME: &str = "highwater-store";
 const LOCATION_NAME: &str = "highwater-location";
+const MARK_NAME: &str = "highwater-controller";
 const FIRST_LINE: &str = "highwater store 1\n";
 const BYTES_MAX: u64 = 1_024;
 /// How often a node looks whether the image names a store.
@@ -58,13 +59,27 @@ fn contents(id: Uuid) -> Vec<Bytes> {
     vec![format!("{FIRST_LINE}{id}\n").into()]
 }
 
-/// Tells whether the controller has checked the bucket under this node's URL. A copy names the URL of its original.
-pub async fn is_checked_location(bucket: &Bucket) -> Result<bool, StoreError> {
-    match bucket.store().get(LOCATION_NAME, BYTES_MAX).await {
-        Ok(bytes) => Ok(bytes == location(bucket)),
+/// Writes a random mark, which no copy of the bucket has yet, and returns it.
+pub async fn write_mark(store: &Store) -> Result<String, StoreError> {
+    let mark = random::uuid().to_string();
+    store.put(MARK_NAME, vec![mark.clone().into()]).await.map(|()| mark)
+}
+
+pub async fn has_mark(store: &Store, mark: &str) -> Result<bool, StoreError> {
+    holds(store, MARK_NAME, mark.as_bytes()).await
+}
+
+async fn holds(store: &Store, name: &str, expected: &[u8]) -> Result<bool, StoreError> {
+    match store.get(name, BYTES_MAX).await {
+        Ok(bytes) => Ok(bytes == expected),
         Err(error) if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::WrongSize) => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// Tells whether the controller has checked the bucket under this node's URL. A copy names the URL of its original.
+pub async fn is_checked_location(bucket: &Bucket) -> Result<bool, StoreError> {
+    holds(bucket.store(), LOCATION_NAME, &location(bucket)).await
 }
 
 pub async fn note_checked_location(bucket: &Bucket) -> Result<(), StoreError> {

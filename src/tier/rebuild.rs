@@ -71,8 +71,8 @@ fn chain(
 ) -> Vec<SegmentRef> {
     let (mut found, mut end) = (Vec::new(), gap.end);
     while end > gap.start {
-        let below = by_end.range(gap.start + 1..=end).rev().map(|(_, segment)| *segment);
-        let segment = match below.into_iter().find(|segment| segment.base.max(log_start) >= gap.start) {
+        let mut below = by_end.range(gap.start + 1..=end).rev().map(|(_, segment)| *segment);
+        let segment = match below.find(|segment| segment.base.max(log_start) >= gap.start) {
             Some(segment) if segment.end == end => segment,
             // It has the time of the next segment, so that retention does not remove it early.
             other => SegmentRef::absent(new_id(), other.map_or(gap.start, |one| one.end)..end, newest_ms),

@@ -166,12 +166,30 @@ async fn absent_in(
     id: TopicPartition,
     entry: TieredPartition,
 ) -> Result<(TopicPartition, Vec<Range<Offset>>), TierError> {
-    let found = inventory(&Objects::new(&store, id), &entry).await?;
-    let listing = store.list(&name::directory(id), None).await?;
+    let absent = absent_from(&store, id, &entry, entry.start).await?;
+    Ok((id, joined(absent.into_iter().map(|absent| absent.offsets))))
+}
+
+/// Returns the offsets from `from` on whose objects a listing lacks, or has with another size.
+pub async fn absent_from(
+    store: &Store,
+    id: TopicPartition,
+    entry: &TieredPartition,
+    from: Offset,
+) -> Result<Vec<Unreadable>, TierError> {
+    let Inventory { segments, unlisted: mut absent, .. } =
+        inventory_of(&Objects::new(store, id), entry, from..entry.covered_end()).await?;
+    let Some(revision) = segments.iter().map(|segment| segment.id.revision).min() else { return Ok(absent) };
+    let directory = name::directory(id);
+    let listing = store.list(&directory, Some(&format!("{directory}/{revision:020}"))).await?;
     let sizes: BTreeMap<_, _> = listing.iter().filter_map(|one| Some((name::parse(&one.name)?, one.bytes))).collect();
-    let is_absent = |one: &&SegmentRef| sizes.get(&(one.id, ObjectKind::Segment)) != Some(&one.object_bytes());
-    let absent = found.segments.iter().filter(is_absent).map(|one| one.base.max(entry.start)..one.end);
-    Ok((id, joined(absent.chain(found.unlisted.into_iter().map(|unlisted| unlisted.offsets)))))
+    for segment in segments {
+        if sizes.get(&(segment.id, ObjectKind::Segment)) != Some(&segment.object_bytes()) {
+            let error = TierError::Missing(name::object_name(id, segment.id, ObjectKind::Segment));
+            absent.push(Unreadable { offsets: segment.base.max(from)..segment.end, error });
+        }
+    }
+    Ok(absent)
 }
 
 /// Sorts ranges, and joins those that adjoin.

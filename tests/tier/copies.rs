@@ -16,6 +16,18 @@ fn start_with(cluster: &Cluster, bucket: &Path) {
     cluster.dev(&["--detach", "--set", &url(bucket)]).assert_ok("dev");
 }
 
+/// Starts a stopped node with a URL of its own.
+fn serve(cluster: &Cluster, node: u16, bucket: &Path) -> Process {
+    let mut command = Command::new(HIGHWATER);
+    command.args(["serve", "--config"]).arg(cluster.node_dir(node).join("highwater.toml"));
+    command.args(["--set", &url(bucket)]);
+    Process::start("node", command, cluster.node_dir(node).join("log"))
+}
+
+fn wait_until_ready(cluster: &Cluster, node: u16) {
+    wait_for("the node is ready", DEADLINE, || cluster.cli(node, &["cluster", "ready"]).ok().then_some(()));
+}
+
 #[test]
 fn a_cluster_on_old_data_directories_cannot_claim_the_bucket_by_mistake() {
     let directory = tempfile::tempdir().unwrap();
@@ -103,10 +115,8 @@ fn a_node_with_the_url_of_a_copy_uploads_and_drops_nothing() {
     wait_for("the other nodes have a controller", DEADLINE, || {
         cli(&cluster, "topic create probe --replication-factor 1").ok().then_some(())
     });
-    let mut command = Command::new(HIGHWATER);
-    command.args(["serve", "--config"]).arg(cluster.node_dir(3).join("highwater.toml")).args(["--set", &url(&other)]);
-    let mut node = Process::start("node", command, cluster.node_dir(3).join("log"));
-    wait_for("the node is ready", DEADLINE, || cluster.cli(3, &["cluster", "ready"]).ok().then_some(()));
+    let mut node = serve(&cluster, 3, &other);
+    wait_until_ready(&cluster, 3);
     cluster.wait_served("t");
     assert!(leaders::partitions(&cluster, "t").unwrap().iter().any(|(leader, _)| *leader == 3));
 
@@ -122,4 +132,23 @@ fn a_node_with_the_url_of_a_copy_uploads_and_drops_nothing() {
     json(&cluster, "tier sync");
     json(&cluster, "tier verify --deep");
     assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..300));
+}
+
+#[test]
+fn a_controller_does_not_make_its_copy_the_bucket() {
+    let directory = tempfile::tempdir().unwrap();
+    let buckets = ["first", "second", "third"].map(|name| directory.path().join(name));
+    let cluster = start("tier-three-stores", 3, &[url(&buckets[0])], &[]);
+    cluster.create_topic("t", 1, 3, &TIERED);
+    json(&cluster, "tier sync");
+    stop(&cluster);
+    // Any node may win the election, so each gets a store of its own.
+    buckets[1..].iter().for_each(|other| copy(&buckets[0], other));
+    let _nodes = [1, 2, 3].map(|node| serve(&cluster, node, &buckets[usize::from(node) - 1]));
+    wait_until_ready(&cluster, 1);
+    cluster.wait_served("t");
+    produce(&cluster, "t", 0..100);
+    assert_refused(&cluster, "tier sync --wait 2s", "the backup is not complete");
+    wait_for_state(&cluster, "failing", "has another store");
+    assert!(buckets.iter().all(|bucket| !bucket.join("topics").exists()));
 }

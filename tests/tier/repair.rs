@@ -3,10 +3,12 @@
 use super::files::{objects, partition_directory, url};
 use super::support::*;
 use crate::support::{Cluster, leaders, wait_for};
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::Value;
 use std::fs;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const KEPT: [&str; 2] = ["remote.storage.enable=true", "internal.segment.bytes=2048"];
 
@@ -127,4 +129,48 @@ fn a_follower_supplies_the_records_that_the_leader_lacks() {
     json(&cluster, "tier disable t");
     cli(&cluster, &format!("topic reassign t --partition 0 --replicas {}", new % 3 + 1)).assert_ok("topic reassign");
     assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..60));
+}
+
+#[test]
+fn a_reassignment_takes_the_last_copy_along() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-moved", 2, &[url(bucket.path())], &[]);
+    cluster.create_topic("t", 1, 1, &KEPT);
+    upload(&cluster, "t", 0..40);
+    fs::remove_file(&objects(&bucket.path().join(partition_directory(&cluster, "t")), "segment")[0]).unwrap();
+    let new = 3 - leaders::partitions(&cluster, "t").unwrap()[0].0;
+    cli(&cluster, &format!("topic reassign t --partition 0 --replicas {new}")).assert_ok("topic reassign");
+    wait_for("the partition has moved", DEADLINE, || {
+        (leaders::partitions(&cluster, "t")?[0] == (new, 1)).then_some(())
+    });
+    assert_eq!(first_partition(&cluster, "t", "local_start"), 0);
+    json(&cluster, "tier repair");
+    json(&cluster, "tier verify --deep");
+}
+
+#[test]
+fn a_repair_brings_no_deleted_key_back() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-keys", 1, &[url(bucket.path())], &["log.cleaner.backoff.ms=50"]);
+    let compacted = ["cleanup.policy=compact", "min.cleanable.dirty.ratio=0", "delete.retention.ms=0"];
+    cluster.create_topic("t", 1, 1, &[&KEPT[..], &compacted, &["highwater.tier.download=true"]].concat());
+    upload(&cluster, "t", 0..80);
+    let producer: BaseProducer = ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
+    producer.send(BaseRecord::<_, ()>::to("t").key("1")).expect("queued");
+    producer.flush(DEADLINE).expect("delivered");
+    upload(&cluster, "t", 80..100);
+    let is_compacted = || {
+        let printed = cli(&cluster, "consume t --from-beginning --until-end").stdout();
+        printed.lines().map(|line| line.parse().ok()).eq((0..100).filter(|key| *key != 1).map(Some)).then_some(())
+    };
+    wait_for("the value and its tombstone are gone", DEADLINE, is_compacted);
+    wait_for("no garbage is left", DEADLINE, || {
+        (json(&cluster, "tier verify")["unreferenced_objects"] == 0).then_some(())
+    });
+
+    let first_key = |path: &&PathBuf| fs::read(path).unwrap().starts_with(&[0; 8]);
+    let segments = objects(&bucket.path().join(partition_directory(&cluster, "t")), "segment");
+    fs::remove_file(segments.iter().find(first_key).unwrap()).unwrap();
+    assert_eq!(offsets(&json(&cluster, "tier repair")["uploaded"]), Vec::from_iter(Some(0..101)));
+    wait_for("the bucket is compacted again", DEADLINE, is_compacted);
 }

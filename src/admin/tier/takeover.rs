@@ -34,8 +34,8 @@ pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<Tak
     let state = &image.tiers.bucket;
     if state.ownership.is_new() {
         return Err(refused(
-            "this cluster never owned a bucket. It claims an empty one by itself, and takes another cluster's only with \
-             `highwater cluster restore`",
+            "this cluster never owned a bucket. It claims an empty one by itself, and takes another cluster's only \
+             with `highwater cluster restore`",
         ));
     }
     if state.ownership == Ownership::Restoring {

@@ -29,6 +29,7 @@ pub async fn run(topic: String, wait: Option<Duration>, access: &ClusterAccess, 
     let followed = tokio::time::timeout(wait.unwrap_or(Duration::MAX), following).await;
     drop(progress);
     followed.unwrap_or(Ok(()))?;
+    ensure!(last.is_complete || last.replicas > 0, "the node has not reported any progress; run the command again");
     ensure!(
         last.is_complete,
         "topic {topic} is still tiered, and {} of {} replicas have all records ({}). The downloads go on; run the \
@@ -75,7 +76,8 @@ pub async fn confirm_deletion(
         return Ok(());
     }
     output::note(&format!(
-        "warning: turning the tiering off deletes {}, which only the bucket has. `highwater tier disable {}` keeps them.",
+        "warning: turning the tiering off deletes {}, which only the bucket has. \
+         `highwater tier disable {}` keeps them.",
         in_words(&lost),
         operand(topic)
     ));
@@ -84,7 +86,8 @@ pub async fn confirm_deletion(
     }
     ensure!(
         is_trial || is_set_to(DELETE_ON_DISABLE, "true"),
-        "the topic stays tiered; to delete these records, set {ENABLE}=false and {DELETE_ON_DISABLE}=true in one command"
+        "the topic stays tiered; to delete these records, set {ENABLE}=false and {DELETE_ON_DISABLE}=true \
+         in one command"
     );
     Ok(())
 }

@@ -71,8 +71,8 @@ fn by_topic(partitions: &[TierPartition]) -> impl Iterator<Item = &[TierPartitio
     partitions.chunk_by(|a, b| a.topic == b.topic)
 }
 
-/// Returns the bytes on the leaders' disks, in the bucket, and not yet in the bucket. The first and the last are unknown
-/// while a leader does not respond.
+/// Returns the bytes on the leaders' disks, in the bucket, and not yet in the bucket. The first and the last are
+/// unknown while a leader does not respond.
 fn sizes(partitions: &[TierPartition]) -> [Option<u64>; 3] {
     let of_logs = |bytes: fn(TierLog) -> u64| partitions.iter().map(|one| one.log.map(bytes)).sum();
     let remote = partitions.iter().map(|one| one.remote_bytes).sum();
@@ -118,9 +118,12 @@ fn partition_table(partitions: &[TierPartition]) -> Table {
 }
 
 fn to_json(status: &DescribeTierResponse) -> Value {
-    let nodes = status.nodes.iter().map(
-        |node| json!({ "node": node.node, "url": node.url, "problem": node.problem, "requests": node.requests, "errors": node.errors }),
-    );
+    let nodes = status.nodes.iter().map(|node| {
+        json!({
+            "node": node.node, "url": node.url, "problem": node.problem, "requests": node.requests,
+            "errors": node.errors,
+        })
+    });
     let partition = |one: &TierPartition| {
         json!({
             "partition": one.partition, "leader": one.leader, "start": one.start, "tiered_end": one.tiered_end,

@@ -31,6 +31,11 @@ pub enum KeeperError {
          supports If-None-Match"
     )]
     NoConditionalWrites,
+    #[error(
+        "the controller writes no checkpoint before most voters have seen its store, which may be a copy of the \
+         bucket: {0}; give all nodes the same highwater.tier.url"
+    )]
+    StoreNotShared(String),
     #[error("another writer took the number of the next checkpoint")]
     NumberTaken,
     #[error("the checkpoint has older offsets for some groups, because their coordinator did not respond: {0}")]

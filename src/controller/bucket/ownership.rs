@@ -11,11 +11,13 @@ use crate::metadata::command::{Answer, Command};
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
 use crate::metadata::quorum::Quorum;
+use crate::platform::store::StoreErrorKind;
 use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::checkpoint::format::Header;
 use crate::tier::checkpoint::storage::{self, Listed};
 use crate::tier::{probe, verify};
 use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -63,6 +65,7 @@ pub(super) async fn check_releases(quorum: &Quorum, peers: &dyn BucketPeers) -> 
 pub(super) async fn claim(
     quorum: &Quorum,
     bucket: &Bucket,
+    peers: &dyn BucketPeers,
     listing: &[Listed],
     writer: Uuid,
 ) -> Result<(), KeeperError> {
@@ -81,7 +84,7 @@ pub(super) async fn claim(
         (Ownership::Owned, _) if storage::newest_number(listing) < state.accepted_checkpoint => {
             return Err(bucket.older_copy(state.accepted_checkpoint).into());
         }
-        (Ownership::Owned, _) => state.store_id,
+        (Ownership::Owned, _) => check_shared(quorum, bucket, peers).await.map(|()| state.store_id)?,
         (Ownership::Unclaimed | Ownership::Foreign { .. }, Some((_, Header { owner, .. }))) => {
             if state.ownership != (Ownership::Foreign { owner }) {
                 commit(quorum, BucketChange::Yield { to: owner }).await?;
@@ -92,6 +95,41 @@ pub(super) async fn claim(
     };
     check_location(bucket, &image).await?;
     commit(quorum, BucketChange::Claim { store_id, writer, newest_checkpoint: storage::newest_number(listing) }).await
+}
+
+/// Checks that most voters see this node's store. Otherwise a node with the URL of a copy would make that copy the
+/// cluster's bucket by winning an election.
+async fn check_shared(quorum: &Quorum, bucket: &Bucket, peers: &dyn BucketPeers) -> Result<(), KeeperError> {
+    let mut others = quorum.status().members;
+    others.retain(|member| member.voter && member.node != quorum.me());
+    let mut needed = others.len().div_ceil(2);
+    if needed == 0 {
+        return Ok(());
+    }
+    let mark = match probe::write_mark(bucket.store()).await {
+        // The checkpoint fails too, and its error makes the controller free space.
+        Err(error) if error.kind == StoreErrorKind::Full => return Ok(()),
+        written => written?,
+    };
+    let (mut answers, mut reasons) = (FuturesUnordered::new(), Vec::new());
+    for member in others {
+        let (node, finding) = (member.node.node, peers.find_mark(member.address, mark.clone()));
+        answers.push(async move { (node, finding.await) });
+    }
+    let mut has_objection = false;
+    while let Some((node, found)) = answers.next().await {
+        has_objection |= found == Ok(Some(false));
+        match found {
+            // A node that cannot tell must not stop the checkpoints for a whole rolling upgrade.
+            Ok(Some(true) | None) if needed == 1 => return Ok(()),
+            Ok(Some(true) | None) => needed -= 1,
+            Ok(Some(false)) => reasons.push(format!("node {node} has another store")),
+            Err(error) => reasons.push(format!("node {node} does not tell its store ({error})")),
+        }
+    }
+    reasons.sort();
+    let reasons = reasons.join(", ");
+    Err(if has_objection { KeeperError::StoreNotShared(reasons) } else { KeeperError::Waiting(reasons) })
 }
 
 /// Checks that a bucket under a new URL has all records. In a bucket that has stayed in its place, a lost object must

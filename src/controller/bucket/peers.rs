@@ -15,6 +15,10 @@ pub trait BucketPeers: Send + Sync + 'static {
         epoch: LeaderEpoch,
     ) -> BoxFuture<'static, Result<Vec<TopicOffsets>, String>>;
 
+    /// Tells whether the store of the node at a cluster address has the controller's mark. Returns `None` if that node
+    /// has no bucket, or runs release 0.4.
+    fn find_mark(&self, address: String, mark: String) -> BoxFuture<'static, Result<Option<bool>, String>>;
+
     /// Tells whether the node at a cluster address can read the commands of tiered storage.
     fn knows_tiers(&self, address: String) -> BoxFuture<'static, Result<bool, String>>;
 

@@ -82,7 +82,7 @@ impl Writer {
         let mut listing = storage::list(&self.bucket).await?;
         if self.written.as_ref().is_none_or(|written| written.number != storage::newest_number(&listing)) {
             self.written = None;
-            ownership::claim(&self.quorum, &self.bucket, &listing, self.id).await?;
+            ownership::claim(&self.quorum, &self.bucket, &*self.peers, &listing, self.id).await?;
         }
         if self.cuts.is_none()
             && let Some((_, previous)) = storage::newest(&self.bucket, &listing).await?

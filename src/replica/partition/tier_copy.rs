@@ -1,7 +1,8 @@
-//! This replica's copy of the uploaded records: when it leaves the disk, when it comes back, and its use for a repair of
-//! the bucket.
+//! This replica's copy of the uploaded records: when it leaves the disk, when it comes back, and its use for a
+//! repair of the bucket.
 
 use super::Partition;
+use super::state::tier::Restart;
 use super::state::{PartitionState, Role};
 use crate::ids::*;
 use crate::log::error::ReadError;
@@ -115,6 +116,16 @@ impl Partition {
         [start..from.min(end), to.max(start)..end].into_iter().filter(|range| !range.is_empty()).collect()
     }
 
+    /// Returns the lowest offset of the leader's disk that this follower would not copy after its restart, if that is
+    /// known. Also tells whether the restart is only a shortcut.
+    pub(in crate::replica) fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
+        match self.state.lock().tier.as_ref().map(|tier| tier.restart) {
+            Some(Restart::Shortcut) => (Some(Offset::ZERO), true),
+            Some(Restart::Needed(leader_start)) if leader_start > Offset::ZERO => (Some(leader_start), false),
+            _ => (None, false),
+        }
+    }
+
     /// Whether no unclean election can have given this log's offsets to other records.
     fn holds_the_buckets_history(&self, state: &PartitionState) -> bool {
         let (Some(tier), Some(log)) = (&state.tier, &state.log) else { return false };
@@ -123,7 +134,8 @@ impl Partition {
             && (state.in_sync || !state.unclean_epoch.is_some_and(is_older))
     }
 
-    /// Builds a segment from the first `bytes_max` of `offsets`. Returns `None` if this disk lacks them. Reads the disk.
+    /// Builds a segment from the first `bytes_max` of `offsets`. Returns `None` if this disk lacks them.
+    /// Reads the disk.
     pub fn build_segment(
         &self,
         id: ObjectId,

@@ -5,13 +5,16 @@ use crate::ids::Offset;
 use crate::metadata::image::tiers::TieredPartition;
 use crate::platform::{clock, threads};
 use crate::replica::partition::Partition;
+use crate::tier::error::TierError;
 use crate::tier::remote::CachedObjects;
 use crate::tier::verify::{self, Unreadable};
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// One download fills a local segment, but brings at least this much, because each reads the partition's whole list.
 const DOWNLOAD_BYTES_MIN: u64 = 64 << 20;
+/// After this time an empty follower fetches from the leader instead.
+const SHORTCUT_WAIT: Duration = Duration::from_secs(5);
 
 pub async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopyStep) -> Result<(), StepError> {
     match step {
@@ -34,19 +37,27 @@ pub async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopySt
     }
 }
 
-/// Checks that the bucket has the records of a follower, which is about to empty its log.
-pub async fn check_held(
+/// Checks that the bucket has the records that a follower gives up by beginning at the tiered end: its own, and those
+/// that it does not copy from the leader. A reassignment would otherwise remove their last copy with the old replicas.
+pub async fn check_restart(
     partition: &Partition,
     objects: &CachedObjects,
     entry: &TieredPartition,
 ) -> Result<(), StepError> {
-    for Range { start, end } in partition.held_offsets() {
-        let offsets = start.max(entry.start)..end.min(entry.end());
-        if !offsets.is_empty() {
-            verify::check_offsets(objects, entry, offsets, false).await.map_err(kept)?;
-        }
+    let (mut given_up, (skipped_start, is_shortcut)) = (partition.held_offsets(), partition.skipped_by_restart());
+    given_up.extend(skipped_start.map(|start| start..entry.end()));
+    let from = given_up.iter().map(|range| range.start).min().unwrap_or(entry.end()).max(entry.start);
+    if from >= entry.end() {
+        return Ok(());
     }
-    Ok(())
+    let listing = verify::absent_from(objects.remote.bucket.store(), partition.id, entry, from);
+    let wait = if is_shortcut { SHORTCUT_WAIT } else { Duration::MAX };
+    let listed = tokio::time::timeout(wait, listing).await.unwrap_or(Err(TierError::TimedOut));
+    let matters = |Unreadable { offsets, .. }: &Unreadable| {
+        given_up.iter().any(|range| range.start < offsets.end && offsets.start < range.end)
+    };
+    let checked = listed.and_then(|absent| absent.into_iter().find(matters).map_or(Ok(()), |found| Err(found.error)));
+    checked.inspect_err(|_| partition.decline_shortcut()).map_err(StepError::CannotSkip)
 }
 
 fn kept(Unreadable { offsets, error }: Unreadable) -> StepError {

@@ -70,7 +70,7 @@ impl Jobs {
                 let objects = self.objects(partition).ok();
                 // An elected replica does not wait for the store, because the partition would stay without a leader.
                 if let Some(objects) = objects.as_ref().filter(|_| !is_elected) {
-                    copies::check_held(partition, objects, &entry).await?;
+                    copies::check_restart(partition, objects, &entry).await?;
                 }
                 // An object is missing in the wrong store too.
                 let is_right_store = node
@@ -172,8 +172,8 @@ impl Jobs {
         Ok(())
     }
 
-    /// A controller of release 0.4 writes no checkpoint for a broker's start. It writes one after any commit, also after
-    /// one that changes nothing.
+    /// A controller of release 0.4 writes no checkpoint for a broker's start. It writes one after any commit, also
+    /// after one that changes nothing.
     async fn ask_for_first_checkpoint(&self, partition: &Partition, step: &BucketStep) -> Result<(), StepError> {
         let checked = self.objects(partition)?.remote.bucket.check_writable(&self.registry.quorum.image());
         let is_waiting = matches!(checked, Err(BucketError::NotProbed | BucketError::NoNewCheckpoint(_)));

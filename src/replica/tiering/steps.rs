@@ -86,6 +86,8 @@ pub enum StepError {
     NotWritable(#[from] BucketError),
     #[error("the disk keeps the records from offset {from} on, because they cannot be read in the bucket: {error}")]
     Kept { from: Offset, error: TierError },
+    #[error("this replica does not begin at the tiered end before it has seen the older records in the bucket: {0}")]
+    CannotSkip(TierError),
     #[error("the log cannot be read: {0}")]
     Read(#[from] ReadError),
     #[error("the log cannot be changed: {0}")]
