@@ -2,7 +2,7 @@
 
 use super::batches::{commit, purge};
 use super::support::*;
-use crate::support::{Cluster, Finished};
+use crate::support::{Cluster, Finished, HIGHWATER, shell, wait_for};
 use serde_json::json;
 
 #[test]
@@ -45,4 +45,27 @@ fn reverse_cuts_only_selected_topics_moves_groups_back_and_may_be_repeated() {
     assert_refused(&reverse("--topics none --cut-tail"), "no topic of both clusters is selected");
     assert_refused(&reverse("history --cut-tail"), "no longer has the first 20 offsets");
     assert_eq!((read(&east, "payments").len(), read(&east, "history").len()), (90, 50));
+
+    // A producer nearly always gets more records in before the topic is read-only. They were not named, so they stay.
+    let script = r#"while echo late; do sleep 0.002; done | "$1" produce payments --bootstrap "$2""#;
+    let (raced, written) = std::thread::scope(|scope| {
+        scope.spawn(|| shell(script, &[HIGHWATER, &east.bootstrap()]));
+        let has_begun =
+            || east.cli(1, &["consume", "payments", "--from-beginning", "--until-end"]).stdout().contains("late");
+        wait_for("the producer writes", DEADLINE, || has_begun().then_some(()));
+        (reverse("payments --cut-tail"), read(&east, "payments").len())
+    });
+    if !raced.ok() {
+        assert_refused(&raced, "producers were still writing, so nothing was cut");
+        let tail = format!("never got the last {} offsets", written - 50);
+        assert_refused(&reverse("payments"), &tail);
+        assert!(reverse("payments --cut-tail").assert_ok("reverse").stdout().contains(&tail));
+    }
+    assert_eq!(read(&east, "payments").len(), 50);
+
+    // Users' topics may begin with two underscores.
+    east.create_topic("__heartbeat", 1, 1, &[]);
+    wait_status(&west, "east", "the topic is copied", |status| !named(&status["topics"], "__heartbeat").is_null());
+    mirror(&west, &["failover", "east", "--yes"]).assert_ok("failover");
+    reverse("--topics __.*").assert_ok("reverse");
 }

@@ -60,7 +60,8 @@ pub fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSettings {
 /// Returns the topics that `reverse` may take. Settings without a pattern select all that are not excluded.
 pub fn reversible(settings: &MirrorSettings) -> Result<Selection, Status> {
     let topics = if settings.topics.is_empty() { vec![".*".into()] } else { settings.topics.clone() };
-    let options = settings.exclude_topics.iter().map(|pattern| (EXCLUDE_TOPICS.into(), pattern.clone())).collect();
+    let excluded = settings.exclude_topics.iter().map(|pattern| (EXCLUDE_TOPICS.to_string(), pattern.clone()));
+    let options = excluded.chain([(UNDERSCORED_TOPICS.to_string(), "true".to_string())]).collect();
     let selection = Selection::of(&LinkSettings { topics, options, ..LinkSettings::default() });
     selection.map_err(|error| Status::invalid_argument(error.to_string()))
 }

@@ -229,9 +229,9 @@ impl MirrorTopic {
         }
         if self.needs_new_copy {
             return Some(format!(
-                "topic '{name}' may have missed tombstones, or lost values in a reversal; `highwater mirror verify` counts \
-                 the keys that differ. Delete the topic here to copy it again, or fail over. If this happens again, raise \
-                 delete.retention.ms at the source"
+                "topic '{name}' may have missed tombstones; `highwater mirror verify` counts the keys that differ. Delete \
+                 the topic here to copy it again, or fail over. If this happens again, raise delete.retention.ms at the \
+                 source"
             ));
         }
         let mut faults = self.partitions.iter().enumerate().filter_map(|(at, partition)| Some((at, partition.fault?)));

@@ -145,13 +145,12 @@ impl Receiver<'_> {
             self.cursor.backlog = Some(start..end);
             self.copy.meter.lock().is_first_leader = true;
         }
-        // An earlier leader may have died between a gap and its comparison. After a reversal, the records that were cut
-        // off may have replaced older values.
+        // An earlier leader may have died between a gap and its comparison. A reversed topic has values that are older
+        // than its link.
         let config = self.context.configs(self.image).topic_config(&self.copy.topic);
         let is_old = is_reversed || self.now_ms.saturating_sub(topic.since_ms) > config.delete_retention_ms;
         if config.compact && is_old && self.status.log_end > self.status.log_start {
-            let pause = if is_reversed { Duration::ZERO } else { INHERITED_DOUBT_PAUSE };
-            self.copy.keys.lock().doubt(self.status.log_end, clock::now() + pause);
+            self.copy.keys.lock().doubt(self.status.log_end, clock::now() + INHERITED_DOUBT_PAUSE);
         }
     }
 

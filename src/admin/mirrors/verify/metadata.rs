@@ -14,7 +14,7 @@ use crate::mirror::source::offsets::OffsetQuery;
 use crate::mirror::sync::acls::{self, AclScope, MovedClients};
 use crate::mirror::sync::configs;
 use crate::mirror::sync::error::SyncError;
-use crate::mirror::sync::selection::Selection;
+use crate::mirror::sync::selection::{Selection, is_brokers_topic};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -82,7 +82,7 @@ impl Comparison<'_> {
             let (mut unselected, mut removed) = (Vec::new(), Vec::new());
             for (name, theirs) in self.metadata.topics.iter().filter(|(name, _)| !topics.contains_key(*name)) {
                 match self.image.topic_ids.contains_key(name) {
-                    _ if theirs.is_internal => {}
+                    _ if theirs.is_internal || is_brokers_topic(name) => {}
                     _ if !self.selection.has_topic(name) => unselected.push(name),
                     _ if self.link.removed_topics.contains(name) => removed.push(name),
                     true => outcome.differs(format!("topic {name}"), "this cluster's topic of that name is no copy"),
