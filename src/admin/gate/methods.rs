@@ -153,7 +153,7 @@ fn listed(path: &str) -> Option<Method> {
         "Tier/Disable" => change(Operator, fields!(DisableTierRequest: topic)),
         "Tier/RestoreOffsets" => change(Operator, Some(restored_offsets)),
         "Mirrors/FindDifferences" => read(Operator, fields!(FindMirrorDifferencesRequest: name, topic, partition)),
-        "Mirrors/CompareMetadata" => read(Operator, fields!(CompareMirrorMetadataRequest: name, topics)),
+        "Mirrors/VerifyMetadata" => read(Operator, fields!(VerifyMirrorMetadataRequest: name, topics)),
         "Mirrors/Pause" | "Mirrors/Resume" | "Mirrors/Failover" => {
             change(Operator, fields!(ChangeMirrorRequest: name, topics))
         }

@@ -8,10 +8,10 @@ use crate::admin::nodes::Nodes;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::mirrors_server::Mirrors;
 use crate::admin::proto::{
-    ChangeMirrorRequest, ChangeMirrorResponse, CompareMirrorMetadataRequest, CompareMirrorMetadataResponse,
-    CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, CreateMirrorRequest, DeleteMirrorRequest,
-    DescribeMirrorsRequest, DescribeMirrorsResponse, FindMirrorDifferencesRequest, FindMirrorDifferencesResponse,
-    MirrorReport, MirrorSeverity, PromoteMirrorRequest, ReverseMirrorRequest,
+    ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse,
+    CreateMirrorRequest, DeleteMirrorRequest, DescribeMirrorsRequest, DescribeMirrorsResponse,
+    FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest,
+    ReverseMirrorRequest, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse,
 };
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -50,10 +50,10 @@ impl Mirrors for MirrorsService {
         verify::records::step(&self.links, &self.comparisons, request.into_inner()).await.map(Response::new)
     }
 
-    async fn compare_metadata(
+    async fn verify_metadata(
         &self,
-        request: Request<CompareMirrorMetadataRequest>,
-    ) -> Reply<CompareMirrorMetadataResponse> {
+        request: Request<VerifyMirrorMetadataRequest>,
+    ) -> Reply<VerifyMirrorMetadataResponse> {
         let _turn = self.metadata_comparisons.acquire().await;
         verify::metadata::compare(&self.links, request.into_inner()).await.map(Response::new)
     }

@@ -1,7 +1,7 @@
 //! Serves `mirror verify`.
 //!
 //! ```text
-//! CompareMetadata ─→ metadata: topics, configs, ACLs ─→ offsets: groups        both add to an `outcome`
+//! VerifyMetadata  ─→ metadata: topics, configs, ACLs ─→ offsets: groups        both add to an `outcome`
 //! FindDifferences ─→ records: on the partition's leader, its batches and ends, or its keys
 //! ```
 

@@ -8,7 +8,7 @@ use super::args::{Target, Verify};
 use super::calls::{self, client, mirror_error};
 use crate::admin::proto::mirrors_client::MirrorsClient;
 use crate::admin::proto::{
-    CompareMirrorMetadataRequest, FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceEnd,
+    FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceEnd, VerifyMirrorMetadataRequest,
 };
 use crate::cli::amounts;
 use crate::cli::cluster_access::{AdminChannel, ClusterAccess};
@@ -61,10 +61,10 @@ pub async fn run(access: &ClusterAccess, verify: Verify, format: Format) -> anyh
         bar: CountProgress::new(&name, "partitions compared", format),
         next_line: RefCell::new((!has_bar).then(|| Instant::now() + LINE_INTERVAL)),
     };
-    let request = CompareMirrorMetadataRequest { name: name.clone(), topics, wait_ms };
+    let request = VerifyMirrorMetadataRequest { name: name.clone(), topics, wait_ms };
     let compare = |mut client: MirrorsClient<AdminChannel>| {
         let request = request.clone();
-        async move { client.compare_metadata(request).await }
+        async move { client.verify_metadata(request).await }
     };
     let metadata = verification.call(wait + METADATA_TIMEOUT, compare).await.map_err(|status| match status.code() {
         Code::Unimplemented => anyhow::anyhow!(OLD_NODE),

@@ -5,7 +5,7 @@ use super::outcome::Outcome;
 use crate::admin::access::sentence;
 use crate::admin::doctor::finding::{listed, named};
 use crate::admin::mirrors::links::{self, LinkTopics, Links};
-use crate::admin::proto::{CompareMirrorMetadataRequest, CompareMirrorMetadataResponse, MirrorSourceEnd};
+use crate::admin::proto::{MirrorSourceEnd, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse};
 use crate::metadata::image::Image;
 use crate::metadata::image::mirrors::Link;
 use crate::mirror::source::client::Source;
@@ -35,8 +35,8 @@ struct Comparison<'a> {
 /// The link copies metadata every few seconds. So while it runs, a difference counts only if it outlasts the wait.
 pub async fn compare(
     links: &Links,
-    request: CompareMirrorMetadataRequest,
-) -> Result<CompareMirrorMetadataResponse, Status> {
+    request: VerifyMirrorMetadataRequest,
+) -> Result<VerifyMirrorMetadataResponse, Status> {
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
     let (mut first_seen, mut first_ends) = (FirstSeen::new(), Vec::<MirrorSourceEnd>::new());
     loop {

@@ -1,6 +1,6 @@
 //! Collects the findings of one comparison of metadata.
 
-use crate::admin::proto::{CompareMirrorMetadataResponse, MirrorCompared, MirrorRemark, MirrorSourceEnd};
+use crate::admin::proto::{MirrorCompared, MirrorRemark, MirrorSourceEnd, VerifyMirrorMetadataResponse};
 use std::fmt::Display;
 
 /// The most remarks of one kind that a response lists. One more counts the others.
@@ -42,8 +42,8 @@ impl Outcome {
         !self.unchecked.listed.is_empty()
     }
 
-    pub fn into_response(self, source_ends: Vec<MirrorSourceEnd>) -> CompareMirrorMetadataResponse {
-        CompareMirrorMetadataResponse {
+    pub fn into_response(self, source_ends: Vec<MirrorSourceEnd>) -> VerifyMirrorMetadataResponse {
+        VerifyMirrorMetadataResponse {
             compared: Some(self.compared),
             differences: self.differences.into_list(),
             unchecked: self.unchecked.into_list(),
