@@ -29,8 +29,8 @@ const WAITING_IMAGES_MAX: u32 = 16;
 #[derive(Default)]
 pub(super) struct UnsavedImages {
     waiting: VecDeque<(Instant, Arc<Image>)>,
-    /// The revision of the tiers in the last image that was added.
-    newest_revision: Option<u64>,
+    /// The last image that was added.
+    newest: Option<Arc<Image>>,
 }
 
 impl UnsavedImages {
@@ -38,8 +38,9 @@ impl UnsavedImages {
     pub fn take_due(&mut self, present: Arc<Image>, retention: Duration) -> Option<Arc<Image>> {
         let now = clock::now();
         let has_room = self.waiting.back().is_none_or(|(at, _)| now >= *at + retention / WAITING_IMAGES_MAX);
-        if has_room && self.newest_revision != Some(present.tiers.revision) {
-            self.newest_revision = Some(present.tiers.revision);
+        let differs = |newest: &Arc<Image>| present.tiers.changed_since(&newest.tiers).next().is_some();
+        if has_room && self.newest.as_ref().is_none_or(differs) {
+            self.newest = Some(present.clone());
             self.waiting.push_back((now, present));
         }
         let due = self.waiting.iter().take_while(|(at, _)| now >= *at + retention).count();
