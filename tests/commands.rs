@@ -35,6 +35,23 @@ fn a_command_for_another_cluster_never_reaches_the_dev_cluster() {
 }
 
 #[test]
+fn a_closed_pipe_neither_ends_a_command_nor_hides_its_failure() {
+    let cluster = Cluster::start("closed-pipe", 1, &[]);
+    let exit_code = |command: &str| {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let mut highwater = Command::new(HIGHWATER);
+        highwater.args(command.split(' ')).args(["--admin", &cluster.admin(1), "--bootstrap", &cluster.bootstrap()]);
+        highwater.stdout(writer).output().expect("the command runs").status.code()
+    };
+    cluster.create_topic("t", 1, 1, &[]);
+    assert_eq!(exit_code("topic list"), Some(0));
+    assert_eq!(exit_code("cluster watch"), Some(0));
+    cluster.cli(1, &["broker", "drain", "1"]).assert_ok("broker drain");
+    assert_eq!(exit_code("doctor --fail-on note"), Some(1), "the doctor notes the drained broker");
+}
+
+#[test]
 fn records_keep_their_bytes_and_headers_and_lines_lose_their_ends() {
     let cluster = Cluster::start("bytes", 1, &[]);
     cluster.create_topic("t", 1, 1, &[]);

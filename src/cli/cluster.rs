@@ -52,6 +52,12 @@ enum Command {
     Restore(restore::Restore),
 }
 
+impl Cluster {
+    pub fn is_watch(&self) -> bool {
+        matches!(self.command, Command::Watch { .. })
+    }
+}
+
 pub async fn run(cluster: Cluster, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     match cluster.command {
         Command::Status => status::run(access, format).await,

@@ -115,6 +115,16 @@ pub enum Command {
     Man(man::Man),
 }
 
+impl Command {
+    /// Whether the command may print until it is stopped.
+    fn is_endless(&self) -> bool {
+        match self {
+            Command::Cluster(cluster) => cluster.is_watch(),
+            command => matches!(command, Command::Dev(_) | Command::Consume(_) | Command::Bench(_)),
+        }
+    }
+}
+
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
 /// or configuration.
 #[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
@@ -123,6 +133,9 @@ pub fn main() -> ExitCode {
         return run_tool(tool);
     }
     let Cli { global, command } = parse();
+    if !command.is_endless() {
+        output::outlast_reader();
+    }
     let command = match command {
         Command::Serve(serve) => return serve::run(serve),
         Command::Kubernetes(command) => return exit_code(kubernetes::run(command)),

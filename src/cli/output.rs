@@ -7,6 +7,9 @@ use crate::telemetry::escape::{escaped, needs_escape};
 use clap::ValueEnum;
 use serde_json::Value;
 use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static OUTLASTS_READER: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -30,12 +33,18 @@ pub fn tab_separated(cells: &[String]) -> anyhow::Result<()> {
     write_line(&cells.iter().map(|cell| escaped(cell)).collect::<Vec<_>>().join("\t"))
 }
 
+/// Lets the command go on when its reader has gone, as in `highwater … | head`. Otherwise it would stop half way, and
+/// end with success whatever it had found. A command that only streams does not call this.
+pub fn outlast_reader() {
+    OUTLASTS_READER.store(true, Ordering::Relaxed);
+}
+
 fn write_line(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    out.write_all(b"\n")?;
-    out.flush()?;
-    Ok(())
+    match writeln!(out, "{text}").and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe && OUTLASTS_READER.load(Ordering::Relaxed) => Ok(()),
+        written => Ok(written?),
+    }
 }
 
 fn escaped_lines(text: &str) -> String {
