@@ -127,6 +127,8 @@ fn an_operator_applies_plans_and_the_balancer_leaves_a_placement_by_hand_alone()
     assert!(run(&["balance", "status"]).contains("balancer  off"));
     let shown = run(&["balance", "plan"]);
     assert!(shown.contains("6 → 3") && shown.contains("replicas: broker 1 has 6, broker 2 has 0"), "{shown}");
+    let limited = json(&cluster, &["balance", "plan", "--limit", "1"]).expect("a plan");
+    assert_eq!((limited["planned"].as_array().map(Vec::len), &limited["planned_moves"]), (Some(1), &3.into()));
 
     run(&["balance", "pin", "t"]);
     assert!(run(&["balance", "plan"]).contains("note: topic t is pinned"));
@@ -138,6 +140,12 @@ fn an_operator_applies_plans_and_the_balancer_leaves_a_placement_by_hand_alone()
     run(&["broker", "undrain", "2"]);
     assert!(run(&["balance", "apply"]).contains("all moves are complete"));
     assert_eq!(loads(&plan(), "replicas"), [3, 3]);
+    let status = || json(&cluster, &["balance", "status", "--limit", "1"]).expect("a status");
+    assert_eq!(status()["recent"].as_array().map(Vec::len), Some(1));
+    run(&["topic", "reassign", "t", "--replicas", "1"]);
+    let begun = run(&["balance", "apply", "--no-wait"]);
+    assert!(begun.contains("began 3 moves") && !begun.contains("complete"), "{begun}");
+    wait_for("the moves end", DEADLINE, || (status()["applying"] == false).then_some(()));
 
     // The hold is in the metadata, so a new controller keeps it.
     run(&["balance", "on"]);

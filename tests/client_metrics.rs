@@ -61,6 +61,11 @@ fn kafkas_tool_subscribes_and_javas_clients_report_latency_and_errors() {
         assert_eq!([&one["kind"], &one["software_name"]], [kind, "apache-kafka-java"], "{one}");
         assert!(started.contains(one["instance_id"].as_str().expect("an id")), "{one} is not among {started}");
     }
+    let first = |flags: &str| client(&cluster, 1, &format!("list {flags}"))["clients"][0]["client_id"].clone();
+    assert_eq!(
+        ["--sort name", "--sort errors", "--filter java-prod"].map(first),
+        ["java-consumer", "java-producer", "java-producer"]
+    );
     assert_eq!(consumer["labels"]["group_id"], "readers");
     let described = client(&cluster, 1, "describe java-producer");
     let sent = json!({ "name": "org.apache.kafka.producer.topic.record.send.total", "labels": { "topic": "orders" }, "value": 1.0 });

@@ -18,6 +18,7 @@ mod disk;
 mod doctor;
 mod failover;
 mod file_systems;
+mod flags;
 mod floors;
 mod folders;
 mod groups;

@@ -46,6 +46,8 @@ fn voters_are_added_and_removed_under_load_and_the_controller_may_leave() {
 
     refused(&cluster.cli(1, &["quorum", "add", "9"]), "not a member");
     refused(&cluster.cli(1, &["quorum", "remove", "4"]), "not a voter");
+    let other = "11111111-1111-1111-1111-111111111111";
+    refused(&cluster.cli(1, &["quorum", "add", "4", "--directory", other]), other);
     let added = cluster.cli(4, &["quorum", "add", "4"]);
     added.assert_ok("quorum add");
     assert!(added.stderr().contains("4 voters survive the loss of 1"), "{}", added.stderr());

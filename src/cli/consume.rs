@@ -93,6 +93,10 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
              config set GROUP share.auto.offset.reset=earliest"
         );
     }
+    anyhow::ensure!(
+        consume.key_separator.is_none() || format != Format::Json,
+        "each line of JSON has the record's key; leave out --key-separator"
+    );
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &consume.topic);
     let count = metadata.partitions(TOPIC_DEADLINE).await?;
     let partitions: Vec<usize> = match consume.partition {

@@ -85,6 +85,12 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
     let written = producer.finish().await?;
     match format {
         Format::Json => output::json_line(&json!({"topic": produce.topic, "acked": written}))?,
+        Format::Table if produce.acks == Acks::None => {
+            output::note(&format!(
+                "{written} records sent to {}; with --acks 0 no broker confirms them",
+                produce.topic
+            ));
+        }
         Format::Table => output::note(&format!("{written} records written to {}", produce.topic)),
     }
     refused.map_or(Ok(()), Err)

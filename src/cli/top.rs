@@ -47,7 +47,7 @@ pub struct Top {
     #[arg(long)]
     once: bool,
     /// Time between two updates
-    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = interval)]
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = interval, conflicts_with = "once")]
     interval: Duration,
     /// Order of the topics
     #[arg(long, default_value = TOPIC_SORTS[0], ignore_case = true, value_parser = PossibleValuesParser::new(TOPIC_SORTS))]
@@ -63,6 +63,10 @@ pub struct Top {
 pub async fn run(top: Top, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let can_draw = io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
     let is_live = can_draw && !top.once && format == Format::Table;
+    anyhow::ensure!(
+        is_live || top.interval == Duration::from_secs(1),
+        "without a terminal, and with -o json, one snapshot is printed; leave out --interval"
+    );
     let query = Query {
         topic_sort: TOPIC_SORTS.iter().position(|sort| sort.eq_ignore_ascii_case(&top.sort)).unwrap_or(0),
         topic: top.topic.unwrap_or_default(),
