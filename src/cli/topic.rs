@@ -99,7 +99,7 @@ Examples:
     /// Delete a topic and all its records; they cannot be restored
     Delete {
         name: String,
-        /// Give up dead letters of share groups that are not written yet, without asking for confirmation
+        /// Give up dead records of share groups that no letter has a copy of, without asking for confirmation
         #[arg(long)]
         yes: bool,
     },
@@ -157,7 +157,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
             unreachable!("handled above")
         }
         Command::Delete { name, yes } => {
-            waiting_letters::confirm_for_topic(access, &name, yes, |_, _| true).await?;
+            waiting_letters::confirm_for_topic(access, &name, yes, |_| Some(i64::MAX)).await?;
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({"name": name, "id": deleted.into_inner().id})),

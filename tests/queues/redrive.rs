@@ -65,10 +65,57 @@ fn the_topic_id_and_no_timestamp_tells_whether_a_letter_names_a_record() {
     let first = json_of(&cluster, "group redrive workers --max 1 --execute");
     assert_eq!((&first["sent"], &first["missing"], &first["complete"]), (&json!(1), &json!(0), &json!(false)));
 
-    run(&cluster, "highwater topic delete jobs");
+    run(&cluster, "highwater topic delete jobs --yes");
     cluster.create_topic("jobs", 1, 1, &[]);
     run(&cluster, "seq 2 | highwater produce jobs");
     records(&cluster, "jobs --share workers --max 2");
     assert_refused(&cluster, "group redrive workers --execute", "another topic of that name");
     assert_eq!(end_of(&cluster, "jobs"), 2);
+}
+
+#[test]
+fn a_run_warns_if_the_group_would_skip_the_records() {
+    let cluster = with_dead_records("redrive-skipped", &[], "seq 2 | highwater produce jobs", 2);
+    cluster.create_topic("retry", 1, 1, &[]);
+    let warns = |flags: &str| {
+        run(&cluster, &format!("highwater group redrive workers {flags} 2>&1")).contains("may skip these records")
+    };
+    assert!(!warns("--to retry"), "the group starts at the earliest record");
+    run(&cluster, "highwater group config unset workers share.auto.offset.reset");
+    assert!(!warns("") && warns("--to retry") && warns("--to retry --max 1 --execute"));
+    run(&cluster, "highwater group config set workers share.auto.offset.reset=earliest");
+    assert_eq!(records(&cluster, "retry --share workers --max 1")[0]["value"], "1");
+    run(&cluster, "highwater group config unset workers share.auto.offset.reset");
+    assert!(!warns("--to retry --execute"));
+}
+
+#[test]
+fn a_run_names_the_letters_that_were_deleted_or_are_not_written() {
+    let cluster = with_dead_records("redrive-left-out", &[], "seq 5 | highwater produce jobs", 3);
+    run(&cluster, "highwater topic purge dlq.jobs");
+    run(&cluster, "highwater topic config unset dlq.jobs errors.deadletterqueue.group.enable");
+    records(&cluster, "jobs --share workers --max 2 --ack reject");
+    wait_for_problem(&cluster, "workers", "does not accept dead letters");
+    let printed = run(&cluster, "highwater group redrive workers 2>&1");
+    assert!(printed.contains("3 records of dlq.jobs-0 were deleted"), "{printed}");
+    assert!(printed.contains("2 dead records of group workers have no letters yet"), "{printed}");
+    for deleted in [3, 0] {
+        let report = json_of(&cluster, "group redrive workers --execute");
+        assert_eq!((&report["deleted"], &report["waiting_dead_letters"]), (&json!(deleted), &json!(2)));
+    }
+    assert_refused(&cluster, "topic purge jobs", "as many as 2 dead records");
+}
+
+#[test]
+fn deleting_records_asks_until_their_letters_without_copies_are_sent() {
+    let cluster = with_dead_records("redrive-no-copies", &[], "seq 3 | highwater produce jobs", 3);
+    cluster.create_topic("retry", 1, 1, &[]);
+    for command in ["topic delete jobs", "topic purge jobs", "topic purge jobs --partition 0 --before-offset 1"] {
+        assert_refused(&cluster, command, "as many as 3 dead records");
+    }
+    run(&cluster, "highwater topic purge retry; highwater topic purge jobs --partition 0 --before-offset 0");
+    run(&cluster, "highwater group redrive workers --to retry --max 1 --execute");
+    assert_refused(&cluster, "topic purge jobs", "as many as 2 dead records");
+    run(&cluster, "highwater group redrive workers --to retry --execute; highwater topic delete jobs");
+    assert_eq!(end_of(&cluster, "retry"), 3);
 }

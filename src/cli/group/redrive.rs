@@ -27,7 +27,7 @@ use crate::cli::cluster_access::ClusterAccess;
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::StepProgress;
-use crate::config::share::DEAD_LETTER_TOPIC;
+use crate::config::share::{DEAD_LETTER_TOPIC, OFFSET_RESET};
 use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -37,7 +37,7 @@ use std::time::Duration;
 
 pub const EXAMPLES: &str = "\
 Each record is appended to its topic as a new record, so ALL consumers of that topic get it a second time. To avoid
-that, send the records --to a topic that only this group reads.
+that, send the records --to a topic that only this group reads. Its workers must have subscribed to that topic before.
 
 The command remembers its progress as the offsets of the consumer group highwater-redrive.GROUP. You can interrupt and
 repeat it, and runs for one group take turns. The letters stay in the dead-letter topic.
@@ -97,6 +97,9 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
     let partitions: Vec<usize> = (0..metadata.partitions(TOPIC_DEADLINE).await?).collect();
     // Records that die again meanwhile get letters beyond these ends, so the command cannot run in circles.
     let ends = start_offsets(&metadata, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
+    let starts_at_earliest = config_of(&mut broker, GROUP_RESOURCE, &group, OFFSET_RESET)
+        .await
+        .is_ok_and(|start| start.is_some_and(|start| start == "earliest"));
     let mut topics = Topics::new(access.clone(), broker);
     let to = match to {
         Some(to) => {
@@ -106,7 +109,7 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
         None => None,
     };
     let read = topics::read_by(&group, &metadata).await?;
-    let rules = Rules { to, read, trusted: trust_topic, skips_refused: skip_refused };
+    let rules = Rules { to, read: read.clone(), trusted: trust_topic, skips_refused: skip_refused };
 
     let bookmark = Bookmark::open(&metadata, &group, execute).await?;
     let report = Report { group, dead_letter_topic: topic, is_executed: execute, ..Report::default() };
@@ -128,6 +131,10 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
     report.has_unread = scanned.is_err() || offsets_done < offsets_total;
     report.is_interrupted = interrupt.has_come() && report.has_unread;
     report.find_other_groups(access, REDRIVE_GROUP_PREFIX).await;
+    report.find_waiting_letters(access).await;
+    for (topic, sent) in &mut report.topics {
+        sent.is_skipped = !starts_at_earliest && !read.contains(topic);
+    }
     report.print(format)?;
     let stopped = format!("{} after {} records", if execute { "stopped" } else { "would stop" }, report.sent());
     scanned.with_context(|| stopped.clone())?;
@@ -164,12 +171,14 @@ impl Scan {
         let starts = start_offsets(&self.metadata, partitions, Start::Earliest, TOPIC_DEADLINE).await?;
         let mut unread = Vec::new();
         for (partition, start) in starts {
-            let position = stored.get(&partition).copied().unwrap_or(start);
+            let position = stored.get(&partition).copied().unwrap_or(0);
             if position < start {
                 let (count, topic) = (start - position, &self.metadata.topic);
                 output::note(&format!(
                     "warning: {count} records of {topic}-{partition} were deleted before a run read them"
                 ));
+                self.sender.report.deleted += count.unsigned_abs();
+                self.bookmark.store(partition, start).await?;
             }
             let from = position.max(start);
             let end = ends.get(&partition).map_or(from, |end| from.max(*end));

@@ -1,6 +1,6 @@
 //! `highwater topic purge`: deletes records, and keeps the topic.
 
-use crate::admin::proto::{DescribeGroupResponse, GroupPartition, PurgeTopicRequest};
+use crate::admin::proto::PurgeTopicRequest;
 use crate::cli::cluster_access::{ClusterAccess, call_error};
 use crate::cli::output::{self, Format, Table, or_dash};
 use crate::cli::waiting_letters;
@@ -17,20 +17,17 @@ pub struct Purge {
     /// Delete only the records below this offset
     #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// Delete records whose dead letters are not written yet, without asking for confirmation
+    /// Delete dead records of share groups that no letter has a copy of, without asking for confirmation
     #[arg(long)]
     yes: bool,
 }
 
 pub async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Purge { name, partition: partitions, before_offset, yes } = purge;
-    // A letter without a copy loses nothing. The dead records lie at or above the group's start.
-    let loses_copies = |group: &DescribeGroupResponse, row: &GroupPartition| {
-        group.dead_letters.as_ref().is_some_and(|letters| letters.copies_records)
-            && (partitions.is_empty() || partitions.contains(&row.partition))
-            && before_offset.is_none_or(|before| row.committed < Some(before))
+    let deleted_below = |partition: i32| {
+        (partitions.is_empty() || partitions.contains(&partition)).then_some(before_offset.unwrap_or(i64::MAX))
     };
-    waiting_letters::confirm_for_topic(access, &name, yes, loses_copies).await?;
+    waiting_letters::confirm_for_topic(access, &name, yes, deleted_below).await?;
     let request = PurgeTopicRequest { name: name.clone(), partitions, before_offset, forwarded: false };
     let results = access.topics().await?.purge(request).await.map_err(call_error)?.into_inner().results;
     if format == Format::Json {

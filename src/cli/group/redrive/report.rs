@@ -4,6 +4,7 @@ use crate::admin::proto::ListLagsRequest;
 use crate::admin::proto::traffic_client::TrafficClient;
 use crate::cli::cluster_access::ClusterAccess;
 use crate::cli::output::{self, Format, thousands};
+use crate::cli::waiting_letters;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -25,6 +26,10 @@ pub struct Report {
     pub foreign: u64,
     /// Letters that `--skip-refused` passed.
     pub refused: u64,
+    /// Records of the dead-letter topic that were deleted before a run read them.
+    pub deleted: u64,
+    /// Dead records whose letters are not written yet; `None` if the admin port does not tell.
+    pub waiting: Option<u64>,
     pub topics: BTreeMap<String, TopicReport>,
 }
 
@@ -32,6 +37,8 @@ pub struct Report {
 pub struct TopicReport {
     records: u64,
     is_compacted: bool,
+    /// The group has no start in the topic yet, and may choose one behind these records.
+    pub is_skipped: bool,
     /// The other groups that read the topic; `None` if the admin port does not tell.
     other_groups: Option<Vec<String>>,
 }
@@ -63,10 +70,43 @@ impl Report {
         }
     }
 
+    /// Asks the admin port, if the command knows one and may use it.
+    pub async fn find_waiting_letters(&mut self, access: &ClusterAccess) {
+        if access.admin.is_empty() {
+            return;
+        }
+        let described = waiting_letters::describe(access, &self.group).await.ok().flatten();
+        let queue = described.and_then(|group| group.queue).filter(|queue| !queue.archiving_unknown);
+        self.waiting = queue.map(|queue| queue.archiving);
+    }
+
     pub fn print(&self, format: Format) -> anyhow::Result<()> {
         match format {
-            Format::Json => output::json(&self.to_json()),
-            Format::Table => self.lines().into_iter().try_for_each(output::line),
+            Format::Json => output::json(&self.to_json())?,
+            Format::Table => self.lines().into_iter().try_for_each(output::line)?,
+        }
+        self.warn();
+        Ok(())
+    }
+
+    fn warn(&self) {
+        let group = &self.group;
+        for (topic, _) in self.topics.iter().filter(|(_, report)| report.is_skipped) {
+            let advice = match self.is_executed {
+                true => "To give it the whole topic, set the group's config to earliest before its workers subscribe",
+                false => "Subscribe its workers to the topic first, until `highwater group describe` lists it",
+            };
+            output::note(&format!(
+                "warning: group {group} does not read topic {topic} yet. It will start there by its \
+                 share.auto.offset.reset, and so may skip these records. {advice}"
+            ));
+        }
+        if let Some(waiting) = self.waiting.filter(|waiting| *waiting > 0) {
+            output::note(&format!(
+                "warning: {} dead records of group {group} have no letters yet, so this run leaves them out. If they \
+                 stay, `highwater group describe` names the problem",
+                thousands(waiting)
+            ));
         }
     }
 
@@ -114,13 +154,14 @@ impl Report {
         let topic = |(topic, report): (&String, &TopicReport)| {
             json!({
                 "topic": topic, "records": report.records, "other_groups": report.other_groups,
-                "compacted": report.is_compacted,
+                "compacted": report.is_compacted, "group_may_skip": report.is_skipped,
             })
         };
         json!({
             "group": self.group, "dead_letter_topic": self.dead_letter_topic, "executed": self.is_executed,
             "interrupted": self.is_interrupted, "sent": self.sent(), "duplicates": self.duplicates,
-            "refused": self.refused, "complete": !self.has_unread,
+            "refused": self.refused, "complete": !self.has_unread, "deleted": self.deleted,
+            "waiting_dead_letters": self.waiting,
             "missing": self.missing, "foreign": self.foreign, "topics": self.topics.iter().map(topic).collect::<Value>(),
         })
     }
