@@ -134,7 +134,8 @@ impl Check<'_> {
             let link_of = |id| image.mirrors.topics.get(id).and_then(|topic| topic.link.as_deref());
             match (image.topic_ids.get(&name), metadata.topics.get(&name)) {
                 (Some(id), _) if link_of(id) != Some(self.link) => {
-                    let remedy = "Delete it here, or leave it out with --exclude-topics.";
+                    let remedy = "Leave it out with --exclude-topics, or save its records and delete it here. A former \
+                                  source uses `highwater mirror reverse`.";
                     report.add(Severity::Error, "topic", &name, "This cluster has a topic of that name.", remedy);
                 }
                 (None, Some(topic)) if !topic.partitions.is_empty() => {

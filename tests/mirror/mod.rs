@@ -11,6 +11,7 @@ mod engine_failures;
 mod engine_proxy;
 mod flags;
 mod group_offsets;
+mod last_copies;
 mod left_behind;
 mod oauth;
 mod old_source;

@@ -5,9 +5,10 @@ use super::{bans, last_copies};
 use crate::admin::doctor::finding::{listed, named};
 use crate::admin::proto::{ChangeMirrorRequest, ChangeMirrorResponse, DeleteMirrorRequest};
 use crate::ids::TopicId;
-use crate::metadata::image::mirrors::{Fault, Link, MirrorState};
+use crate::metadata::image::mirrors::{Fault, Link, MirrorState, MirrorTopic};
 use crate::metadata::mirror_change::MirrorChange;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 /// The topics that a command names, or all of its link, before the change.
@@ -28,20 +29,41 @@ pub async fn pause(links: &Links, request: ChangeMirrorRequest) -> Result<Change
 
 pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
     let chosen = Chosen::find(links, &request.name, &request.topics).await?;
-    let mut response = chosen.change(links, |link, topics| MirrorChange::Resume { link, topics }).await?;
-    response.warnings = chosen.release_bans(links).await;
     let mut gaps = Vec::new();
-    for (name, (_, topic)) in chosen.topics.iter().filter(|(_, (_, topic))| topic.state != MirrorState::FailingOver) {
+    for (name, (_, topic)) in chosen.topics.iter().filter(|(_, (_, topic))| is_mirror(topic)) {
         for (number, partition) in topic.partitions.iter().enumerate() {
             if let Some(Fault::Overtaken { end, source_start }) = partition.fault {
                 gaps.push(format!("{end} to {} of {name}-{number}", source_start.0 - 1));
             }
         }
     }
+    // An operator who ends a pause or a promotion has not decided about a partition that stopped for another reason.
+    let has_pause = chosen.link.paused || chosen.topics.values().any(|(_, topic)| topic.state == MirrorState::Paused);
+    if chosen.is_whole_link && !gaps.is_empty() && (has_pause || chosen.has_promotion()) {
+        return Err(Status::failed_precondition(format!(
+            "nothing was resumed, because the link would go on without offsets {}, and delete the records before them \
+             here too. Resume those topics by name to accept that, or fail them over to keep the records; then repeat \
+             the command",
+            listed(&gaps)
+        )));
+    }
+    let mut response = chosen.change(links, |link, topics| MirrorChange::Resume { link, topics }).await?;
+    response.warnings = chosen.release_bans(links).await;
     if !gaps.is_empty() {
         let gaps = listed(gaps);
         let warning = format!("the link goes on without offsets {gaps}, and deletes the records before them here too");
         response.warnings.push(warning);
+    }
+    let stopped = chosen.topics.iter().filter(|(_, (_, topic))| {
+        let has_parted = topic.partitions.iter().any(|partition| partition.has_parted());
+        matches!(topic.state, MirrorState::Stopped(_)) || (is_mirror(topic) && has_parted)
+    });
+    let stopped = Vec::from_iter(stopped.map(|(name, _)| name));
+    if !stopped.is_empty() {
+        response.warnings.push(format!(
+            "the link stops {} again within seconds unless the cause is gone; see `highwater mirror status`",
+            named("topic", &stopped)
+        ));
     }
     if chosen.link.paused && !chosen.is_whole_link {
         response.warnings.push(format!(
@@ -53,7 +75,11 @@ pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<Chang
     Ok(response)
 }
 
-pub async fn delete(links: &Links, request: DeleteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+pub async fn delete(
+    links: &Links,
+    turns: &Semaphore,
+    request: DeleteMirrorRequest,
+) -> Result<ChangeMirrorResponse, Status> {
     let DeleteMirrorRequest { name, topics, delete_copies: deletes_copies, accept_loss } = request;
     if accept_loss && !deletes_copies {
         return Err(Status::invalid_argument("--accept-loss applies only together with --delete-copies"));
@@ -61,7 +87,7 @@ pub async fn delete(links: &Links, request: DeleteMirrorRequest) -> Result<Chang
     let chosen = Chosen::find(links, &name, &topics).await?;
     let mut copies = chosen.topics.clone();
     copies.retain(|_, (_, topic)| deletes_copies && !topic.is_promoted());
-    let losses = last_copies::losses(links, &chosen.link, &copies).await;
+    let losses = last_copies::losses(links, turns, &chosen.link, &copies).await;
     if !losses.is_empty() && !accept_loss {
         return Err(Status::failed_precondition(format!(
             "nothing was deleted, because this may be the only copy of some records: {}. Keep them with `highwater \
@@ -79,6 +105,11 @@ pub async fn delete(links: &Links, request: DeleteMirrorRequest) -> Result<Chang
         response.warnings.push(format!("records may be lost: {}", listed(&losses)));
     }
     Ok(response)
+}
+
+/// Whether the link may still copy the topic.
+fn is_mirror(topic: &MirrorTopic) -> bool {
+    topic.state != MirrorState::FailingOver && !topic.is_promoted()
 }
 
 impl Chosen {

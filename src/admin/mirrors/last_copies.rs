@@ -1,20 +1,28 @@
 //! Looks at the source before mirror topics are deleted, because they may be the only copy of their records.
 
 use super::links::{LinkTopics, Links};
+use super::verify::records;
+use crate::admin::proto::FindMirrorDifferencesRequest;
 use crate::ids::{BrokerId, Offset, TopicPartition};
 use crate::metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
 use crate::mirror::source::error::SourceError;
 use crate::mirror::source::metadata::SourceMetadata;
 use crate::mirror::source::offsets::OffsetQuery;
 use crate::wire::error_code::ErrorCode;
+use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tokio::sync::Semaphore;
+
+/// Partitions whose last batches are compared at a time.
+const COMPARED_AT_ONCE: usize = 16;
 
 /// The log of each partition, from its start to its end.
 type LogRanges = BTreeMap<TopicPartition, Range<Offset>>;
 
-/// Returns one sentence for each topic with records that the source was not just seen to have.
-pub async fn losses(links: &Links, link: &Link, copies: &LinkTopics) -> Vec<String> {
+/// Returns one sentence for each topic with records that the source was not just seen to have. `turns` bounds
+/// the comparisons on this node.
+pub async fn losses(links: &Links, turns: &Semaphore, link: &Link, copies: &LinkTopics) -> Vec<String> {
     let here = ranges_here(links, copies).await;
     let (mut asked, mut ids) = (Vec::new(), Vec::new());
     for (name, (topic, mirror)) in copies {
@@ -34,15 +42,60 @@ pub async fn losses(links: &Links, link: &Link, copies: &LinkTopics) -> Vec<Stri
     };
     let starts = source.offsets(&metadata, &asked, OffsetQuery::Start).await;
     let ends = source.offsets(&metadata, &asked, OffsetQuery::End).await;
-    let mut losses = BTreeMap::new();
+    let (mut losses, mut within_source) = (BTreeMap::new(), Vec::new());
     for (((name, _), id), (start, end)) in asked.iter().zip(ids).zip(starts.into_iter().zip(ends)) {
         let theirs = start.and_then(|start| Ok(start..end?));
         let Some((_, mirror)) = copies.get(name) else { continue };
         if let Some(loss) = loss(name, mirror, id.partition, &metadata, here.get(&id), theirs) {
             losses.entry(name).or_insert(loss);
+        } else if let Some(ours) = here.get(&id) {
+            within_source.push((name, id.partition, ours.end));
+        }
+    }
+    for chunk in within_source.chunks(COMPARED_AT_ONCE) {
+        let mut comparisons = Vec::new();
+        for &(name, number, end) in chunk.iter().filter(|(name, ..)| !losses.contains_key(name)) {
+            comparisons.push(async move { (name, compare_last_batch(links, turns, link, name, number, end).await) });
+        }
+        for (name, loss) in join_all(comparisons).await {
+            if let Some(loss) = loss {
+                losses.entry(name).or_insert(loss);
+            }
         }
     }
     losses.into_values().collect()
+}
+
+/// Returns the loss unless the source has the copy's last batch. Its offsets alone prove nothing, because a source that
+/// was truncated or restored gives them to other records, and a paused link does not notice that.
+async fn compare_last_batch(
+    links: &Links,
+    turns: &Semaphore,
+    link: &Link,
+    name: &str,
+    number: i32,
+    end: Offset,
+) -> Option<String> {
+    let request = FindMirrorDifferencesRequest {
+        name: link.name.clone(),
+        topic: name.into(),
+        partition: number,
+        offset: end.0 - 1,
+        end_offset: Some(end.0),
+        ..Default::default()
+    };
+    Some(match records::step(links, turns, request).await {
+        Err(error) => error.message().to_string(),
+        Ok(found) if found.difference_offset.is_some() => format!("{name}-{number} has other records than the source"),
+        Ok(found) if found.next_offset.is_some() => {
+            format!("the source did not send the last batch of {name}-{number}")
+        }
+        // A running copy has compared the logs itself, so only there is compaction the certain cause.
+        Ok(found) if found.compacted_records > 0 && !found.is_copying => {
+            format!("the source has compacted or replaced the last batch of {name}-{number}")
+        }
+        Ok(_) => return None,
+    })
 }
 
 fn loss(

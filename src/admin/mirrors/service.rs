@@ -79,7 +79,7 @@ impl Mirrors for MirrorsService {
     }
 
     async fn delete(&self, request: Request<DeleteMirrorRequest>) -> Reply<ChangeMirrorResponse> {
-        changes::delete(&self.links, request.into_inner()).await.map(Response::new)
+        changes::delete(&self.links, &self.comparisons, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_node(&self, request: Request<DescribeMirrorsRequest>) -> Reply<DescribeMirrorsResponse> {

@@ -139,6 +139,11 @@ pub async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<Cha
     };
     let mut warnings =
         vec![format!("{missing}, and a transaction may be complete in one partition and aborted in another")];
+    if link.paused {
+        let unseen = "the link was paused, so topics and partitions that the source has gained since are missing and \
+                      not counted; `highwater mirror verify` names them if the source responds";
+        warnings.push(unseen.into());
+    }
     let (image, names) = (links.image(), Vec::from_iter(topics.into_keys()));
     if !link.settings.groups.is_empty() {
         let repeats = "groups go on from older offsets, so even an exactly-once job may repeat work and write results \

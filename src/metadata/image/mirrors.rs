@@ -163,7 +163,8 @@ pub enum Fault {
     )]
     Diverged { end: Offset },
     #[error(
-        "the source deleted offsets {end} to {} before they were copied; resume to go on without them, or fail over",
+        "the source deleted offsets {end} to {} before they were copied; resume to go on without them, which deletes \
+         the older records here too, or fail over to keep those",
         .source_start.0 - 1
     )]
     Overtaken { end: Offset, source_start: Offset },

@@ -67,7 +67,9 @@ pub async fn copy(
                 described.extend(with_configs.then(|| name.clone()));
             }
             Namesake::Foreign if is_selected => {
-                let problem = "this cluster has another topic of that name; delete it here, or exclude it";
+                let problem = "this cluster has another topic of that name, whose records the source may lack; exclude \
+                               it, or save its records and delete it here. A former source uses `highwater mirror \
+                               reverse`";
                 problems.insert(name.clone(), problem.into());
             }
             _ => {}

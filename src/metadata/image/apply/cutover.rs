@@ -183,8 +183,8 @@ impl Change<'_> {
         let tiered = &self.image.tiers.partitions;
         match common_ends.find(|(id, end)| tiered.get(id).is_some_and(|entry| entry.covered_end() > *end)) {
             Some((id, end)) => refused(format!(
-                "{}-{} is tiered beyond offset {end}, where the two clusters part; delete the topic here, and let a link \
-                 copy it again",
+                "{}-{} is tiered beyond offset {end}, where the two clusters part; save the records from there on, \
+                 which the other cluster lacks, then delete the topic here, and let a link copy it again",
                 self.name_of(id.topic),
                 id.partition
             )),
