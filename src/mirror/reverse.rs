@@ -163,7 +163,7 @@ fn reversed(
     theirs: &SourceTopic,
     origins: &Origins,
 ) -> Result<ReversedTopic, &'static str> {
-    if !origins.get(&(ours.name.clone(), 0)).is_some_and(|origin| origin.source_topic_id == ours.id) {
+    if origins.get(&(ours.name.clone(), 0)).is_none_or(|origin| origin.source_topic_id != ours.id) {
         return Err("has a namesake in the other cluster that is no copy of this one");
     }
     if image.mirrors.topics.get(&ours.id).is_some_and(|it| !it.is_promoted() && it.link.as_deref() != Some(link)) {

@@ -27,6 +27,9 @@ pub struct Unreadable {
     pub error: TierError,
 }
 
+/// The offsets of one partition whose objects the store lacks.
+pub type AbsentOffsets = (TopicPartition, Vec<Range<Offset>>);
+
 /// The objects that one manifest leads to.
 #[derive(Default)]
 pub struct Inventory {
@@ -151,21 +154,14 @@ async fn check_part(cached: &CachedObjects, segment: &SegmentRef, offsets: Range
 
 /// Yields the offsets of each partition with records whose objects the store lacks. It compares names and sizes with a
 /// listing, so it needs no request for each segment.
-pub fn absent_records(
-    store: &Store,
-    image: &Image,
-) -> BoxStream<'static, Result<(TopicPartition, Vec<Range<Offset>>), TierError>> {
+pub fn absent_records(store: &Store, image: &Image) -> BoxStream<'static, Result<AbsentOffsets, TierError>> {
     let entries = image.tiers.partitions.iter().filter(|(_, entry)| entry.has_records());
     let (entries, store): (Vec<_>, _) = (entries.map(|(id, entry)| (*id, *entry)).collect(), store.clone());
     let look = move |(id, entry): (TopicPartition, TieredPartition)| absent_in(store.clone(), id, entry);
     stream::iter(entries).map(look).buffered(CHECKS_AT_ONCE).boxed()
 }
 
-async fn absent_in(
-    store: Store,
-    id: TopicPartition,
-    entry: TieredPartition,
-) -> Result<(TopicPartition, Vec<Range<Offset>>), TierError> {
+async fn absent_in(store: Store, id: TopicPartition, entry: TieredPartition) -> Result<AbsentOffsets, TierError> {
     let absent = absent_from(&store, id, &entry, entry.start).await?;
     Ok((id, joined(absent.into_iter().map(|absent| absent.offsets))))
 }
