@@ -200,13 +200,13 @@ async fn services(
         connector: connector.clone(),
         queues,
     };
-    let mirrors = MirrorsService::new(&parts, nodes, groups.clone());
     let transactions = TransactionsService {
         node,
         quorum: parts.quorum.clone(),
-        transactions: parts.transactions,
+        transactions: parts.transactions.clone(),
         connector: connector.clone(),
     };
+    let mirrors = MirrorsService::new(&parts, nodes, groups.clone(), transactions.clone());
     let metrics: Page = Arc::new(move || {
         let metrics = metrics.clone();
         Box::pin(async move { Ok(metrics.page().await) })

@@ -24,6 +24,7 @@ const SILENCE: &str = "the broker did not answer in time; retry";
 /// How long a search waits for the metadata that the asking node has.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 
+#[derive(Clone)]
 pub struct TransactionsService {
     pub node: BrokerId,
     pub quorum: Quorum,

@@ -2,6 +2,7 @@
 
 mod args;
 mod calls;
+mod last_copy;
 mod report;
 mod status;
 mod takeover;
@@ -10,6 +11,7 @@ mod verify;
 pub use self::args::Mirror;
 use self::args::{Command, NewLink, Target};
 use self::calls::{client, mirror_error};
+pub use self::last_copy::confirm_deletion;
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
 use crate::admin::proto::{ChangeMirrorRequest, CreateMirrorRequest, DeleteMirrorRequest, ReverseMirrorRequest};

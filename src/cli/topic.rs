@@ -3,7 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash};
-use super::waiting_letters;
+use super::{mirror, waiting_letters};
 use crate::admin::proto::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
@@ -99,7 +99,7 @@ Examples:
     /// Delete a topic and all its records; they cannot be restored
     Delete {
         name: String,
-        /// Give up dead records of share groups that no letter has a copy of, without asking for confirmation
+        /// Do not ask before giving up dead records of share groups, or a stopped mirror whose source may lack its records
         #[arg(long)]
         yes: bool,
     },
@@ -158,6 +158,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         }
         Command::Delete { name, yes } => {
             waiting_letters::confirm_for_topic(access, &name, yes, |_| Some(i64::MAX)).await?;
+            mirror::confirm_deletion(access, &name, yes).await?;
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({"name": name, "id": deleted.into_inner().id})),

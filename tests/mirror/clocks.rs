@@ -99,7 +99,7 @@ fn a_compacted_topic_is_promoted_unless_its_keys_really_differ() {
     assert_refused(&mirror(&here, &["promote", "l", "--timeout", "80s"]), "Delete the topic here to copy it again");
     assert_refused(&mirror(&here, &["verify", "l"]), "the source has deleted 1 key that this cluster still has");
 
-    run_words(&here, "topic delete deleted");
+    run_words(&here, "topic delete deleted --yes");
     mirror(&here, &["promote", "l", "--timeout", "80s"]).assert_ok("promote");
     assert_eq!(mirror_json(&here, &["verify", "l", "deleted"])["live_keys"], 6);
 }

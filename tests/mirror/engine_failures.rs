@@ -82,7 +82,8 @@ fn an_unclean_election_at_the_source_stops_the_partition() {
     assert_refused(&mirror(&here, &["promote", "l"]), "the source was truncated");
     assert_eq!(read(&here, "t"), copied_records);
 
-    here.cli(1, &["topic", "delete", "t"]).assert_ok("topic delete");
+    assert_refused(&here.cli(1, &["topic", "delete", "t"]), "may be the only copy");
+    here.cli(1, &["topic", "delete", "t", "--yes"]).assert_ok("topic delete");
     wait_end(&here, "t", 30);
     assert_eq!(read(&here, "t"), read(&source, "t"));
 }

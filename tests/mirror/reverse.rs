@@ -3,6 +3,8 @@
 use super::batches::{commit, purge};
 use super::support::*;
 use crate::support::{Cluster, Finished, HIGHWATER, shell, wait_for};
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::json;
 
 #[test]
@@ -66,6 +68,14 @@ fn reverse_cuts_only_selected_topics_moves_groups_back_and_may_be_repeated() {
     // Users' topics may begin with two underscores.
     east.create_topic("__heartbeat", 1, 1, &[]);
     wait_status(&west, "east", "the topic is copied", |status| !named(&status["topics"], "__heartbeat").is_null());
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", east.bootstrap()).set("transaction.timeout.ms", "600000");
+    let producer: BaseProducer = config.set("transactional.id", "pulse").create().expect("a producer");
+    producer.init_transactions(DEADLINE).and_then(|()| producer.begin_transaction()).expect("begun");
+    producer.send(BaseRecord::<str, str>::to("__heartbeat").payload("open")).expect("queued");
+    producer.flush(DEADLINE).expect("sent");
+    wait_status(&west, "east", "the open transaction is copied", |status| copied(status, "__heartbeat") == 1);
     mirror(&west, &["failover", "east", "--yes"]).assert_ok("failover");
-    reverse("--topics __.*").assert_ok("reverse");
+    let said = reverse("--topics __.*").assert_ok("reverse").stdout();
+    assert!(said.contains("transaction of 'pulse' is still open"), "{said}");
 }

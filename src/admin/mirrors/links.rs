@@ -3,6 +3,7 @@
 use crate::admin::groups::GroupsService;
 use crate::admin::intents;
 use crate::admin::nodes::Nodes;
+use crate::admin::transactions::TransactionsService;
 use crate::controller::replica_states::ReplicaStates;
 use crate::ids::TopicId;
 use crate::metadata::image::Image;
@@ -24,6 +25,7 @@ pub struct Links {
     pub copier: Copier,
     pub nodes: Nodes,
     pub groups: GroupsService,
+    pub transactions: TransactionsService,
     pub local_partitions: LocalPartitions,
     pub replicas: Arc<dyn ReplicaStates>,
 }

@@ -10,6 +10,8 @@ use super::links::Links;
 use super::local_groups;
 use crate::admin::doctor::finding::listed;
 use crate::admin::errors;
+use crate::admin::proto::transactions_server::Transactions;
+use crate::admin::proto::{DescribeTransactionRequest, ListTransactionsRequest};
 use crate::ids::{BrokerId, Offset, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::image::mirrors::Fault;
@@ -20,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::{Request, Status};
 
 /// The wait for the leaders and coordinators of this cluster in each step.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -88,7 +90,30 @@ impl Reversal<'_> {
             let remedy = "Stop its consumers, and wait for their sessions to end. Its offsets must be moved back.";
             report.add(Severity::Error, "group", &overrun.group, problem, remedy);
         }
+        if let Err(status) = self.warn_of_open_transactions(report).await {
+            let problem = format!("The open transactions here are not known: {}.", status.message());
+            report.add(Severity::Warning, "link", self.link, problem, "Stop the transactional producers here.");
+        }
         Ok(losses)
+    }
+
+    /// The failover has aborted these transactions, and this cluster's coordinators do not know that.
+    async fn warn_of_open_transactions(&self, report: &mut Report) -> Result<(), Status> {
+        let service = &self.links.transactions;
+        let request = ListTransactionsRequest { states: vec!["Ongoing".into()], ..ListTransactionsRequest::default() };
+        let listing = service.list(Request::new(request)).await?.into_inner();
+        for transactional_id in listing.transactions.into_iter().map(|open| open.transactional_id) {
+            let request = DescribeTransactionRequest { transactional_id: transactional_id.clone(), forwarded: false };
+            let partitions = service.describe(Request::new(request)).await?.into_inner().partitions;
+            let mut topics = self.plan.topics.iter().map(|(name, _)| name);
+            if let Some(topic) = topics.find(|name| partitions.iter().any(|partition| partition.topic == **name)) {
+                let problem = format!("The transaction of '{transactional_id}' is still open in it.");
+                let remedy = "Its records are lost, even if its producer commits. Stop that producer, and send them \
+                              again at the other cluster.";
+                report.add(Severity::Warning, "topic", topic, problem, remedy);
+            }
+        }
+        if listing.complete { Ok(()) } else { Err(Status::unavailable("not all of them could be listed")) }
     }
 
     /// Cuts off the named tails of topics that are read-only now. Returns once their leaders have done so.

@@ -13,6 +13,7 @@ use crate::admin::proto::{
     FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest,
     ReverseMirrorRequest, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse,
 };
+use crate::admin::transactions::TransactionsService;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -92,11 +93,17 @@ impl Mirrors for MirrorsService {
 }
 
 impl MirrorsService {
-    pub fn new(parts: &AdminParts, nodes: Nodes, groups: GroupsService) -> MirrorsService {
+    pub fn new(
+        parts: &AdminParts,
+        nodes: Nodes,
+        groups: GroupsService,
+        transactions: TransactionsService,
+    ) -> MirrorsService {
         let links = Links {
             copier: parts.mirror_copier.clone(),
             nodes,
             groups,
+            transactions,
             local_partitions: parts.local_partitions.clone(),
             replicas: parts.replicas.clone(),
         };
