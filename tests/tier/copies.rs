@@ -152,3 +152,29 @@ fn a_controller_does_not_make_its_copy_the_bucket() {
     wait_for_state(&cluster, "failing", "has another store");
     assert!(buckets.iter().all(|bucket| !bucket.join("topics").exists()));
 }
+
+#[test]
+fn a_cluster_whose_bucket_is_gone_fills_an_empty_one_from_its_disks() {
+    let directory = tempfile::tempdir().unwrap();
+    let (bucket, empty) = (directory.path().join("bucket"), directory.path().join("empty"));
+    let cluster = start("tier-gone", 1, &[url(&bucket)], &[]);
+    cluster.create_topic("t", 1, 1, &["remote.storage.enable=true"]);
+    produce(&cluster, "t", 0..50);
+    json(&cluster, "tier sync");
+    stop(&cluster);
+    fs::create_dir(&empty).unwrap();
+    start_with(&cluster, &empty);
+    cluster.wait_served("t");
+
+    assert_refused(&cluster, "tier claim --yes --accept-loss", "`highwater tier disable`");
+    json(&cluster, "tier disable t");
+    wait_for("the claim is accepted", DEADLINE, || cli(&cluster, "tier claim --yes").ok().then_some(()));
+    json(&cluster, "topic config set t remote.storage.enable=true");
+    json(&cluster, "tier sync");
+    json(&cluster, "tier verify --deep");
+    stop(&cluster);
+
+    let restored = start("tier-gone-restored", 1, &[url(&empty)], &[]);
+    json(&restored, "cluster restore --yes");
+    assert_eq!(consume(&restored, "t --from-beginning"), Vec::from_iter(0..50));
+}

@@ -79,6 +79,8 @@ fn a_restore_after_a_sync_loses_nothing_and_only_the_last_restored_cluster_write
 
     let second = start("tier-second", 1, &s3.settings(), &["highwater.tier.encryption.key=another key than before"]);
     assert_refused(&second, "cluster restore --yes", "is not the key");
+    let told = cli(&second, "cluster restore --dry-run").stdout();
+    assert!(told.contains("again, because this cluster lacks the old highwater.tier.encryption.key"), "{told}");
     assert_eq!(json(&second, "cluster restore --yes --without-secrets")["users"], 0);
     only_the_owner_writes(&first, &second);
 }

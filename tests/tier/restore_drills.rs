@@ -109,3 +109,45 @@ fn a_single_topic_returns_under_a_new_name_and_outlives_its_source() {
     assert_eq!(json(&cluster, "tier verify --deep")["problems"], json!([]));
     assert_eq!(consume(&cluster, "orders-old --from-beginning"), Vec::from_iter(0..300));
 }
+
+#[test]
+fn a_single_topic_restore_names_the_checkpoint_from_before_the_mistake() {
+    let bucket = tempfile::tempdir().unwrap();
+    let keep = ["highwater.tier.checkpoint.retention.ms=3600000"];
+    let cluster = start("restore-mistake", 1, &store_in(bucket.path()), &keep);
+    for topic in ["purged", "deleted", "stopped"] {
+        cluster.create_topic(topic, 1, 1, &TIERED);
+        produce(&cluster, topic, 0..50);
+    }
+    json(&cluster, "tier sync");
+    let warnings = |topic: &str| {
+        json(&cluster, &format!("cluster restore --dry-run --topic {topic} --as copy"))["warnings"].to_string()
+    };
+    assert_eq!(warnings("purged"), "[]");
+
+    json(&cluster, "topic purge purged");
+    json(&cluster, "topic delete deleted");
+    cluster.create_topic("deleted", 1, 1, &TIERED);
+    for topic in ["purged", "deleted"] {
+        produce(&cluster, topic, 50..52);
+    }
+    json(&cluster, "tier sync");
+    for (topic, words) in [("purged", "lacks offsets 0 to 49 of purged-0"), ("deleted", "created again")] {
+        let told = warnings(topic);
+        assert!(told.contains(words), "{told}");
+        let number = told.split("--checkpoint ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
+        json(&cluster, &format!("cluster restore --yes --topic {topic} --as {topic}-old --checkpoint {number}"));
+        assert_eq!(consume(&cluster, &format!("{topic}-old --from-beginning"))[..50], Vec::from_iter(0..50));
+    }
+
+    json(&cluster, "topic config set stopped remote.log.copy.disable=true local.retention.bytes=-2");
+    json(&cluster, "tier sync");
+    assert!(warnings("stopped").contains("remote.log.copy.disable"));
+
+    // Only a deep repair finds a flipped bit.
+    let segment = objects_of(bucket.path(), &json(&cluster, "topic describe deleted"), "segment").pop().unwrap();
+    let whole = fs::read(&segment).unwrap();
+    fs::write(&segment, [&[whole[0] ^ 1], &whole[1..]].concat()).unwrap();
+    let told = cli(&cluster, "cluster restore --yes --topic deleted --as copy --allow-damage").stdout();
+    assert!(told.contains("`highwater tier repair --deep copy`"), "{told}");
+}

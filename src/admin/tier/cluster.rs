@@ -51,6 +51,9 @@ impl TierCluster {
         loop {
             match self.local.bucket()?.check_writable(&self.quorum.image()) {
                 Err(BucketError::NotProbed) if clock::now() < deadline => tokio::time::sleep(PROBE_POLL).await,
+                Err(error @ BucketError::NotProbed) => {
+                    return Err(refused(format!("{error}; `highwater tier status` tells why")));
+                }
                 checked => return checked.map_err(refused),
             }
         }

@@ -32,5 +32,6 @@ mod summary;
 mod sync;
 mod takeover;
 mod topic_copy;
+mod topic_history;
 mod topic_restore;
 mod verify;

@@ -74,6 +74,15 @@ pub fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummary {
     }
 }
 
+/// Returns the warning about topics whose uploads were stopped.
+pub fn stopped_uploads(topics: &[SavedTopic]) -> Option<String> {
+    let stopped = topics.iter().filter(|topic| topic.configs.get(COPY_DISABLE).is_some_and(|on| on == "true"));
+    let stopped: Vec<&str> = stopped.map(|topic| topic.name.as_str()).collect();
+    (!stopped.is_empty()).then(|| {
+        format!("the bucket lacks the records that {} got since {COPY_DISABLE} was set", named("topic", &stopped))
+    })
+}
+
 /// Tells which jobs repeat work, or may lose results.
 fn offset_warnings(source: &Source, request: &RestoreRequest) -> Vec<String> {
     const AHEAD: &str = "a job may skip inputs whose results the bucket lacks; reset such a group to an earlier time";
@@ -110,7 +119,8 @@ fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &Restore
     };
     let lost_users = (contents.user_count > secrets.users.len()).then(|| {
         let reason = match source.checkpoint.secrets {
-            Some(_) => "--without-secrets is given",
+            Some(_) if request.without_secrets => "--without-secrets is given",
+            Some(_) => "this cluster lacks the old highwater.tier.encryption.key",
             None => "the old cluster had no highwater.tier.encryption.key",
         };
         format!("create {} again, because {reason}", counted(contents.user_count as u64, "user"))
@@ -118,8 +128,6 @@ fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &Restore
     let replaced =
         secrets.users.iter().filter(|(user, saved)| image.access.users.get(user).is_some_and(|own| own != saved));
     let replaced: Vec<&str> = replaced.map(|(user, _)| user.as_str()).collect();
-    let stopped = contents.topics.iter().filter(|topic| topic.configs.get(COPY_DISABLE).is_some_and(|on| on == "true"));
-    let stopped: Vec<&str> = stopped.map(|topic| topic.name.as_str()).collect();
     let warnings = [
         (!source.is_chosen && source.highest_number() > source.number)
             .then(|| format!("checkpoint {} is damaged, so an older one is used", source.highest_number())),
@@ -133,9 +141,7 @@ fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &Restore
             let jobs = if contents.offsets.is_empty() { "" } else { "; no job writes its earlier results there again" };
             format!("the bucket has no records of {topics}, which will be empty{jobs}")
         }),
-        (!stopped.is_empty()).then(|| {
-            format!("the bucket lacks the records that {} got since {COPY_DISABLE} was set", named("topic", &stopped))
-        }),
+        stopped_uploads(&contents.topics),
         lost_users,
         (!replaced.is_empty())
             .then(|| format!("the old cluster's password will replace that of {}", named("user", &replaced))),

@@ -7,6 +7,7 @@ use super::claim::submit;
 use super::cluster::TierCluster;
 use super::progress::refused;
 use super::ranges::{self, RANGES_MAX};
+use crate::admin::doctor::finding::named;
 use crate::admin::intents;
 use crate::admin::proto::{TakeBucketRequest, TakeBucketResponse, TierRange};
 use crate::controller::bucket::ownership::{may_follow, prepare_empty};
@@ -24,6 +25,7 @@ use crate::tier::name::ObjectKind;
 use crate::tier::objects::Objects;
 use crate::tier::{probe, verify};
 use futures::StreamExt;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use tonic::Status;
 
@@ -51,7 +53,7 @@ pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<Tak
         return Err(refused("the bucket holds another cluster, and was never this one's; correct highwater.tier.url"));
     }
     if !is_same_store && image.tiers.partitions.values().any(|entry| entry.stored.is_some()) {
-        return Err(refused("tiered topics have records in another store; correct highwater.tier.url"));
+        return Err(refused(records_elsewhere(&image)));
     }
     if state.ownership == Ownership::Owned && (!is_same_store || newest_checkpoint < state.accepted_checkpoint) {
         check_no_other_store_works(&cluster).await?;
@@ -81,6 +83,18 @@ pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<Tak
     probe::note_checked_location(bucket).await.map_err(refused)?;
     submit(&cluster, BucketChange::TakeOver { store_id, newest_checkpoint }).await?;
     Ok(TakeBucketResponse { is_claimed: true, ..outlook })
+}
+
+/// Returns the reason why the cluster cannot take an empty bucket, and the way out if the old one is gone.
+fn records_elsewhere(image: &Image) -> String {
+    let stored = image.tiers.partitions.iter().filter(|(_, entry)| entry.stored.is_some());
+    let names = stored.filter_map(|(id, _)| image.topic(id.topic)).map(|topic| topic.name.as_str());
+    format!(
+        "the records of {} are in another store; correct highwater.tier.url. If that store is lost for good, turn their \
+         tiering off, claim this bucket, and turn it on again. `highwater tier disable` does that for a topic whose \
+         disks have all its records",
+        named("topic", &Vec::from_iter(BTreeSet::from_iter(names)))
+    )
 }
 
 /// Refuses a claim through a node that alone has the wrong URL.

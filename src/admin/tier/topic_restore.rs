@@ -8,7 +8,7 @@ use super::cluster::TierCluster;
 use super::plan::Plan;
 use super::progress::{Progress, refused};
 use super::source::{self, Source};
-use super::{claim, inspection, serving, summary, topic_copy};
+use super::{claim, inspection, serving, summary, topic_copy, topic_history};
 use crate::admin::doctor::finding::counted;
 use crate::admin::intents;
 use crate::admin::proto::{RestoreRequest, RestoreResponse};
@@ -55,6 +55,10 @@ pub async fn run(
     let mut summary = summary::of_topic(bucket.store().url(), &source, &plan);
 
     let saved = &plan.contents.topics[0];
+    summary.warnings.extend(summary::stopped_uploads(&plan.contents.topics));
+    if request.checkpoint.is_none() {
+        summary.warnings.extend(topic_history::warnings(bucket, &source, saved).await);
+    }
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
     let renamed = |topic: SavedTopic| {

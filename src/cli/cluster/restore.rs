@@ -113,10 +113,16 @@ impl Restore {
                 format!("restored {subject}; run `highwater tier verify` before clients connect")
             }
             0 => format!("restored {subject}{mode}; clients may connect now"),
-            count => format!(
-                "restored {subject}{mode} without {}; consumers wait at the lost records, so run `highwater tier repair`",
-                counted(count, "object")
-            ),
+            count => {
+                let remedy = match self.target() {
+                    // The copy has read the records, so it also counts damage that only --deep finds.
+                    Some(target) => format!("so run `highwater tier repair --deep {target}`"),
+                    None if self.read_only => "and only the bucket's owner can repair it".to_string(),
+                    None => "so run `highwater tier repair`".to_string(),
+                };
+                let objects = counted(count, "object");
+                format!("restored {subject}{mode} without {objects}; consumers wait at the lost records, {remedy}")
+            }
         }
     }
 }
