@@ -1,7 +1,7 @@
 //! A link judges by offsets, keys and its own clock, whatever the timestamps of the records are.
 
 use super::batches::{HOUR_MS, purge, run_words, write_batch};
-use super::engine::{wait_end, wait_problem};
+use super::engine::{wait_end, wait_stop};
 use super::support::*;
 use crate::support::{Cluster, metrics, wait_for};
 use rdkafka::config::ClientConfig;
@@ -41,7 +41,7 @@ fn a_paused_link_names_the_records_that_the_source_has_deleted() {
     // A new leader knows that the copy of the empty topic had begun.
     here.kill_and_start_all();
     wait_for("the topic is resumed", DEADLINE, || mirror(&here, &["resume", "l", "empty"]).ok().then_some(()));
-    assert_eq!(wait_problem(&here, "empty", "deleted offsets 0 to 9"), 0);
+    assert_eq!(wait_stop(&here, "empty", "deleted offsets 0 to 9"), 0);
     mirror(&here, &["resume", "l"]).assert_ok("resume");
     [("old", 30), ("empty", 20)].iter().for_each(|(topic, end)| wait_end(&here, topic, *end));
 

@@ -26,6 +26,13 @@ pub fn wait_problem(here: &Cluster, topic: &str, words: &str) -> i64 {
     copied(&wait_status(here, "l", words, |status| status.to_string().contains(words)), topic)
 }
 
+/// Waits until the metadata has a stop. The leader shows its problem a moment earlier, when `resume` finds no stop yet.
+pub fn wait_stop(here: &Cluster, topic: &str, words: &str) -> i64 {
+    let has_stopped =
+        |status: &serde_json::Value| named(&status["topics"], topic)["reason"].to_string().contains(words);
+    copied(&wait_status(here, "l", words, has_stopped), topic)
+}
+
 fn wait_start(here: &Cluster, start: i64) {
     wait_for(&format!("the log start of t follows to {start}"), DEADLINE, || {
         let described = here.cli(1, &["topic", "describe", "t", "-o", "json"]).stdout();
@@ -98,6 +105,9 @@ fn a_cut_link_and_bad_responses_skip_and_double_no_record() {
         proxy.set(mode);
         write(&source, "t", 1..=10);
         assert_eq!(wait_problem(&here, "t", words), end, "{words}");
+        if words.contains("0.11") {
+            wait_stop(&here, "t", words);
+        }
         proxy.set(Mode::Pass);
         mirror(&here, &["resume", "l"]).assert_ok("resume");
         end += 10;
@@ -126,7 +136,7 @@ fn a_cut_link_and_bad_responses_skip_and_double_no_record() {
     write(&source, "t", 1..=10);
     purge(&source, end + 35).assert_ok("purge");
     proxy.set(Mode::Pass);
-    assert_eq!(wait_problem(&here, "t", "before they were copied"), end + 20);
+    assert_eq!(wait_stop(&here, "t", "before they were copied"), end + 20);
     assert_refused(&mirror(&here, &["promote", "l"]), "before they were copied");
     mirror(&here, &["resume", "l"]).assert_ok("resume");
     wait_end(&here, "t", end + 40);

@@ -1,6 +1,6 @@
 //! The copying of records between clusters of three nodes, whose leaders die.
 
-use super::engine::{wait_end, wait_problem};
+use super::engine::{wait_end, wait_stop};
 use super::support::*;
 use crate::support::leaders::{partitions, wait_in_sync};
 use crate::support::load::{Load, assert_exactly_once, read_all};
@@ -73,12 +73,12 @@ fn an_unclean_election_at_the_source_stops_the_partition() {
 
     source.kill(first);
     source.start_node(second);
-    wait_problem(&here, "t", "the source was truncated");
+    wait_stop(&here, "t", "the source was truncated");
     // The source's log is the longer one now, and only its content differs.
     write(&source, "t", 101..=110);
     write(&source, "t", 111..=120);
     mirror(&here, &["resume", "l"]).assert_ok("resume");
-    wait_problem(&here, "t", "the source was truncated");
+    wait_stop(&here, "t", "the source was truncated");
     assert_refused(&mirror(&here, &["promote", "l"]), "the source was truncated");
     assert_eq!(read(&here, "t"), copied_records);
 

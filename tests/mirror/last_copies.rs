@@ -1,7 +1,7 @@
 //! Commands and their advice name the records that only this cluster has.
 
 use super::batches::{purge, run_words, write_batch};
-use super::engine::wait_problem;
+use super::engine::wait_stop;
 use super::support::*;
 use crate::support::{Cluster, shell};
 
@@ -57,7 +57,7 @@ fn advice_names_the_records_that_it_would_cost() {
     purge(&source, "gap", i64::try_from(paused_at).expect("an offset") + 1);
     run_words(&source, "topic delete gone");
     mirror(&here, &["resume", "l", "gap"]).assert_ok("resume");
-    wait_problem(&here, "gap", "deletes the older records here too");
+    wait_stop(&here, "gap", "deletes the older records here too");
 
     here.create_topic("own", 1, 1, &[]);
     source.create_topic("own", 1, 1, &[]);
