@@ -3,6 +3,7 @@
 use super::old_source::assert_old_source_refused;
 use super::support::*;
 use crate::support::Cluster;
+use crate::support::ports::listen;
 use highwater::records::batch::{BatchHeader, compute_crc};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -61,10 +62,10 @@ fn wrong_input_changes_nothing_and_verify_finds_a_planted_difference() {
     assert_refused(&create(&from, &["--topics", ".*"]), "topic taken: This cluster has a topic of that name");
     assert_refused(&create(&from, &["--topics", "orders", "--replication-factor", "3"]), "cannot create it");
     assert_refused(&create(&from, &["--topics", "orders", "--credentials", "none"]), "there is no file 'none'");
-    let listener = TcpListener::bind(&spare).expect("the spare port is free");
+    let (listener, port) = listen();
     // An ApiVersions response that claims two billion entries.
     let server = std::thread::spawn(move || answer_once(&listener, &[0, 0, 0x7f, 0xff, 0xff, 0xff]));
-    assert_refused(&create(&spare, &orders), "malformed");
+    assert_refused(&create(&format!("127.0.0.1:{port}"), &orders), "malformed");
     server.join().expect("the server ends");
     assert_old_source_refused(&here, 11, "must be Kafka 2.7 or later");
     assert_old_source_refused(&here, 12, "a format before Kafka 0.11");

@@ -2,6 +2,7 @@
 
 use super::support::*;
 use crate::support::Cluster;
+use crate::support::ports::listen;
 use bytes::Bytes;
 use highwater::wire::codec::{Header, decode_header, decode_request, encode_response};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -16,7 +17,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const FETCH: i16 = 1;
@@ -27,9 +28,8 @@ const DESCRIBE_CONFIGS: i16 = 32;
 
 /// Runs `mirror create` against a source that serves Fetch up to this version. The command must fail with `reason`.
 pub fn assert_old_source_refused(here: &Cluster, fetch_version_max: i16, reason: &str) {
-    let (port, is_done) = (here.spare_port(), AtomicBool::new(false));
+    let ((listener, port), is_done) = (listen(), AtomicBool::new(false));
     let address = format!("127.0.0.1:{port}");
-    let listener = TcpListener::bind(&address).expect("the spare port is free");
     let created = std::thread::scope(|scope| {
         scope.spawn(|| {
             for stream in listener.incoming().flatten().take_while(|_| !is_done.load(Ordering::SeqCst)) {

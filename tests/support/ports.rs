@@ -47,6 +47,16 @@ impl Ports {
     }
 }
 
+/// Listens on a port that the kernel chooses, for a server inside the test's process.
+///
+/// A fixed port may still be taken after its listener was dropped, because a process that another test is just
+/// starting holds a copy of the socket.
+pub fn listen() -> (TcpListener, u16) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let port = listener.local_addr().expect("an address").port();
+    (listener, port)
+}
+
 /// Binds a port without listening. A process that another test is just starting holds a copy of the socket for a
 /// moment, and a listening copy would keep a node from its port.
 fn can_bind(port: u16) -> bool {
