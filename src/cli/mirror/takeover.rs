@@ -70,7 +70,6 @@ async fn progress(access: &ClusterAccess, Target { name, topics }: &Target) -> a
     let lag = link.lag.unwrap_or_default();
     let mut parts = vec![status::summary(lag)];
     parts.extend((lag.written_per_second >= 1.0).then(|| format!("it gains {:.0} records/s", lag.written_per_second)));
-    // The link's lag leaves these topics out.
     let halted = link.topics.iter().filter(|topic| matches!(topic.state(), MirrorState::Paused | MirrorState::Stopped));
     let halted = halted.map(|topic| format!("{} ({})", topic.name, status::summary(topic.lag.unwrap_or_default())));
     let halted = Vec::from_iter(halted);
