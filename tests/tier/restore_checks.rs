@@ -130,3 +130,25 @@ fn a_restore_names_missing_objects_before_it_changes_anything() {
         assert_eq!(consume(&new, &format!("{topic} --from-beginning")), Vec::from_iter(0..100));
     }
 }
+
+#[test]
+fn expired_records_are_named_and_kept_although_their_manifest_is_lost() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = start("restore-unlisted", 1, &store_in(bucket.path()), &["log.retention.ms=-1"]);
+    lost.create_topic("history", 1, 1, &TIERED);
+    produce_old_records(&lost, "history");
+    json(&lost, "tier sync");
+    let topic = json(&lost, "topic describe history");
+    lost.kill(1);
+    let expired = changed_copy(bucket.path(), |checkpoint| {
+        checkpoint.contents.topics[0].configs.insert("retention.ms".into(), "1000".into());
+    });
+    objects_of(expired.path(), &topic, "manifest").iter().try_for_each(fs::remove_file).unwrap();
+
+    let new = start("restore-unlisted-new", 1, &store_in(expired.path()), &[]);
+    let planned = json(&new, "cluster restore --dry-run");
+    assert_eq!(planned["expired_bytes"], planned["remote_bytes"]);
+    json(&new, "cluster restore --yes --allow-damage --keep-expired");
+    json(&new, "tier repair");
+    assert_kept(&new, "history");
+}

@@ -114,6 +114,8 @@ async fn inspect(
 ) -> Result<PartitionFindings, TierError> {
     let (objects, mut found) = (Objects::new(&store, id), PartitionFindings::default());
     let Some(stored) = entry.stored else { return Ok(found) };
+    // A repair brings lost lists back, and retention then deletes their segments.
+    found.expired_bytes = retention.map_or(0, |retention| retention.certainly_expired_bytes(stored, clock::wall_ms()));
     let manifest = match objects.manifest(stored.manifest).await {
         Ok(manifest) => manifest,
         Err(error) => return Ok(PartitionFindings { errors: vec![(error, entry.start..stored.end)], ..found }),
@@ -133,7 +135,8 @@ async fn inspect(
     }
     segments.extend(manifest.segments);
     segments.retain(|segment| segment.end > entry.start);
-    found.expired_bytes = retention.map_or(0, |retention| expired_bytes(&segments, retention, clock::wall_ms()));
+    let listed = retention.map_or(0, |retention| expired_bytes(&segments, retention, clock::wall_ms()));
+    found.expired_bytes = if found.errors.is_empty() { listed } else { listed.max(found.expired_bytes) };
 
     // A partition that is too large for one listing costs a request for each segment.
     let listing = match store.list(&name::directory(id), None).await {

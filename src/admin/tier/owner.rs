@@ -59,8 +59,14 @@ pub async fn look(
         if may_wait && !is_certain && longest <= WATCH_MAX { longest.saturating_sub(age) } else { Duration::ZERO };
     let began = clock::now();
     loop {
-        let newest = storage::newest_number(&storage::list(bucket).await.map_err(refused)?);
+        let listing = storage::list(bucket).await.map_err(refused)?;
+        let newest = storage::newest_number(&listing);
         if newest > source.highest_number() {
+            // A second restore into this cluster may have written it.
+            let header = storage::newest_header(bucket, &listing).await.ok().flatten();
+            if header.is_some_and(|(_, header)| header.owner == cluster.quorum.image().cluster_id) {
+                return Ok(state);
+            }
             return Ok(OwnerState::Running(format!("it has just written checkpoint {newest}")));
         }
         let waited = clock::now().saturating_duration_since(began);

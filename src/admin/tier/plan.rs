@@ -141,8 +141,6 @@ fn pin_configs(
 /// Tells whether the topic's oldest segment in some partition is beyond the retention that it would inherit.
 fn would_lose_records(topic: &SavedTopic, new: &ClusterConfigs) -> bool {
     let (retention, now_ms) = (new.retention(&topic.configs), clock::wall_ms());
-    topic.partitions.iter().filter_map(|partition| partition.tiered?.stored).any(|stored| {
-        let has_passed = |bytes, newest_ms| retention.has_passed(newest_ms, stored.bytes.saturating_sub(bytes), now_ms);
-        stored.oldest.is_some_and(|oldest| has_passed(oldest.bytes, oldest.newest_ms))
-    })
+    let mut summaries = topic.partitions.iter().filter_map(|partition| partition.tiered?.stored);
+    summaries.any(|stored| retention.certainly_expired_bytes(stored, now_ms) > 0)
 }

@@ -8,6 +8,7 @@ use crate::ids::BrokerId;
 use crate::metadata::command::ConfigResource;
 use crate::metadata::image::config_layers::{ConfigLayer, ConfigLayers};
 use crate::metadata::image::configs::Configs;
+use crate::metadata::image::tiers::TierSummary;
 use crate::tier::checkpoint::contents::ConfigsByResource;
 use crate::tier::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
 use std::collections::BTreeMap;
@@ -39,6 +40,19 @@ impl Retention {
     pub fn has_passed(self, newest_ms: i64, bytes_behind: u64, now_ms: i64) -> bool {
         let is_old = self.ms >= 0 && now_ms.saturating_sub(newest_ms) > self.ms;
         is_old || u64::try_from(self.bytes).is_ok_and(|max| bytes_behind >= max)
+    }
+
+    /// Returns the bytes that the summary alone shows to be expired: all, those of the oldest segment, or none.
+    pub fn certainly_expired_bytes(self, stored: TierSummary, now_ms: i64) -> u64 {
+        let Some(oldest) = stored.oldest else { return 0 };
+        if self.has_passed(stored.newest_ms, 0, now_ms) {
+            stored.bytes
+        } else if self.has_passed(oldest.newest_ms, stored.bytes.saturating_sub(oldest.bytes), now_ms) {
+            // Expired records may follow a segment that compaction has emptied.
+            oldest.bytes.max(1)
+        } else {
+            0
+        }
     }
 }
 
