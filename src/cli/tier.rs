@@ -11,8 +11,10 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+mod check;
 mod claim;
 pub mod disable;
+pub mod disks;
 mod ranges;
 mod repair;
 mod status;
@@ -74,7 +76,8 @@ pub async fn run(tier: Tier, access: &ClusterAccess, format: Format) -> anyhow::
         Command::Status { topic } => status::run(topic, access, format).await,
         Command::Sync { wait } => sync(Duration::from_millis(wait.unsigned_abs()), access, format).await,
         Command::Verify { topic, deep } => {
-            verify(VerifyTierRequest { topic: topic.unwrap_or_default(), deep }, access, format).await
+            let request = VerifyTierRequest { topic: topic.unwrap_or_default(), deep, offsets: Vec::new() };
+            verify(request, access, format).await
         }
         Command::Repair(repair) => repair::run(repair, access, format).await,
         Command::Disable { topic, wait } => {
@@ -113,15 +116,7 @@ async fn sync(wait: Duration, access: &ClusterAccess, format: Format) -> anyhow:
 
 async fn verify(request: VerifyTierRequest, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let is_deep = request.deep;
-    let mut stream = access.tier().await?.verify(request).await.map_err(call_error)?.into_inner();
-    let (mut progress, mut last, mut problems) = (StepProgress::new(format), VerifyTierResponse::default(), Vec::new());
-    while let Some(mut report) = stream.message().await.map_err(call_error)? {
-        progress.show("segments checked", report.segments, report.segments_total.max(report.segments), "");
-        problems.append(&mut report.problems);
-        last = report;
-    }
-    drop(progress);
-    ensure!(last.is_complete, "the node ended the check early; run it again");
+    let (last, problems) = check::run(request, access, format).await?;
     if format == Format::Json {
         let problems = problems.iter().map(|one| {
             json!({

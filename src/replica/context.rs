@@ -171,6 +171,9 @@ impl Drop for ReadyHold {
 pub(super) struct NodePeers<'a> {
     pub node: &'a ReplicaContext,
     pub image: &'a Image,
+    pub partition: TopicPartition,
+    /// The first offset that this node keeps on its disk because the bucket's copy is missing or damaged.
+    pub unconfirmed_at: Option<Offset>,
 }
 
 impl Peers for NodePeers<'_> {
@@ -187,5 +190,13 @@ impl Peers for NodePeers<'_> {
 
     fn last_seen(&self, broker: BrokerId) -> Option<Instant> {
         self.node.last_fetches.lock().get(&broker).copied()
+    }
+
+    fn would_drop_last_copy(&self, broker: BrokerId, log_start: Offset) -> bool {
+        self.unconfirmed_at.is_some_and(|offset| offset < log_start)
+            && self
+                .image
+                .partition(self.partition)
+                .is_some_and(|view| view.adding().contains(&broker) && view.removing().contains(&self.node.broker))
     }
 }

@@ -38,14 +38,18 @@ impl Objects {
     /// Returns the newest manifest after that of `stored`, without the segments above its end. Returns `None` if the
     /// bucket has no records below that end any more.
     pub async fn later_manifest(&self, stored: TierSummary) -> Result<Option<Manifest>, TierError> {
-        let after = object_name(self.partition, stored.manifest, ObjectKind::Manifest);
-        let listing = self.store.list(&name::directory(self.partition), Some(&after)).await?;
-        let newest = listing.iter().filter_map(|one| name::parse(&one.name)).rfind(|one| one.1 == ObjectKind::Manifest);
-        let Some((id, _)) = newest else { return Ok(None) };
+        let Some(id) = self.newest_manifest_after(stored.manifest).await? else { return Ok(None) };
         let mut manifest = self.manifest(id).await?;
         manifest.pages.retain(|page| page.base < stored.end);
         manifest.segments.retain(|segment| segment.base < stored.end);
         Ok(Some(manifest).filter(|manifest| !manifest.pages.is_empty() || !manifest.segments.is_empty()))
+    }
+
+    pub async fn newest_manifest_after(&self, manifest: ObjectId) -> Result<Option<ObjectId>, TierError> {
+        let after = object_name(self.partition, manifest, ObjectKind::Manifest);
+        let listing = self.store.list(&name::directory(self.partition), Some(&after)).await?;
+        let newest = listing.iter().filter_map(|one| name::parse(&one.name)).rfind(|one| one.1 == ObjectKind::Manifest);
+        Ok(newest.map(|(id, _)| id))
     }
 
     pub async fn page(&self, listed: &PageRef) -> Result<Page, TierError> {

@@ -25,12 +25,13 @@ const TAIL_BYTES_FIRST: u64 = 32 << 10;
 const TAIL_BYTES_MAX: u64 = 256 << 20;
 
 /// Returns segments that fill `gaps` exactly. Offsets without an object get [`SegmentRef::absent`]. `listed` are the
-/// segments outside of the gaps.
+/// segments outside of the gaps. Objects of the `abandoned` revisions may hold other records, and are left out.
 pub async fn fill(
     next: &NextRevision,
     entry: &TieredPartition,
     gaps: &[Range<Offset>],
     listed: &[SegmentRef],
+    abandoned: Range<u64>,
 ) -> Result<Vec<SegmentRef>, TierError> {
     let Some(stored) = entry.stored else { return Ok(Vec::new()) };
     let store = next.objects.remote.bucket.store();
@@ -38,6 +39,7 @@ pub async fn fill(
     let (mut unknown, mut manifests) = (Vec::new(), Vec::new());
     for object in store.list(&name::directory(next.objects.partition), None).await? {
         match name::parse(&object.name).filter(|(id, _)| id.revision <= stored.manifest.revision) {
+            Some((id, _)) if abandoned.contains(&id.revision) => {}
             Some((id, ObjectKind::Segment)) if !listed.contains(&id) => unknown.push((id, object)),
             Some((id, ObjectKind::Manifest)) => manifests.push(id),
             _ => {}

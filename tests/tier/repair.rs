@@ -174,3 +174,100 @@ fn a_repair_brings_no_deleted_key_back() {
     assert_eq!(offsets(&json(&cluster, "tier repair")["uploaded"]), Vec::from_iter(Some(0..101)));
     wait_for("the bucket is compacted again", DEADLINE, is_compacted);
 }
+
+/// Changes a record in the first segment of topic t.
+fn flip_a_bit(cluster: &Cluster, bucket: &Path) {
+    let segment = &objects(&bucket.join(partition_directory(cluster, "t")), "segment")[0];
+    let mut bytes = fs::read(segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(segment, bytes).unwrap();
+}
+
+/// Returns a cluster with 60 uploaded records of topic t, the node that has them, and the other node.
+fn one_replica_on_two_nodes(name: &str, bucket: &Path) -> (Cluster, String, String) {
+    let cluster = start(name, 2, &[url(bucket)], &[]);
+    cluster.create_topic("t", 1, 1, &KEPT);
+    upload(&cluster, "t", 0..60);
+    let old = leaders::partitions(&cluster, "t").unwrap()[0].0;
+    (cluster, old.to_string(), (3 - old).to_string())
+}
+
+#[test]
+fn the_end_of_tiering_names_the_records_that_a_follower_lacks() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (cluster, old, new) = one_replica_on_two_nodes("tier-off-follower", bucket.path());
+    cli(&cluster, &format!("topic reassign t -r {old},{new}")).assert_ok("topic reassign");
+    let off = "topic config set t remote.storage.enable=false remote.log.delete.on.disable=true";
+    let told = cli(&cluster, &format!("{off} --validate-only")).assert_ok(off).stderr();
+    assert!(told.contains("deletes offsets 0 to 59 of t-0"), "{told}");
+    assert!(told.contains(&format!("node {old} has t-0 from offset 0 on")), "{told}");
+
+    // The advice works without the bucket's records.
+    remove_all(&bucket.path().join(partition_directory(&cluster, "t")), "segment");
+    cli(&cluster, &format!("topic reassign t -r {old}")).assert_ok("topic reassign");
+    cli(&cluster, off).assert_ok(off);
+    cli(&cluster, &format!("topic reassign t -r {new}")).assert_ok("topic reassign");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..60));
+}
+
+#[test]
+fn a_replica_is_removed_only_if_the_bucket_has_its_records() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (cluster, old, new) = one_replica_on_two_nodes("tier-shrink", bucket.path());
+    cli(&cluster, &format!("topic reassign t -r {old},{new}")).assert_ok("topic reassign");
+    flip_a_bit(&cluster, bucket.path());
+    let shrink = format!("topic reassign t -r {new}");
+    assert_refused(&cluster, &shrink, "no remaining replica has offsets 0 to 59 of t-0");
+    json(&cluster, "tier repair --deep t");
+    cli(&cluster, &shrink).assert_ok(&shrink);
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..60));
+}
+
+#[test]
+fn a_leader_with_the_last_good_copy_is_replaced_only_after_the_repair() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (cluster, _, new) = one_replica_on_two_nodes("tier-held-move", bucket.path());
+    flip_a_bit(&cluster, bucket.path());
+    json(&cluster, "topic config set t local.retention.bytes=1");
+    wait_for_state(&cluster, "failing", "the disk keeps the records");
+    json(&cluster, &format!("topic reassign t -r {new} --no-wait"));
+    wait_for("the new replica has skipped the uploaded records", DEADLINE, || {
+        cluster.log(new.parse().unwrap()).contains("this log begins at the tiered end").then_some(())
+    });
+    upload(&cluster, "t", 60..100);
+    assert_eq!(json(&cluster, "tier repair --deep t")["repairs"], 1);
+    wait_for("the partition has moved", DEADLINE, || {
+        (leaders::partitions(&cluster, "t")?[0] == (new.parse().unwrap(), 1)).then_some(())
+    });
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..100));
+}
+
+#[test]
+fn a_repair_takes_no_records_that_a_restore_has_left_behind() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (store, kept) = ([url(bucket.path())], ["highwater.tier.checkpoint.retention.ms=3600000"]);
+    let old = start("tier-abandoned", 1, &store, &kept);
+    old.create_topic("t", 1, 1, &KEPT);
+    let partition = bucket.path().join(partition_directory(&old, "t"));
+    upload(&old, "t", 0..20);
+    let checkpoint = json(&old, "tier sync")["checkpoint"].clone();
+    upload(&old, "t", 900..920);
+    old.kill(1);
+    let old_segments = objects(&partition, "segment");
+    let lose_new_objects = || {
+        remove_all(&partition, "manifest");
+        let new_segments = objects(&partition, "segment").into_iter().filter(|path| !old_segments.contains(path));
+        new_segments.for_each(|path| fs::remove_file(path).unwrap());
+    };
+
+    let new = start("tier-abandoned-new", 1, &store, &kept);
+    json(&new, &format!("cluster restore --yes --checkpoint {checkpoint}"));
+    upload(&new, "t", 20..80);
+    lose_new_objects();
+    assert_eq!(offsets(&json(&new, "tier repair")["uploaded"]), Vec::from_iter(Some(20..80)));
+    json(&new, "topic config set t local.retention.ms=1");
+    wait_for_local_start(&new, "t", 80);
+    assert_eq!(consume(&new, "t --from-beginning"), Vec::from_iter(0..80));
+    lose_new_objects();
+    assert_eq!(offsets(&failing_json(&new, "tier repair")["lost"]), Vec::from_iter(Some(20..80)));
+}

@@ -63,7 +63,8 @@ impl TierCluster {
         if node == self.nodes.me {
             return self.local.describe(topic).await;
         }
-        let call = |channel| async move { client(channel).describe_node(DescribeTierRequest { topic }).await };
+        let request = DescribeTierRequest { topic, with_disks: false };
+        let call = |channel| async move { client(channel).describe_node(request).await };
         self.nodes.call(node, DESCRIBE_WAIT, call).await.map_err(|status| failure_of(node, &status))
     }
 

@@ -45,7 +45,12 @@ impl Tier for TierService {
     type RestoreStream = ProgressStream<RestoreResponse>;
 
     async fn describe(&self, request: Request<DescribeTierRequest>) -> Result<Response<DescribeTierResponse>, Status> {
-        status::describe(&self.cluster, &request.into_inner().topic).await.map(Response::new)
+        let DescribeTierRequest { topic, with_disks } = request.into_inner();
+        let mut described = status::describe(&self.cluster, &topic).await?;
+        if with_disks {
+            described.disks = status::disks(&self.cluster, &topic).await?;
+        }
+        Ok(Response::new(described))
     }
 
     async fn sync(&self, _request: Request<SyncTierRequest>) -> Result<Response<Self::SyncStream>, Status> {

@@ -3,13 +3,13 @@
 use super::cluster::TierCluster;
 use super::local::is_start;
 use crate::admin::errors;
-use crate::admin::proto::{DescribeTierResponse, TierNode, TierPartition};
-use crate::ids::TopicPartition;
+use crate::admin::proto::{DescribeCopiesRequest, DescribeTierResponse, TierDisk, TierNode, TierPartition};
+use crate::ids::{BrokerId, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
 use crate::metadata::image::topics::Topic;
 use futures::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -87,7 +87,28 @@ pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTier
         has_encryption_key: controller.is_some_and(|node| node.has_encryption_key),
         nodes,
         partitions,
+        disks: Vec::new(),
     })
+}
+
+/// Asks each replica of a topic where its disk begins.
+pub async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierDisk>, Status> {
+    let topic = cluster.quorum.image().topic_by_name(name).cloned().ok_or_else(|| errors::no_topic(name))?;
+    let nodes: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|one| one.replicas.iter().copied()).collect();
+    let mut calls = Vec::new();
+    for node in nodes {
+        let request = DescribeCopiesRequest { topic: name.to_string(), partition: None };
+        calls.push(async move { (node.0, cluster.describe_copies(node, request).await.unwrap_or_default()) });
+    }
+    let (mut starts, mut disks) = (BTreeMap::new(), Vec::new());
+    for (node, described) in join_all(calls).await {
+        starts.extend(described.copies.iter().map(|copy| ((copy.partition, node), copy.log_start)));
+    }
+    for (partition, view) in (0..).zip(&topic.partitions) {
+        let disk = |node| TierDisk { partition, node, start: starts.get(&(partition, node)).copied() };
+        disks.extend(view.replicas.iter().map(|node| disk(node.0)));
+    }
+    Ok(disks)
 }
 
 fn from_image(image: &Image, topic: &Topic, number: i32, leader: Option<i32>) -> TierPartition {

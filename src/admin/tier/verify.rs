@@ -5,12 +5,12 @@ use super::progress::{Progress, refused};
 use super::ranges;
 use super::status::tiered_topics;
 use crate::admin::intents;
-use crate::admin::proto::{TierProblem, VerifyTierRequest, VerifyTierResponse};
+use crate::admin::proto::{TierProblem, TierRange, VerifyTierRequest, VerifyTierResponse};
 use crate::controller::bucket::ownership::TOPICS_DIRECTORY;
 use crate::ids::{Offset, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::image::bucket::Ownership;
-use crate::metadata::image::tiers::TieredPartition;
+use crate::metadata::image::tiers::{TierSummary, TieredPartition};
 use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
 use crate::platform::store::StoreErrorKind;
@@ -20,7 +20,7 @@ use crate::tier::checkpoint::storage;
 use crate::tier::error::TierError;
 use crate::tier::name;
 use crate::tier::objects::Objects;
-use crate::tier::verify::{self, Unreadable};
+use crate::tier::verify::{self, Inventory, Unreadable};
 use futures::StreamExt;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -75,7 +75,11 @@ pub async fn run(
     let verifying = async move {
         for topic in topics {
             for number in (0..).take(topic.partitions.len()) {
-                verifier.check_partition(&topic.name, TopicPartition::new(topic.id, number)).await?;
+                let mut only = Vec::new();
+                only.extend(request.offsets.iter().filter(|one| one.partition == number && one.topic == topic.name));
+                if request.offsets.is_empty() || !only.is_empty() {
+                    verifier.check_partition(&topic.name, TopicPartition::new(topic.id, number), &only).await?;
+                }
             }
         }
         if request.topic.is_empty() {
@@ -103,7 +107,8 @@ fn why_nothing(image: &Image, has_no_topics: bool) -> &'static str {
 }
 
 impl Verifier {
-    async fn check_partition(&mut self, topic: &str, id: TopicPartition) -> Result<(), Status> {
+    /// Checks all segments, or those with the offsets in `only`.
+    async fn check_partition(&mut self, topic: &str, id: TopicPartition, only: &[&TierRange]) -> Result<(), Status> {
         let (objects, mut entry) = (Objects::new(self.bucket.store(), id), self.entry_of(id));
         let mut found = verify::inventory(&objects, &entry).await.map_err(refused)?;
         if !found.unlisted.is_empty() && self.entry_of(id) != entry {
@@ -111,8 +116,18 @@ impl Verifier {
             entry = self.entry_of(id);
             found = verify::inventory(&objects, &entry).await.map_err(refused)?;
         }
+        let mut state = entry.stored.and_then(|stored| stored.state).filter(|_| only.is_empty());
+        if self.bucket.is_read_only()
+            && !found.unlisted.is_empty()
+            && let Some(later) = inventory_of_owner(&objects, entry).await.map_err(refused)?
+        {
+            (found, state) = (later, None);
+        }
+        if !only.is_empty() {
+            found.segments.retain(|it| only.iter().any(|range| range.start < it.end.0 && it.base.0 < range.end));
+        }
         let mut unreadable = found.unlisted;
-        if let Some(state) = entry.stored.and_then(|stored| stored.state)
+        if let Some(state) = state
             && let Err(error) = objects.state(state).await
         {
             unreadable.push(Unreadable::of(Offset::ZERO..Offset::ZERO, error).map_err(refused)?);
@@ -188,6 +203,16 @@ impl Verifier {
             self.reported_at = clock::now();
         }
     }
+}
+
+/// Finds a drill's records in the newest manifest, as its reads do, because the bucket's owner deletes older manifests.
+/// Returns `None` if the owner has deleted some of the records too.
+async fn inventory_of_owner(objects: &Objects, entry: TieredPartition) -> Result<Option<Inventory>, TierError> {
+    let Some(stored) = entry.stored else { return Ok(None) };
+    let Some(manifest) = objects.newest_manifest_after(stored.manifest).await? else { return Ok(None) };
+    let later = TieredPartition { stored: Some(TierSummary { manifest, ..stored }), ..entry };
+    let found = verify::inventory(objects, &later).await?;
+    Ok(Some(found).filter(|found| found.segments.first().is_some_and(|first| first.base <= entry.start)))
 }
 
 fn problem_of(error: &TierError) -> String {

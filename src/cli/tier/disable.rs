@@ -1,8 +1,9 @@
 //! The two ways to turn the tiering of a topic off: `highwater tier disable` keeps its records, and a change of its
 //! configs deletes those in the bucket.
 
-use crate::admin::doctor::finding::operand;
-use crate::admin::proto::{DescribeTierRequest, DisableTierRequest, DisableTierResponse, TierRange};
+use super::disks;
+use crate::admin::doctor::finding::{listed, operand};
+use crate::admin::proto::{DisableTierRequest, DisableTierResponse, TierRange};
 use crate::admin::tier::ranges::in_words;
 use crate::cli::cluster_access::{ClusterAccess, call_error};
 use crate::cli::confirmation;
@@ -60,27 +61,37 @@ pub async fn confirm_deletion(
     if !is_set_to(ENABLE, "false") && !unset.iter().any(|name| name == ENABLE) {
         return Ok(());
     }
-    let partitions = match access.tier().await?.describe(DescribeTierRequest { topic: topic.to_string() }).await {
-        Ok(status) => status.into_inner().partitions,
-        // The topic is not tiered, or does not exist.
-        Err(status) if is_final(status.code()) => return Ok(()),
-        Err(status) => return Err(call_error(status)),
-    };
-    let lost = partitions.into_iter().map(|one| {
-        // A leader that does not respond may lack all of them.
-        let end = one.log.map_or(one.tiered_end, |log| log.local_start.min(one.tiered_end));
-        TierRange { topic: one.topic, partition: one.partition, start: one.start, end }
-    });
-    let lost: Vec<TierRange> = lost.filter(|range| range.start < range.end).collect();
+    let (mut lost, mut fullest) = (Vec::new(), Vec::new());
+    for (one, disks) in disks::describe(access, topic).await? {
+        // Any replica may lead next, and the others then follow its log start. One that is silent may lack all records.
+        let starts = disks.iter().map(|disk| disk.start).chain([one.log.map(|log| log.local_start)]);
+        let end = starts.map(|start| start.unwrap_or(i64::MAX)).fold(0, i64::max).min(one.tiered_end);
+        if one.start < end {
+            let lowest = disks.iter().filter_map(|disk| Some((disk.start?.max(one.start), disk.node))).min();
+            fullest.extend(
+                lowest
+                    .filter(|(start, _)| *start < end)
+                    .map(|(start, node)| format!("node {node} has {topic}-{} from offset {start} on", one.partition)),
+            );
+            lost.push(TierRange { topic: one.topic, partition: one.partition, start: one.start, end });
+        }
+    }
     if lost.is_empty() {
         return Ok(());
     }
     output::note(&format!(
-        "warning: turning the tiering off deletes {}, which only the bucket has. \
+        "warning: turning the tiering off deletes {}, which not all replicas have. \
          `highwater tier disable {}` keeps them.",
         in_words(&lost),
         operand(topic)
     ));
+    if !fullest.is_empty() {
+        output::note(&format!(
+            "If the bucket is lost, first leave each partition only its fullest replica with `highwater topic \
+             reassign`: {}.",
+            listed(&fullest)
+        ));
+    }
     if !is_trial && io::stdin().is_terminal() {
         return confirmation::ask("delete", "the topic stays tiered");
     }
@@ -90,8 +101,4 @@ pub async fn confirm_deletion(
          in one command"
     );
     Ok(())
-}
-
-fn is_final(code: tonic::Code) -> bool {
-    matches!(code, tonic::Code::FailedPrecondition | tonic::Code::NotFound | tonic::Code::Unimplemented)
 }

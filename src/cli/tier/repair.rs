@@ -37,6 +37,12 @@ pub async fn run(repair: Repair, access: &ClusterAccess, format: Format) -> anyh
             [(&total.relisted[..], "listed again"), (&total.uploaded[..], "uploaded again"), (&total.lost[..], "lost")];
         ranges::print("records", &lists)?;
     }
+    if !total.lost.is_empty() {
+        output::note(
+            "After a recent compaction, an older checkpoint may still have the lost records. Try `highwater cluster \
+             restore --topic TOPIC --as NAME --checkpoint N` now, because checkpoints expire within minutes.",
+        );
+    }
     if skip_lost && !total.lost.is_empty() {
         output::note(&format!(
             "Consumers will never get {}. In a compacted topic, older values of their keys may return.",

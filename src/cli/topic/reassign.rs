@@ -7,6 +7,7 @@ use crate::cli::cluster_access::{ClusterAccess, ReassignmentsClient, call_error}
 use crate::cli::output::{self, Format, Table, list, or_dash};
 use crate::cli::progress::MoveProgress;
 use crate::cli::reassignments::{alter, change};
+use crate::cli::tier::disks;
 use clap::Args;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -81,6 +82,7 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
             numbers.map(|number| change(&name, number, rotated_replicas(&replicas, number))).collect()
         }
     };
+    disks::check_leaving(access, &name, &changes, format).await?;
     let count = changes.len();
     let refusal = "some moves were refused; any others have begun, see --status";
     alter(&mut client, changes.clone())

@@ -11,6 +11,7 @@ use crate::metadata::image::tiers::TieredPartition;
 use crate::tier::checkpoint::contents::{Contents, PartitionOffset, SavedPartition, SavedTopic, Secrets, TopicOffsets};
 use crate::tier::checkpoint::supplement;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Clients ignore metadata with a lower leader epoch than one that they have seen, and the old cluster may have held
 /// elections after its last checkpoint.
@@ -82,6 +83,11 @@ fn restored(saved: &SavedPartition, replicas: Vec<BrokerId>) -> RestoredPartitio
         |old: TieredPartition| TieredPartition { revision: old.revision.saturating_add(REVISION_DISTANCE), ..old };
     let leader_epoch = LeaderEpoch(last_epoch.0.saturating_add(EPOCH_DISTANCE));
     RestoredPartition { replicas, leader_epoch, tiered: saved.tiered.map(raised) }
+}
+
+/// Returns the revisions that the restore of `saved` skips. The old cluster may have written other records in them.
+pub fn abandoned_revisions(saved: TieredPartition) -> Range<u64> {
+    saved.revision.saturating_add(1)..saved.revision.saturating_add(REVISION_DISTANCE + 1)
 }
 
 /// The defaults of topics get a change of their own. A refusal of another config must not shorten the retention.

@@ -18,6 +18,10 @@ pub trait Peers {
     fn active(&self, broker: BrokerId) -> Option<BrokerEpoch>;
     /// When the broker's newest fetch came, for any partition. Fetch sessions do not mention unchanged partitions.
     fn last_seen(&self, broker: BrokerId) -> Option<Instant>;
+    /// Whether a broker whose log begins at `log_start` would replace the last good copy of older records by joining.
+    fn would_drop_last_copy(&self, _broker: BrokerId, _log_start: Offset) -> bool {
+        false
+    }
 }
 
 /// One follower, as its fetches in this leader epoch show it.

@@ -58,6 +58,7 @@ impl LeaderState {
             && follower.broker_epoch.is_some()
             && follower.broker_epoch == peers.active(follower.broker)
             && follower.silence(peers.last_seen(follower.broker), now) <= self.lag_max
+            && !peers.would_drop_last_copy(follower.broker, follower.log_start)
     }
 
     /// Chooses the followers that leave the ISR. Those that lag or are silent leave, the worst first, as long as the

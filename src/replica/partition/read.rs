@@ -225,7 +225,8 @@ impl Partition {
             // epoch need not have heard of the newest one.
             let required_start = if state.tier.is_some() && request.offset > start { Offset::ZERO } else { start };
             let Role::Leader(leader) = &mut state.role else { unreachable!("checked above, under the same lock") };
-            let peers = NodePeers { node: &self.node, image: &image };
+            let unconfirmed_at = state.tier.as_ref().and_then(|tier| tier.unconfirmed_at);
+            let peers = NodePeers { node: &self.node, image: &image, partition: self.id, unconfirmed_at };
             let counts = is_progress && leader.counts(&fetch, required_start, now);
             let effects = if counts { leader.on_follower_fetch(fetch, now, &peers) } else { Effects::default() };
             let compacted_end = leader.compacted_everywhere(own.clean_end);

@@ -164,7 +164,9 @@ impl Partition {
                 self.queued_for_tick.store(waits, Ordering::Release);
                 return waits;
             };
-            let effects = leader.on_tick(now, &NodePeers { node: &self.node, image });
+            let unconfirmed_at = state.tier.as_ref().and_then(|tier| tier.unconfirmed_at);
+            let peers = NodePeers { node: &self.node, image, partition: self.id, unconfirmed_at };
+            let effects = leader.on_tick(now, &peers);
             let again = leader.needs_tick() || waits;
             // Stored under the lock, so that an append after this check lists the partition again.
             self.queued_for_tick.store(again, Ordering::Release);

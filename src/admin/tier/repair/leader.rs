@@ -1,5 +1,6 @@
 //! Repairs one partition, on its leader.
 
+use super::former_owner;
 use super::sources::{Piece, Sources};
 use crate::admin::intents;
 use crate::admin::proto::{RepairPartitionRequest, RepairTierResponse, TierRange, UploadCopyRequest};
@@ -114,6 +115,17 @@ impl Repair {
         Ok(())
     }
 
+    /// Counts the segments as damaged whose records the disks have, so that those are uploaded in their place.
+    async fn prefer_disks(&mut self, found: &[SegmentRef], log_start: Offset, clean_end: Offset) {
+        let sources = Sources::ask(&self.cluster, &self.request.topic, self.request.partition).await;
+        for segment in found.iter().filter(|segment| segment.base >= clean_end) {
+            let pieces = sources.pieces(segment.base.max(log_start)..segment.end, Offset::ZERO);
+            if pieces.iter().all(|piece| piece.source.is_some()) {
+                self.damaged.insert(segment.id);
+            }
+        }
+    }
+
     async fn lacks_state(&self, stored: TierSummary) -> Result<bool, TierError> {
         let Some(id) = stored.state else { return Ok(false) };
         is_damage(self.objects.uncached().state(id).await.map(drop))
@@ -133,8 +145,13 @@ impl Repair {
         let gaps = verify::joined(gaps.chain(listed.unlisted.into_iter().map(|list| list.offsets)));
         let mut relisted = Vec::new();
         if !gaps.is_empty() {
-            let found = rebuild::fill(&next, entry, &gaps, &segments).await?;
+            let (image, bucket) = (self.cluster.quorum.image(), &self.objects.remote.bucket);
+            let abandoned = former_owner::abandoned_revisions(bucket, &image, self.partition.id).await?;
+            let found = rebuild::fill(&next, entry, &gaps, &segments, abandoned).await?;
             self.check(found.clone()).await?;
+            if former_owner::exists(&image) {
+                self.prefer_disks(&found, entry.start, stored.compaction.clean_end).await;
+            }
             let whole = found.iter().filter(|one| !self.damaged.contains(&one.id));
             relisted = verify::joined(whole.map(|one| one.base.max(entry.start)..one.end));
             segments.extend(found);

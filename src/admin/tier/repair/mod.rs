@@ -8,5 +8,6 @@
 //! A repair only adds objects, and commits a manifest as an upload does. So it may be interrupted at any point.
 
 pub mod all;
+mod former_owner;
 pub mod leader;
 mod sources;

@@ -1,0 +1,35 @@
+//! Keeps the records of a former owner of the bucket out of a repair.
+//!
+//! A restore gives the offsets behind its checkpoint to new records. The old cluster's objects with those offsets stay
+//! in the bucket for a while, and look like this cluster's own.
+
+use crate::controller::bucket::restore;
+use crate::ids::{RaftIndex, TopicPartition};
+use crate::metadata::image::Image;
+use crate::platform::store::StoreErrorKind;
+use crate::tier::bucket::Bucket;
+use crate::tier::checkpoint::error::CheckpointError;
+use crate::tier::checkpoint::storage;
+use crate::tier::error::TierError;
+use std::ops::Range;
+
+/// Whether this cluster has got its bucket by a restore or a claim.
+pub fn exists(image: &Image) -> bool {
+    image.tiers.bucket.inherited_checkpoint > 0
+}
+
+/// Returns the revisions that this cluster's restore has skipped. They are known while its first checkpoint is kept.
+pub async fn abandoned_revisions(bucket: &Bucket, image: &Image, id: TopicPartition) -> Result<Range<u64>, TierError> {
+    if !exists(image) {
+        return Ok(0..0);
+    }
+    match storage::read(bucket, image.tiers.bucket.inherited_checkpoint).await {
+        Err(CheckpointError::Store(error)) if error.kind != StoreErrorKind::NotFound => Err(error.into()),
+        // Only the checkpoint with which a restore takes the bucket has no Raft index.
+        Ok(first) if first.header.owner == image.cluster_id && first.header.index == RaftIndex(0) => {
+            let saved = first.contents.tiered_partitions().find(|(saved, _)| *saved == id);
+            Ok(saved.map_or(0..0, |(_, entry)| restore::abandoned_revisions(entry)))
+        }
+        _ => Ok(0..0),
+    }
+}
