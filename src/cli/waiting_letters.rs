@@ -36,7 +36,7 @@ pub async fn describe(access: &ClusterAccess, group: &str) -> anyhow::Result<Opt
     }
 }
 
-/// Asks before records of a topic are deleted, if dead records may be among them that no letter has a copy of.
+/// Asks before records of a topic are deleted, if unsent letters or dead records without copies may be among them.
 /// `deleted_below` returns the offset below which a partition loses its records; `None` if it loses none.
 ///
 /// A group that cannot be asked gives only a warning. Deleting is the way out of a full disk, so it must work while
@@ -53,6 +53,13 @@ pub async fn confirm_for_topic(
     for summaries in listed.chunks(DESCRIPTIONS_AT_ONCE) {
         let descriptions = join_all(summaries.iter().map(|summary| describe_listed(access, summary))).await;
         for group in descriptions.into_iter().flatten() {
+            if let Some(letters) = group.dead_letters.as_ref().filter(|letters| letters.topic == topic) {
+                let unsent = unsent_letters(access, &group.name, letters).await;
+                if unsent > 0 {
+                    warn_of_unsent(&group.name, unsent);
+                    has_loss = true;
+                }
+            }
             let rows = || group.partitions.iter().filter(|row| row.topic == topic);
             // The dead records without letters lie at or above the group's start.
             let affected = rows().filter(|row| row.committed < deleted_below(row.partition));
@@ -101,6 +108,14 @@ async fn unsent_letters(access: &ClusterAccess, group: &str, letters: &DeadLette
     let rows = progress.iter().flat_map(|progress| &progress.partitions).filter(|row| row.topic == letters.topic);
     let passed: u64 = rows.filter_map(|row| u64::try_from(row.committed? - row.log_start?).ok()).sum();
     records.saturating_sub(passed)
+}
+
+fn warn_of_unsent(group: &str, unsent: u64) {
+    output::note(&format!(
+        "warning: this deletes as many as {} dead letters of share group {group} that `highwater group redrive` has \
+         not sent back",
+        thousands(unsent)
+    ));
 }
 
 fn warn_of_no_copies(group: &str, waiting: u64, unsent: u64) {

@@ -4,7 +4,11 @@ use super::*;
 
 /// Starts a cluster in which the group `workers` has rejected the `count` records that `script` wrote to `jobs`.
 fn with_dead_records(name: &str, configs: &[&str], script: &str, count: u64) -> Cluster {
-    let cluster = Cluster::start(name, 1, &[&SETTINGS[..], &["group.initial.rebalance.delay.ms=0"]].concat());
+    let cluster = Cluster::start(
+        name,
+        1,
+        &[&SETTINGS[..], &["group.initial.rebalance.delay.ms=0", "log.cleaner.backoff.ms=100"]].concat(),
+    );
     cluster.create_topic("jobs", 1, 1, configs);
     cluster.create_topic("dlq.jobs", 1, 1, &[ACCEPTS_LETTERS]);
     configure(&cluster, "workers", "errors.deadletterqueue.topic.name=dlq.jobs");
@@ -92,7 +96,10 @@ fn a_run_warns_if_the_group_would_skip_the_records() {
 #[test]
 fn a_run_names_the_letters_that_were_deleted_or_are_not_written() {
     let cluster = with_dead_records("redrive-left-out", &[], "seq 5 | highwater produce jobs", 3);
-    run(&cluster, "highwater topic purge dlq.jobs");
+    for command in ["topic purge dlq.jobs", "topic delete dlq.jobs"] {
+        assert_refused(&cluster, command, "as many as 3 dead letters");
+    }
+    run(&cluster, "highwater topic purge dlq.jobs --yes");
     run(&cluster, "highwater topic config unset dlq.jobs errors.deadletterqueue.group.enable");
     records(&cluster, "jobs --share workers --max 2 --ack reject");
     wait_for_problem(&cluster, "workers", "does not accept dead letters");
@@ -118,4 +125,20 @@ fn deleting_records_asks_until_their_letters_without_copies_are_sent() {
     assert_refused(&cluster, "topic purge jobs", "as many as 2 dead records");
     run(&cluster, "highwater group redrive workers --to retry --execute; highwater topic delete jobs");
     assert_eq!(end_of(&cluster, "retry"), 3);
+}
+
+#[test]
+fn the_copy_of_a_record_that_compaction_has_replaced_goes_only_to_another_topic() {
+    let compacted = ["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0"];
+    let script = "highwater group config set workers errors.deadletterqueue.copy.record.enable=true
+        printf 'kept:first\\nkey:job\\n' | highwater produce jobs -k :";
+    let cluster = with_dead_records("redrive-compacted", &compacted, script, 2);
+    cluster.create_topic("retry", 1, 1, &[]);
+    wait_for("compaction has replaced the record", DEADLINE, || {
+        run(&cluster, "echo key:newer | highwater produce jobs -k :");
+        records(&cluster, "jobs --from-beginning --until-end").iter().all(|one| one["value"] != "job").then_some(())
+    });
+    assert_refused(&cluster, "group redrive workers --execute", "letter 1 of dlq.jobs-0");
+    run(&cluster, "highwater group redrive workers --to retry --execute");
+    assert_eq!(records(&cluster, "retry --from-beginning --until-end")[0]["value"], "job");
 }

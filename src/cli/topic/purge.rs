@@ -17,7 +17,7 @@ pub struct Purge {
     /// Delete only the records below this offset
     #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// Delete dead records of share groups that no letter has a copy of, without asking for confirmation
+    /// Delete unsent dead letters, or dead records that no letter has a copy of, without asking for confirmation
     #[arg(long)]
     yes: bool,
 }

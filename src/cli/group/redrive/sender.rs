@@ -66,6 +66,11 @@ enum Refusal {
     #[error("that topic does not exist any more. Send the letter's copy elsewhere with --to")]
     TopicGone,
     #[error(
+        "that offset has no record any more, and the topic is compacted or was recreated. Send the letter's copy \
+         elsewhere with --to"
+    )]
+    Replaced,
+    #[error(
         "the record takes {bytes} bytes, and topic {topic} allows {bytes_max}. Raise the limit: highwater topic config \
          set {topic} max.message.bytes={bytes}"
     )]
@@ -196,6 +201,16 @@ impl Sender {
                 originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await?
             }
             None => Original::Deleted,
+        };
+        // In any other topic, an offset without a record belongs to an aborted transaction.
+        let may_be_replaced =
+            source.as_ref().is_some_and(|it| it.is_compacted || topic_id.as_ref().is_some_and(|id| *id != it.id));
+        let original = match original {
+            Original::Withdrawn if may_be_replaced && letter.has_copy() => match self.rules.to {
+                Some(_) => Original::Deleted,
+                None => return Ok(Choice::Refused(Refusal::Replaced)),
+            },
+            original => original,
         };
         let Some(mut record) = letter.record_to_send(original) else { return Ok(Choice::Missing) };
         record.partition = Some(*partition).filter(|_| self.rules.to.is_none() && source.is_some());
