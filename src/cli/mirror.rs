@@ -48,6 +48,7 @@ pub async fn run(mirror: Mirror, access: &ClusterAccess, format: Format) -> anyh
             report::findings(&name, reversed.get_ref(), "this cluster now mirrors", format)
         }
         Command::Delete { target: Target { name, topics }, delete_copies, accept_loss } => {
+            last_copy::warn_of_later_records(access, &name, &topics).await;
             let is_whole_link = topics.is_empty();
             let request = DeleteMirrorRequest { name: name.clone(), topics, delete_copies, accept_loss };
             let deleted = client(access).await?.delete(request).await.map_err(mirror_error)?;

@@ -99,7 +99,7 @@ Examples:
     /// Delete a topic and all its records; they cannot be restored
     Delete {
         name: String,
-        /// Do not ask before giving up dead records of share groups, or a stopped mirror whose source may lack its records
+        /// Do not ask before giving up dead records of share groups, or a mirror whose source may lack its records
         #[arg(long)]
         yes: bool,
     },

@@ -6,6 +6,7 @@ mod bad_input;
 mod batches;
 mod clocks;
 mod commands;
+mod cut_over;
 mod engine;
 mod engine_failures;
 mod engine_proxy;

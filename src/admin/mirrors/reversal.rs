@@ -50,13 +50,17 @@ pub struct Losses {
     parted_at: BTreeMap<(String, i32), Offset>,
 }
 
-/// A committed offset behind the common end. It would make its group skip the other cluster's records.
+/// A committed offset behind the common end, or a share group that may have finished records there. The group would
+/// skip the other cluster's records.
 struct Overrun {
     group: String,
     partition: (String, i32),
     committed: Offset,
-    common_end: Offset,
+    /// The offset at which the group goes on.
+    target: Offset,
     has_members: bool,
+    waiting_letters: u64,
+    has_letters_without_copies: bool,
 }
 
 impl Reversal<'_> {
@@ -85,11 +89,7 @@ impl Reversal<'_> {
             };
             report.add(severity, "topic", topic, problem, remedy);
         }
-        for overrun in retried(|| self.overruns(&losses)).await?.iter().filter(|overrun| overrun.has_members) {
-            let problem = "It has members here, and has read records that the other cluster never got.";
-            let remedy = "Stop its consumers, and wait for their sessions to end. Its offsets must be moved back.";
-            report.add(Severity::Error, "group", &overrun.group, problem, remedy);
-        }
+        retried(|| self.overruns(&losses)).await?.iter().for_each(|overrun| overrun.report_obstacles(report));
         if let Err(status) = self.warn_of_open_transactions(report).await {
             let problem = format!("The open transactions here are not known: {}.", status.message());
             report.add(Severity::Warning, "link", self.link, problem, "Stop the transactional producers here.");
@@ -138,10 +138,13 @@ impl Reversal<'_> {
         // The groups go first, because a repeated command could not tell after the cut that their offsets are wrong.
         let mut below_start = Vec::new();
         for overrun in retried(|| self.overruns(named)).await? {
-            let Overrun { group, partition: (topic, index), committed, common_end, .. } = &overrun;
-            let problem = format!("Its offset in {topic}-{index} was {committed}, behind the cut.");
-            report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {common_end}."));
-            if self.move_back(&overrun).await? != Some(*common_end) {
+            let Overrun { group, partition: (topic, index), committed, target, .. } = &overrun;
+            let problem = match committed > target {
+                true => format!("Its offset in {topic}-{index} was {committed}, behind the cut."),
+                false => format!("It may have finished records of {topic}-{index} behind the cut."),
+            };
+            report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {target}."));
+            if self.move_back(&overrun).await? != Some(*target) {
                 below_start.push(overrun);
             }
         }
@@ -157,8 +160,8 @@ impl Reversal<'_> {
     }
 
     async fn move_back(&self, overrun: &Overrun) -> Result<Option<Offset>, Status> {
-        let Overrun { group, partition: (topic, index), common_end, .. } = overrun;
-        retried(|| local_groups::reset(&self.links.groups, group, (topic, *index), *common_end)).await
+        let Overrun { group, partition: (topic, index), target, .. } = overrun;
+        retried(|| local_groups::reset(&self.links.groups, group, (topic, *index), *target)).await
     }
 
     async fn check_cut(&self) -> Result<(), Status> {
@@ -240,13 +243,47 @@ impl Reversal<'_> {
                 let is_copied = self.selection.has_group(&group.name)
                     && row.leader_epoch < 0
                     && is_cut(&image, &row.topic, row.partition);
-                if committed > common_end && !is_copied {
-                    let (has_members, group) = (!group.members.is_empty(), group.name.clone());
-                    overruns.push(Overrun { group, partition, committed, common_end, has_members });
+                let waiting_letters = row.queue.map_or(0, |queue| queue.archiving);
+                // The lag of a share group leaves out the records that it has finished above its start.
+                let has_finished_none = row.lag.zip(row.log_end).is_some_and(|(lag, end)| lag >= end - committed.0);
+                let has_states = row.queue.is_some() && (waiting_letters > 0 || !has_finished_none);
+                if (committed > common_end || has_states) && !is_copied {
+                    let letters = group.dead_letters.as_ref();
+                    overruns.push(Overrun {
+                        group: group.name.clone(),
+                        partition,
+                        committed,
+                        target: committed.min(common_end),
+                        has_members: !group.members.is_empty(),
+                        waiting_letters,
+                        has_letters_without_copies: letters
+                            .is_some_and(|it| !it.copies_records && it.records != Some(0)),
+                    });
                 }
             }
         }
         Ok(overruns)
+    }
+}
+
+impl Overrun {
+    fn report_obstacles(&self, report: &mut Report) {
+        if self.has_members {
+            let problem = "It has members here, and has read records that the other cluster never got.";
+            let remedy = "Stop its consumers, and wait for their sessions to end. Its offsets must be moved back.";
+            report.add(Severity::Error, "group", &self.group, problem, remedy);
+        }
+        if self.waiting_letters > 0 {
+            let (count, (topic, index)) = (self.waiting_letters, &self.partition);
+            let problem = format!("It has {count} dead records in {topic}-{index} whose letters are not written yet.");
+            let remedy = "Mend the problem that `highwater group describe` names, or give them up by a reset.";
+            report.add(Severity::Error, "group", &self.group, problem, remedy);
+        }
+        if self.has_letters_without_copies {
+            let problem = "Its dead letters have no copies, so after the cut some may name other records.";
+            let remedy = "Send them to another topic before the cut, with `highwater group redrive --to`.";
+            report.add(Severity::Warning, "group", &self.group, problem, remedy);
+        }
     }
 }
 

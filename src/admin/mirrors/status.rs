@@ -109,7 +109,8 @@ pub fn groups(all: &BTreeMap<String, GroupProgress>, topics: &[String]) -> Vec<M
             GroupState::Copied => MirrorGroupState::Copied,
             GroupState::Moved => MirrorGroupState::Moved,
         };
-        Some(MirrorGroup { name: name.clone(), state: state.into(), remark: progress.remark(counts) })
+        let is_ahead = progress.ahead.keys().any(counts);
+        Some(MirrorGroup { name: name.clone(), state: state.into(), remark: progress.remark(counts), is_ahead })
     });
     groups.collect()
 }

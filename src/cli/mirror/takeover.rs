@@ -8,6 +8,7 @@ use crate::admin::proto::{
     ChangeMirrorRequest, DescribeMirrorsRequest, MirrorGroupState, MirrorState, PromoteMirrorRequest,
 };
 use crate::cli::cluster_access::ClusterAccess;
+use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format};
 use crate::telemetry::escape::escaped;
 use std::convert::Infallible;
@@ -26,15 +27,20 @@ pub async fn promote(access: &ClusterAccess, promote: Promote, format: Format) -
     let (name, topics) = (target.name.clone(), target.topics.clone());
     let request = PromoteMirrorRequest { name, topics, deny_writes, allow_active_groups, timeout_ms };
     let mut client = client(access).await?;
+    let mut interrupt = Interrupt::catch()?;
     let promoted = tokio::select! {
         promoted = timeout(Duration::from_millis(timeout_ms.into()) + GRACE, client.promote(request)) => promoted,
         never = show_progress(access, &target) => match never {},
+        () = interrupt.wait() => anyhow::bail!(
+            "interrupted, but the node goes on with the promotion until its timeout; see `highwater mirror status`"
+        ),
     };
     let promoted = promoted.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(mirror_error)?;
     report::change(&target.name, promoted.get_ref(), "promoted", format)
 }
 
 pub async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format: Format) -> anyhow::Result<()> {
+    warn_of_differences(access, &target).await;
     if !yes {
         let state = progress(access, &target).await?;
         output::note(&format!("Records that are not copied yet stay behind at the source. The link is: {state}."));
@@ -53,6 +59,18 @@ pub async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format
     let done = timeout(GRACE, client(access).await?.failover(request)).await;
     let done = done.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(mirror_error)?;
     report::change(&target.name, done.get_ref(), "failed over", format)
+}
+
+/// Names the known differences from the source that no lag shows. A failover must go on if they cannot be read.
+async fn warn_of_differences(access: &ClusterAccess, Target { name, topics }: &Target) {
+    let request = DescribeMirrorsRequest { name: name.clone(), topics: topics.clone(), with_partitions: false };
+    let link = calls::describe(access, request).await.unwrap_or_default().links.pop().unwrap_or_default();
+    for topic in link.topics.iter().filter(|topic| !topic.reason.is_empty()) {
+        output::note(&format!("warning: {}", escaped(&topic.reason)));
+    }
+    for group in link.groups.iter().filter(|group| group.is_ahead) {
+        output::note(&format!("warning: group {}: {}", escaped(&group.name), escaped(&group.remark)));
+    }
 }
 
 async fn show_progress(access: &ClusterAccess, target: &Target) -> Infallible {

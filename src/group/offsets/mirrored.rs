@@ -5,6 +5,10 @@ use crate::group::coordinator::Coordinator;
 use crate::group::error::GroupError;
 use crate::group::machine::Machine;
 
+/// An unchanged copy is written again this often within the retention of offsets. Otherwise it could expire just after
+/// a cut-over, when the link no longer brings it back.
+const RENEWALS_PER_RETENTION: i64 = 10;
+
 impl Coordinator {
     /// Resolves once the offsets are replicated. Returns false, and stores nothing, if the group has had a member here
     /// since `since_ms`, or if a consumer has committed one of these offsets here since then. With `only_missing`, no
@@ -22,6 +26,7 @@ impl Coordinator {
         let partition = self.runtime.partition_of(&commit.group)?;
         let handle = self.committing_group(&partition, &commit)?;
         let mut records = self.records_of(&commit);
+        let renewal_ms = self.runtime.settings.offsets_retention_ms / RENEWALS_PER_RETENTION;
         let begun = self.runtime.with_group(&partition, &handle, |state, _| {
             if state.machine.is_dead() {
                 return (Err(GroupError::NotAvailable), Vec::new());
@@ -37,7 +42,8 @@ impl Coordinator {
                 has_run |= present.leader_epoch >= 0 && present.commit_ms >= since_ms;
                 let is_same = (present.offset, present.leader_epoch, &present.metadata)
                     == (copy.offset, copy.leader_epoch, &copy.metadata);
-                state.offsets.is_pending(&key.topic, key.partition) || (!is_same && !only_missing)
+                let is_old = copy.commit_ms.saturating_sub(present.commit_ms) > renewal_ms;
+                state.offsets.is_pending(&key.topic, key.partition) || if is_same { is_old } else { !only_missing }
             });
             let write = (!has_run).then(|| self.runtime.write_commits(&partition, &handle, state, records));
             (write.transpose(), Vec::new())

@@ -37,6 +37,9 @@ const ALWAYS_COPIED: [&str; 11] = [
     "retention.ms",
 ];
 
+/// These are set on the copy even if they equal this node's defaults, because another node's file may keep less.
+const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
 /// The value in force of one config at the source.
 #[derive(Clone, Debug)]
 pub struct SourceConfig {
@@ -96,9 +99,10 @@ pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) 
         if !is_set_on_topic && !ALWAYS_COPIED.contains(&name.as_str()) {
             continue;
         }
+        let is_set = *is_set_on_topic || ALWAYS_SET.contains(&name.as_str());
         match topic::normalise(name, value) {
             _ if is_local(name) => plan.local.push(format!("{name}={value}")),
-            Ok(value) if *is_set_on_topic || defaults.get(name.as_str()) != Some(&value) => {
+            Ok(value) if is_set || defaults.get(name.as_str()) != Some(&value) => {
                 plan.values.insert(name.clone(), value);
             }
             Ok(_) => {}
@@ -159,7 +163,7 @@ mod tests {
         });
         let defaults = [("retention.ms", "604800000".to_string()), ("retention.bytes", "-1".to_string())].into();
         let planned = plan(&source, &defaults);
-        assert_eq!(Vec::from_iter(planned.values.keys()), ["retention.ms", "segment.ms"]);
+        assert_eq!(Vec::from_iter(planned.values.keys()), ["retention.bytes", "retention.ms", "segment.ms"]);
         assert_eq!(planned.local, ["min.insync.replicas=3"]);
         assert_eq!(planned.unsupported, ["confluent.tier.enable=true"]);
     }

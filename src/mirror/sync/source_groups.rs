@@ -4,6 +4,7 @@ use super::error::SyncError;
 use super::groups::GroupOffset;
 use crate::ids::{BrokerId, Offset};
 use crate::mirror::source::client::{Source, Target};
+use crate::mirror::source::metadata::SourceMetadata;
 use crate::mirror::source::offsets::OffsetQuery;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
@@ -156,7 +157,33 @@ async fn start_offsets(source: &Source, coordinator: BrokerId, names: &[String])
         }
         found.insert(group.group_id.to_string(), offsets.unless_refused(group.error_code));
     }
+    add_log_starts(source, &mut found).await?;
     Ok(found)
+}
+
+/// Gives share groups the log start in the partitions that they have not begun, of topics that they have. Otherwise
+/// `share.auto.offset.reset=latest` would skip the records that wait there.
+async fn add_log_starts(source: &Source, groups: &mut OffsetsOfGroups) -> Result<(), SyncError> {
+    let topics = BTreeSet::from_iter(groups.values().flatten().flat_map(SourceOffsets::topics));
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let metadata = source.metadata(Some(&Vec::from_iter(topics))).await?;
+    let asked = BTreeSet::from_iter(groups.values().flatten().flat_map(|group| group.missing_partitions(&metadata)));
+    let asked = Vec::from_iter(asked);
+    let starts = source.offsets(&metadata, &asked, OffsetQuery::Start).await;
+    let starts = BTreeMap::from_iter(asked.into_iter().zip(starts));
+    for group in groups.values_mut().flatten() {
+        for place in group.missing_partitions(&metadata) {
+            match starts.get(&place) {
+                Some(Ok(start)) => group.add(&place.0, place.1, 0, start.0, &None),
+                _ => group.withheld_topics.push(place.0),
+            }
+        }
+        group.offsets.sort();
+        group.withheld_topics.dedup();
+    }
+    Ok(())
 }
 
 /// Returns the ends of the partitions in which a group has finished all records.
@@ -181,6 +208,21 @@ async fn ends_without_lag(
 }
 
 impl SourceOffsets {
+    fn topics(&self) -> BTreeSet<String> {
+        self.offsets.iter().map(|one| one.topic.clone()).collect()
+    }
+
+    /// Returns the partitions of the group's topics that are known to have no offset.
+    fn missing_partitions(&self, metadata: &SourceMetadata) -> Vec<(String, i32)> {
+        let (known, mut missing) =
+            (BTreeSet::from_iter(self.offsets.iter().map(|it| (&it.topic, it.partition))), Vec::new());
+        for topic in self.topics().iter().filter(|topic| !self.withheld_topics.contains(topic)) {
+            let numbers = (0..).take(metadata.topics.get(topic).map_or(0, |theirs| theirs.partitions.len()));
+            missing.extend(numbers.filter(|number| !known.contains(&(topic, *number))).map(|it| (topic.clone(), it)));
+        }
+        missing
+    }
+
     fn add(&mut self, topic: &str, partition: i32, error_code: i16, offset: i64, metadata: &Option<StrBytes>) {
         if error_code != 0 {
             self.withheld_topics.push(topic.into());
