@@ -47,5 +47,7 @@ pub(super) fn restore(driver: &mut Driver) -> anyhow::Result<&'static str> {
 pub(super) fn check_store(driver: &mut Driver) {
     let Some(store) = &driver.cluster.store else { return };
     driver.status.say(&store.summary());
-    driver.anomalies.extend(store.overwritten().into_iter().map(|key| Anomaly::new(Kind::ObjectOverwritten, key)));
+    // Each new controller replaces its mark, which holds no data.
+    let overwritten = store.overwritten().into_iter().filter(|key| !key.ends_with("/highwater-controller"));
+    driver.anomalies.extend(overwritten.map(|key| Anomaly::new(Kind::ObjectOverwritten, key)));
 }
