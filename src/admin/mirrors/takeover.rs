@@ -148,7 +148,9 @@ pub async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<Cha
     if !link.settings.groups.is_empty() {
         let repeats = "groups go on from older offsets, so even an exactly-once job may repeat work and write results \
                        twice; a job without transactions may lack results that were not copied";
-        warnings.push(repeats.into());
+        let expired = "offsets that the link could not renew for offsets.retention.minutes have expired, and their \
+                       groups may skip records; after so long a pause or outage, check `highwater group describe`";
+        warnings.extend([repeats, expired].map(String::from));
         if unpromoted(&image, &link.name, &[]).is_ok_and(|left| !left.is_empty()) {
             let others = "offsets in the link's other topics are still copied; fail over a job's input with its output";
             warnings.push(others.into());
