@@ -31,7 +31,7 @@ pub async fn fill(
     entry: &TieredPartition,
     gaps: &[Range<Offset>],
     listed: &[SegmentRef],
-    abandoned: Range<u64>,
+    abandoned: &[Range<u64>],
 ) -> Result<Vec<SegmentRef>, TierError> {
     let Some(stored) = entry.stored else { return Ok(Vec::new()) };
     let store = next.objects.remote.bucket.store();
@@ -39,7 +39,7 @@ pub async fn fill(
     let (mut unknown, mut manifests) = (Vec::new(), Vec::new());
     for object in store.list(&name::directory(next.objects.partition), None).await? {
         match name::parse(&object.name).filter(|(id, _)| id.revision <= stored.manifest.revision) {
-            Some((id, _)) if abandoned.contains(&id.revision) => {}
+            Some((id, _)) if abandoned.iter().any(|range| range.contains(&id.revision)) => {}
             Some((id, ObjectKind::Segment)) if !listed.contains(&id) => unknown.push((id, object)),
             Some((id, ObjectKind::Manifest)) => manifests.push(id),
             _ => {}

@@ -3,6 +3,9 @@
 use super::files::{objects, partition_directory, url};
 use super::support::*;
 use crate::support::{Cluster, leaders, wait_for};
+use crate::transactions::wire::exchange;
+use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, TopicName};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::Value;
@@ -230,11 +233,18 @@ fn a_leader_with_the_last_good_copy_is_replaced_only_after_the_repair() {
     flip_a_bit(&cluster, bucket.path());
     json(&cluster, "topic config set t local.retention.bytes=1");
     wait_for_state(&cluster, "failing", "the disk keeps the records");
-    json(&cluster, &format!("topic reassign t -r {new} --no-wait"));
+    json(&cluster, "topic config unset t local.retention.bytes");
+    upload(&cluster, "t", 60..80);
+    assert_refused(&cluster, &format!("topic reassign t -r {new}"), "tier repair --deep");
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(new.parse().unwrap())]));
+    let topic = ReassignableTopic::default().with_name(TopicName("t".into())).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    let response = exchange(&format!("127.0.0.1:{}", cluster.kafka_port(1)), 0, &request).expect("a response");
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
     wait_for("the new replica has skipped the uploaded records", DEADLINE, || {
         cluster.log(new.parse().unwrap()).contains("this log begins at the tiered end").then_some(())
     });
-    upload(&cluster, "t", 60..100);
+    upload(&cluster, "t", 80..100);
     assert_eq!(json(&cluster, "tier repair --deep t")["repairs"], 1);
     wait_for("the partition has moved", DEADLINE, || {
         (leaders::partitions(&cluster, "t")?[0] == (new.parse().unwrap(), 1)).then_some(())
@@ -270,4 +280,9 @@ fn a_repair_takes_no_records_that_a_restore_has_left_behind() {
     assert_eq!(consume(&new, "t --from-beginning"), Vec::from_iter(0..80));
     lose_new_objects();
     assert_eq!(offsets(&failing_json(&new, "tier repair")["lost"]), Vec::from_iter(Some(20..80)));
+
+    new.kill(1);
+    let third = start("tier-abandoned-third", 1, &store, &kept);
+    json(&third, "cluster restore --yes --allow-damage");
+    assert_eq!(offsets(&failing_json(&third, "tier repair")["lost"]), Vec::from_iter(Some(20..80)));
 }

@@ -34,6 +34,7 @@ fn copy_of(partition: &Partition) -> Option<TierCopy> {
         held: ranges::rows(&partition.topic, number, partition.held_offsets()),
         log_start: tier.log_start.0,
         downloads: tier.downloads,
+        has_last_copy: partition.has_last_copy(),
         problem: tier.problem.unwrap_or_default(),
     })
 }

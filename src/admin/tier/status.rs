@@ -100,13 +100,16 @@ pub async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierDisk>, S
         let request = DescribeCopiesRequest { topic: name.to_string(), partition: None };
         calls.push(async move { (node.0, cluster.describe_copies(node, request).await.unwrap_or_default()) });
     }
-    let (mut starts, mut disks) = (BTreeMap::new(), Vec::new());
+    let (mut copies, mut disks) = (BTreeMap::new(), Vec::new());
     for (node, described) in join_all(calls).await {
-        starts.extend(described.copies.iter().map(|copy| ((copy.partition, node), copy.log_start)));
+        copies.extend(described.copies.into_iter().map(|copy| ((copy.partition, node), copy)));
     }
     for (partition, view) in (0..).zip(&topic.partitions) {
-        let disk = |node| TierDisk { partition, node, start: starts.get(&(partition, node)).copied() };
-        disks.extend(view.replicas.iter().map(|node| disk(node.0)));
+        for &BrokerId(node) in &view.replicas {
+            let copy = copies.get(&(partition, node));
+            let has_last_copy = copy.is_some_and(|copy| copy.has_last_copy);
+            disks.push(TierDisk { partition, node, start: copy.map(|copy| copy.log_start), has_last_copy });
+        }
     }
     Ok(disks)
 }

@@ -28,7 +28,7 @@ pub async fn describe(access: &ClusterAccess, topic: &str) -> anyhow::Result<Vec
 }
 
 /// Fails unless the bucket has the records that only the leaving replicas have on their disks. It checks the moves
-/// without a new replica. Those complete at once, so no broker looks at the bucket.
+/// without a new replica, because those complete at once, and the partitions in which a replica knows of a fault.
 pub async fn check_leaving(
     access: &ClusterAccess,
     topic: &str,
@@ -65,5 +65,6 @@ fn only_on_leaving(partition: &TierPartition, disks: &[TierDisk], target: &[i32]
     let start = lowest_start(false)?.max(partition.start);
     let end = lowest_start(true).unwrap_or(i64::MAX).min(partition.tiered_end);
     let (topic, partition) = (partition.topic.clone(), partition.partition);
-    (adds_none && start < end).then_some(TierRange { topic, partition, start, end })
+    let is_doubtful = adds_none || disks.iter().any(|disk| disk.has_last_copy);
+    (is_doubtful && start < end).then_some(TierRange { topic, partition, start, end })
 }

@@ -40,7 +40,9 @@ impl Partition {
             return is_due.then_some(CopyStep::Download { entry, log_start, bytes: log.config().segment_bytes });
         }
         let expired_end = tier.expired_local_end.min(self.droppable_end(state, now_ms));
-        let offsets = log_start.max(entry.start)..expired_end.max(self.superseded_end(state));
+        // A known fault is looked at until it is repaired, even if its records are no longer due.
+        let fault_end = tier.unconfirmed_at.map_or(Offset::ZERO, |offset| entry.end().min(offset + 1));
+        let offsets = log_start.max(entry.start)..expired_end.max(self.superseded_end(state)).max(fault_end);
         (!offsets.is_empty() && self.node.trusts_bucket()).then(|| CopyStep::Release {
             entry,
             offsets,
@@ -80,6 +82,11 @@ impl Partition {
     /// Notes the first offset that the bucket was found to lack, or that it lacks none.
     pub(in crate::replica) fn note_unconfirmed(&self, offset: Option<Offset>) {
         self.state.lock().tier.iter_mut().for_each(|tier| tier.unconfirmed_at = offset);
+    }
+
+    /// Whether this replica has found that the bucket lacks some of its records.
+    pub fn has_last_copy(&self) -> bool {
+        self.state.lock().tier.as_ref().is_some_and(|tier| tier.unconfirmed_at.is_some())
     }
 
     pub(in crate::replica) fn note_copy_problem(&self, problem: Option<String>) {

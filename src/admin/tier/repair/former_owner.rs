@@ -18,18 +18,27 @@ pub fn exists(image: &Image) -> bool {
     image.tiers.bucket.inherited_checkpoint > 0
 }
 
-/// Returns the revisions that this cluster's restore has skipped. They are known while its first checkpoint is kept.
-pub async fn abandoned_revisions(bucket: &Bucket, image: &Image, id: TopicPartition) -> Result<Range<u64>, TierError> {
-    if !exists(image) {
-        return Ok(0..0);
-    }
-    match storage::read(bucket, image.tiers.bucket.inherited_checkpoint).await {
-        Err(CheckpointError::Store(error)) if error.kind != StoreErrorKind::NotFound => Err(error.into()),
-        // Only the checkpoint with which a restore takes the bucket has no Raft index.
-        Ok(first) if first.header.owner == image.cluster_id && first.header.index == RaftIndex(0) => {
-            let saved = first.contents.tiered_partitions().find(|(saved, _)| *saved == id);
-            Ok(saved.map_or(0..0, |(_, entry)| restore::abandoned_revisions(entry)))
+/// Returns the revisions that the restores of this cluster and of its ancestors have skipped. Those of a restore are
+/// known while its first checkpoint is kept.
+pub async fn abandoned_revisions(
+    bucket: &Bucket,
+    image: &Image,
+    id: TopicPartition,
+) -> Result<Vec<Range<u64>>, TierError> {
+    let (mut cluster, mut abandoned) = (image.cluster_id, Vec::new());
+    let mut listing = storage::list(bucket).await?;
+    listing.retain(|kept| kept.number <= image.tiers.bucket.inherited_checkpoint);
+    for kept in listing.into_iter().rev() {
+        match storage::read(bucket, kept.number).await {
+            Err(CheckpointError::Store(error)) if error.kind != StoreErrorKind::NotFound => return Err(error.into()),
+            // Only the checkpoint with which a restore takes the bucket has no Raft index.
+            Ok(first) if first.header.owner == cluster && first.header.index == RaftIndex(0) => {
+                let saved = first.contents.tiered_partitions().find(|(saved, _)| *saved == id);
+                abandoned.extend(saved.map(|(_, entry)| restore::abandoned_revisions(entry)));
+                cluster = first.contents.cluster;
+            }
+            _ => {}
         }
-        _ => Ok(0..0),
     }
+    Ok(abandoned)
 }

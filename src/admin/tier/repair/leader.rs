@@ -147,7 +147,7 @@ impl Repair {
         if !gaps.is_empty() {
             let (image, bucket) = (self.cluster.quorum.image(), &self.objects.remote.bucket);
             let abandoned = former_owner::abandoned_revisions(bucket, &image, self.partition.id).await?;
-            let found = rebuild::fill(&next, entry, &gaps, &segments, abandoned).await?;
+            let found = rebuild::fill(&next, entry, &gaps, &segments, &abandoned).await?;
             self.check(found.clone()).await?;
             if former_owner::exists(&image) {
                 self.prefer_disks(&found, entry.start, stored.compaction.clean_end).await;
