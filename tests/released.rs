@@ -187,7 +187,8 @@ fn the_data_of_each_release_opens() {
         let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
         let lost = surface::missing_or_changed(&released, &present, &given_up(version));
         assert!(lost.is_empty(), "{}: {}", version.display(), lost.join("\n"));
-        let added: Vec<_> = present.iter().filter(|line| !released.contains(line.as_str())).collect();
+        let mut added: Vec<_> = present.iter().filter(|line| !released.contains(line.as_str())).collect();
+        added.retain(|line| !format_three::SET_BY_LINK.contains(&line.as_str()));
         assert!(
             added.is_empty(),
             "{}: the state has lines that the release did not have: {added:#?}",

@@ -13,6 +13,9 @@ use std::ops::RangeInclusive;
 const CREATE_LINK: &str = "mirror create old --topics from-.* --groups reader --replication-factor 2";
 const TIERED: [&str; 4] =
     ["remote.storage.enable=true", "retention.ms=-1", "internal.segment.bytes=2048", "local.retention.bytes=1"];
+/// The link sets these on its copy some seconds after the start. Release 0.4 let the copy inherit the same values.
+pub const SET_BY_LINK: [&str; 2] =
+    ["config 2 'from-live' cleanup.policy = delete (1)", "config 2 'from-live' retention.bytes = -1 (1)"];
 const DEAD_LETTERS: [&str; 2] = ["errors.deadletterqueue.group.enable=true", "retention.ms=-1"];
 /// The topics whose records are compared. Each has one partition.
 const TOPICS: [&str; 6] = ["archive", "archive-keys", "from-live", "from-moved", "jobs", "dlq.jobs"];

@@ -322,7 +322,8 @@ pub fn json(nodes: &FixedNodes) -> BTreeSet<String> {
         &["group", "list"],
         &["group", "describe", "shop"],
         &["group", "describe", "stock"],
-        &["consume", "orders", "--from-beginning", "--max", "1"],
+        // Only some partitions begin with a record that has headers.
+        &["consume", "orders", "--partition", "0", "--from-beginning", "--max", "1"],
         &["group", "reset-offsets", "shop", "--topic", "orders", "--to-earliest"],
     ];
     let newer = if nodes.format >= Format::Two { &FORMAT_TWO_COMMANDS[..] } else { &[] };
