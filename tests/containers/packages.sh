@@ -23,6 +23,7 @@ boot single
 on single "$(block install.md 'install the tarball')"
 on single "$(block deploy/systemd.md 'one node')"
 on single 'man -w highwater-serve && bash -n /usr/local/share/bash-completion/completions/highwater'
+on single 'cd /usr/local/share/highwater && test -s prometheus/alerts.yml && test -s grafana/highwater.json'
 on single 'systemd-analyze verify highwater.service && systemd-analyze security --threshold=20 highwater | tail -n 1'
 echo "a second disk needs the permission, and a wrong config is not retried"
 on single "$(block deploy/systemd.md 'another disk')"
@@ -38,6 +39,7 @@ for host in "${hosts[@]}"; do
   expect 'Usage|SYNOPSIS' on "$host" "$(block install.md 'install the deb')"
   test "$(property "$host" ActiveState)" = inactive
 done
+on host-a 'cd /usr/share/doc/highwater/deploy && test -s prometheus/alerts.yml && test -s grafana/highwater.json'
 (cd "$work" && bash -euc "$(block deploy/systemd.md 'write the configs')" >/dev/null)
 # The first node waits for the others for longer than this limit, which it must extend.
 on host-a 'mkdir /etc/systemd/system/highwater.service.d
