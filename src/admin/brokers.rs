@@ -1,11 +1,13 @@
 //! The `Brokers` service: drains brokers and removes them from the cluster.
 
+use super::can_stop::check::StopCheck;
 use super::proto::brokers_server::Brokers;
 use super::proto::{
     BrokerSummary, ListBrokersRequest, ListBrokersResponse, ListLogFoldersRequest, ListLogFoldersResponse, Liveness,
     MoveAwayRequest, MoveAwayResponse, SetDrainingRequest, SetDrainingResponse, StopBrokerRequest, StopBrokerResponse,
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
+use super::proto::{CanStopRequest, CanStopResponse};
 use super::{errors, intents, log_folders};
 use crate::ids::BrokerId;
 use crate::log::disk::folder_set::FolderSet;
@@ -24,6 +26,7 @@ pub struct BrokersService {
     pub folders: FolderSet,
     pub quorum: Quorum,
     pub controller: Arc<dyn ControllerChannel>,
+    pub stop_check: StopCheck,
 }
 
 impl Brokers for BrokersService {
@@ -66,17 +69,26 @@ impl Brokers for BrokersService {
         refusals.first().map_or(Ok(Response::new(UnregisterBrokerResponse {})), |error| Err(errors::of_intent(error)))
     }
 
+    async fn can_stop(&self, request: Request<CanStopRequest>) -> Result<Response<CanStopResponse>, Status> {
+        let CanStopRequest { node, allow_downtime } = request.into_inner();
+        self.stop_check.decide().await?.response(node, allow_downtime).map(Response::new)
+    }
+
     async fn stop(&self, request: Request<StopBrokerRequest>) -> Result<Response<StopBrokerResponse>, Status> {
         let broker = BrokerId(request.into_inner().broker);
         if broker != self.node {
             return Err(Status::not_found(format!("this is node {}; send the call to broker {broker}", self.node)));
         }
-        intents::catch_up(&*self.controller, &self.quorum).await?;
+        let verdict = self.stop_check.decide().await?.response(broker.0, false)?;
         let image = self.quorum.image();
         if !image.is_draining(broker) || image.partitions_on(broker).next().is_some() {
             return Err(Status::failed_precondition(format!(
                 "broker {broker} is not drained and empty; `highwater broker remove {broker}` empties it"
             )));
+        }
+        if !verdict.can_stop {
+            let reasons = verdict.reasons.join("; ");
+            return Err(Status::failed_precondition(format!("broker {broker} cannot stop: {reasons}")));
         }
         tracing::info!("an operator removes this broker, which is empty; the node stops");
         process::request_stop();

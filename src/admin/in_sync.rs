@@ -1,45 +1,80 @@
-//! The probe `/readyz/in-sync`, which tells a rolling restart when it may stop the next node.
+//! The probes below `/readyz/`, which judge a node by the in-sync replicas and the voters.
 
+use super::can_stop::check::StopCheck;
+use super::can_stop::page;
 use crate::ids::BrokerId;
+use crate::metadata::image::Image;
 use crate::metadata::image::topics::Partition;
 use crate::metadata::quorum::Quorum;
+use crate::platform::threads;
 use crate::telemetry::health::HealthState;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-pub struct InSyncProbe {
-    quorum: Quorum,
-    /// Stays set while the node is ready. Under heavy load each node may have a replica that lags, and a Kubernetes
-    /// Service would then have no pod left.
-    has_caught_up: AtomicBool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Probe {
+    InSync,
+    /// Like `InSync`, but one broker passes while all of them lag. A Kubernetes Service would else have no pod left.
+    Bootstrap,
+    CanStop,
 }
 
-impl InSyncProbe {
-    pub fn new(quorum: Quorum) -> InSyncProbe {
-        InSyncProbe { quorum, has_caught_up: AtomicBool::new(false) }
+impl Probe {
+    pub fn at(path: &str) -> Option<Probe> {
+        match path {
+            "/readyz/in-sync" => Some(Probe::InSync),
+            "/readyz/bootstrap" => Some(Probe::Bootstrap),
+            page::PATH => Some(Probe::CanStop),
+            _ => None,
+        }
+    }
+}
+
+pub struct Probes {
+    pub quorum: Quorum,
+    pub stop_check: StopCheck,
+}
+
+impl Probes {
+    /// Returns the text of the page, as an error if the probe fails.
+    pub async fn check(&self, probe: Probe, health: &HealthState) -> Result<String, String> {
+        match probe {
+            Probe::CanStop => self.can_stop().await,
+            _ if !health.is_ready() => Err(health.to_string()),
+            _ => threads::blocking(|| self.in_sync(probe)),
+        }
     }
 
-    /// Passes once the node is ready and has caught up. The error says why the node is not that far.
-    pub fn check(&self, health: &HealthState) -> Result<(), String> {
-        if !health.is_ready() {
-            self.has_caught_up.store(false, Ordering::Relaxed);
-            return Err(health.to_string());
-        }
-        if self.has_caught_up.load(Ordering::Relaxed) {
-            return Ok(());
-        }
+    async fn can_stop(&self) -> Result<String, String> {
+        let decision = self.stop_check.decide().await.map_err(|status| format!("unknown: {}", status.message()))?;
+        let verdicts = decision.verdicts();
+        let can_stop = verdicts.get(&self.quorum.me().node.0).is_some_and(|verdict| verdict.can_stop(false));
+        if can_stop { Ok(page::write(&verdicts)) } else { Err(page::write(&verdicts)) }
+    }
+
+    fn in_sync(&self, probe: Probe) -> Result<String, String> {
         let (me, image) = (self.quorum.me(), self.quorum.image());
-        let partitions = image.topics.values().flat_map(|topic| topic.partitions.iter());
-        let behind = partitions.filter(|partition| is_behind(partition, me.node)).count();
-        if behind > 0 {
-            return Err(format!("catching up: {behind} replicas on this node are out of sync"));
-        }
         let members = self.quorum.status().members;
         if members.iter().any(|member| member.voter && member.node.node == me.node && member.node != me) {
             return Err("catching up: the vote of this node's lost data directory has not passed on yet".to_string());
         }
-        self.has_caught_up.store(true, Ordering::Relaxed);
-        Ok(())
+        match replicas_behind(&image, me.node) {
+            0 => Ok("in sync".to_string()),
+            _ if probe == Probe::Bootstrap && is_last_resort(&image, me.node) => {
+                Ok("catching up, like all other brokers".to_string())
+            }
+            behind => Err(format!("catching up: {behind} replicas on this node are out of sync")),
+        }
     }
+}
+
+/// Tells whether all active brokers lag, and this is the first of them.
+fn is_last_resort(image: &Image, broker: BrokerId) -> bool {
+    let active = || image.brokers.iter().filter(|(_, broker)| broker.is_active()).map(|(id, _)| *id);
+    active().min() == Some(broker) && active().all(|other| replicas_behind(image, other) > 0)
+}
+
+fn replicas_behind(image: &Image, broker: BrokerId) -> usize {
+    let partitions = image.partitions_on(broker).filter_map(|place| image.partition(place));
+    partitions.filter(|partition| is_behind(partition, broker)).count()
 }
 
 /// Tells whether the broker has a replica to bring into sync. A replica without a leader cannot catch up, and no

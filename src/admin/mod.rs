@@ -27,6 +27,7 @@ pub mod access;
 mod audit;
 mod balance;
 mod brokers;
+pub mod can_stop;
 mod client_metrics;
 mod cluster;
 mod configs;

@@ -79,7 +79,7 @@ fn answer(outcome: VoterOutcome) -> VotersResponse {
     VotersResponse { voters: outcome.voters.iter().map(voter).collect(), warning: outcome.warning }
 }
 
-fn describe(report: &QuorumReport) -> DescribeQuorumResponse {
+pub(super) fn describe(report: &QuorumReport) -> DescribeQuorumResponse {
     let mut members: Vec<&MemberReport> = report.members.iter().collect();
     members.sort_by_key(|member| (!member.voter, member.node));
     let replica = |member: &MemberReport| QuorumReplica {

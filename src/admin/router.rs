@@ -1,5 +1,6 @@
 //! Routes a request on the admin port by its path.
 
+use super::in_sync::{Probe, Probes};
 use super::proto::STALE_HEADER;
 use crate::telemetry::health::HealthState;
 use std::convert::Infallible;
@@ -21,15 +22,12 @@ type Route = Arc<dyn Fn(Request<Body>) -> BoxFuture<Response<Body>, Infallible> 
 /// Returns the present text of a page; `None` if the node is stopping.
 pub type Page = Arc<dyn Fn() -> BoxFuture<Option<String>, Infallible> + Send + Sync>;
 
-/// Tells whether a node of this health has caught up; the error is the reason why not.
-type InSyncCheck = Arc<dyn Fn(&HealthState) -> Result<(), String> + Send + Sync>;
-
 /// The router of the admin port. Cheap to clone; each connection has its own.
 #[derive(Clone)]
 pub struct AdminRouter {
     routes: Arc<[(&'static str, Route)]>,
     ready: watch::Receiver<HealthState>,
-    in_sync: InSyncCheck,
+    probes: Option<Arc<Probes>>,
     metrics: Page,
     disk_troubles: Arc<dyn Fn() -> String + Send + Sync>,
     stale_ms: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
@@ -46,12 +44,9 @@ impl AdminRouter {
         AdminRouter { stale_ms: Arc::new(age), ..self }
     }
 
-    /// Sets the check behind `/readyz/in-sync`, which fails until then.
-    pub fn with_in_sync(
-        self,
-        check: impl Fn(&HealthState) -> Result<(), String> + Send + Sync + 'static,
-    ) -> AdminRouter {
-        AdminRouter { in_sync: Arc::new(check), ..self }
+    /// Sets the checks behind the pages below `/readyz/`, which fail until then.
+    pub fn with_probes(self, probes: Probes) -> AdminRouter {
+        AdminRouter { probes: Some(Arc::new(probes)), ..self }
     }
 
     /// Sets the source of the lines about full and failed disks. Such disks fail only `/healthz/disks`, because a node
@@ -93,7 +88,7 @@ impl Routes {
         AdminRouter {
             routes: self.0.into(),
             ready,
-            in_sync: Arc::new(|health: &HealthState| Err(health.to_string())),
+            probes: None,
             metrics,
             disk_troubles: Arc::new(String::new),
             stale_ms: Arc::new(|| None),
@@ -124,6 +119,19 @@ impl Service<Request<Body>> for AdminRouter {
                 Ok(response)
             });
         }
+        if let Some(probe) = Probe::at(path) {
+            let (probes, health) = (self.probes.clone(), self.ready.borrow().clone());
+            return Box::pin(async move {
+                let outcome = match probes {
+                    Some(probes) => probes.check(probe, &health).await,
+                    None => Err(health.to_string()),
+                };
+                Ok(match outcome {
+                    Ok(text) => page(StatusCode::OK, PLAIN, text + "\n"),
+                    Err(text) => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, text + "\n"),
+                })
+            });
+        }
         let is_starting = self.routes.is_empty();
         let answer = match path {
             "/metrics" | "/healthz/disks" if is_starting => {
@@ -138,13 +146,6 @@ impl Service<Request<Body>> for AdminRouter {
                         None => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, "stopping\n"),
                     })
                 });
-            }
-            "/readyz/in-sync" => {
-                let health = self.ready.borrow().clone();
-                match (self.in_sync)(&health) {
-                    Ok(()) => page(StatusCode::OK, PLAIN, "in sync\n"),
-                    Err(reason) => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{reason}\n")),
-                }
             }
             "/healthz/disks" => match (self.disk_troubles)() {
                 lines if lines.is_empty() => page(StatusCode::OK, PLAIN, "ok\n"),

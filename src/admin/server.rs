@@ -4,6 +4,7 @@ use super::access::service::AccessService;
 use super::audit::AuditService;
 use super::balance::BalanceService;
 use super::brokers::BrokersService;
+use super::can_stop::check::StopCheck;
 use super::client_metrics::service::ClientMetricsService;
 use super::cluster::ClusterService;
 use super::configs::ConfigsService;
@@ -16,7 +17,7 @@ use super::gate::service::Gate;
 use super::gate::visitor::Visitor;
 use super::groups::GroupsService;
 use super::groups::queues::Queues;
-use super::in_sync::InSyncProbe;
+use super::in_sync::Probes;
 use super::log_folders;
 use super::metrics::Metrics;
 use super::mirrors::service::MirrorsService;
@@ -163,7 +164,9 @@ async fn services(
     let (reporter, health) = tonic_health::server::health_reporter();
     let broken = |error: tonic_reflection::server::Error| io::Error::other(format!("descriptors: {error}"));
     let folders = parts.local_partitions.folders().clone();
+    let stop_check = StopCheck::new(parts.quorum.clone(), parts.controller.clone());
     let brokers = BrokersService {
+        stop_check: stop_check.clone(),
         node,
         folders: folders.clone(),
         quorum: parts.quorum.clone(),
@@ -249,8 +252,7 @@ async fn services(
         .with(reflection(&names).build_v1().map_err(broken)?)
         .with(reflection(&names).build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
-    let in_sync = InSyncProbe::new(parts.quorum.clone());
-    let router = router.with_in_sync(move |health| in_sync.check(health));
+    let router = router.with_probes(Probes { quorum: parts.quorum.clone(), stop_check });
     // A new health service says SERVING, so correct that before the first call reaches it.
     reporter.set_service_status("", ServingStatus::NotServing).await;
     tokio::spawn(follow_readiness(reporter, names, ready));

@@ -1,5 +1,6 @@
-//! `highwater broker`: list, disks, config, drain, undrain, remove.
+//! `highwater broker`: list, disks, config, can-stop, drain, undrain, remove.
 
+mod can_stop;
 mod drain;
 mod remove;
 mod stop;
@@ -21,6 +22,7 @@ Examples:
   highwater broker list
   highwater broker disks
   highwater broker config list 3
+  highwater broker can-stop 3 --wait 10m
   highwater broker drain 3        move leadership away; the broker keeps its replicas in sync
   highwater broker undrain 3
   highwater broker remove 3       move its replicas to other brokers, then remove it
@@ -48,6 +50,11 @@ Examples:
   highwater broker config unset 2 max.connections"
     )]
     Config(dynamic_configs::Command<dynamic_configs::BrokerName>),
+    /// Tell whether a node can stop now: exit code 0 if so, and 1 if not or if that is unknown
+    ///
+    /// A node can stop if each partition keeps its min.insync.replicas, and the metadata quorum keeps its majority.
+    /// The command reserves nothing, so stop one node at a time, and ask again before the next.
+    CanStop(can_stop::CanStop),
     /// Move leadership away from a broker, and place no new replicas on it, until it is undrained
     Drain {
         broker: i32,
@@ -71,19 +78,22 @@ Examples:
 }
 
 pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let mut brokers = access.brokers().await?;
     match broker.command {
-        Command::List => list(&mut brokers, format).await,
+        Command::List => list(&mut access.brokers().await?, format).await,
+        Command::CanStop(command) => can_stop::run(command, access, format).await,
         Command::Config(command) => dynamic_configs::run(command, access, format).await,
         Command::Disks => super::disks::list(access, format).await,
         Command::Drain { broker, wait } => {
+            let mut brokers = access.brokers().await?;
             if wait {
                 drain::and_wait(&mut brokers, broker, format).await?;
             }
             set_draining(&mut brokers, broker, true, format).await
         }
-        Command::Undrain { broker } => set_draining(&mut brokers, broker, false, format).await,
-        Command::Remove(Remove { broker, cancel: true, .. }) => cancel(access, &mut brokers, broker, format).await,
+        Command::Undrain { broker } => set_draining(&mut access.brokers().await?, broker, false, format).await,
+        Command::Remove(Remove { broker, cancel: true, .. }) => {
+            cancel(access, &mut access.brokers().await?, broker, format).await
+        }
         Command::Remove(removal) => remove::run(removal, access, format).await,
     }
 }

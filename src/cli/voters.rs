@@ -1,8 +1,8 @@
 //! Finds out which members of the metadata quorum answer the controller.
 
 use super::cluster_access::QuorumClient;
-use crate::admin::proto::{DescribeQuorumRequest, DescribeQuorumResponse, QuorumReplica};
-use crate::metadata::voters::rules::REACHABLE_WITHIN;
+pub use crate::admin::can_stop::roll_call::is_silent;
+use crate::admin::proto::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::time::Duration;
 
 /// Several heartbeats of Raft pass between two requests.
@@ -29,13 +29,6 @@ pub async fn confirmed_report(client: &mut QuorumClient, timeout: Duration) -> O
         }
     };
     tokio::time::timeout(timeout, asking).await.ok()
-}
-
-/// Tells whether the member has not answered the controller lately.
-pub fn is_silent(report: &DescribeQuorumResponse, member: &QuorumReplica) -> bool {
-    member.last_fetch_ms.is_none_or(|at_ms| {
-        u64::try_from(report.now_ms - at_ms).is_ok_and(|ago_ms| Duration::from_millis(ago_ms) > REACHABLE_WITHIN)
-    })
 }
 
 /// Returns the nodes of the voters that have not answered the controller lately.

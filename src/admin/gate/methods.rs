@@ -10,11 +10,13 @@ use serde_json::{Value, json};
 
 const PACKAGE: &str = "/highwater.admin.v1.";
 /// Probes carry no credentials, so these paths need none.
-const OPEN_PATHS: [&str; 6] = [
+const OPEN_PATHS: [&str; 8] = [
     "/healthz",
     "/healthz/disks",
     "/readyz",
     "/readyz/in-sync",
+    "/readyz/bootstrap",
+    "/readyz/can-stop",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
 ];
@@ -104,6 +106,7 @@ fn listed(path: &str) -> Option<Method> {
         | "Traffic/ListElections" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
+        "Brokers/CanStop" => read(Viewer, None),
         "Tier/Describe" => read(Viewer, None),
         "Tier/DescribeCopies" => Method { role: Viewer, effect: Effect::Routine, object: None },
         "Tier/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },

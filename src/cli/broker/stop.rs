@@ -1,24 +1,19 @@
 //! Stops the process of an emptied broker, for `broker remove --stop`.
 
+use super::can_stop;
 use crate::admin::proto::{DescribeClusterRequest, StopBrokerRequest};
 use crate::cli::cluster_access::{BrokersClient, ClusterAccess, call_error};
-use crate::cli::voters::{confirmed_report, is_silent};
-use anyhow::{Context, ensure};
-use std::time::Duration;
+use anyhow::ensure;
 use tonic::Code;
-
-const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Asks the broker to stop cleanly, unless the metadata quorum would lose its majority.
 pub async fn stop_process(access: &ClusterAccess, broker: i32) -> anyhow::Result<()> {
-    let report = confirmed_report(&mut access.quorum().await?, REPORT_TIMEOUT).await;
-    let report = report.context("no majority of the voters answers")?;
-    let voters = || report.members.iter().filter(|member| member.voter);
-    let remaining = voters().filter(|voter| voter.node != broker && !is_silent(&report, voter)).count();
+    let verdict = can_stop::ask(access, broker, false).await.map_err(call_error)?;
     ensure!(
-        remaining > voters().count() / 2,
-        "broker {broker} is empty, but without its vote the metadata quorum would have no majority. Start the voters \
-         that are down, or move the vote with `highwater quorum add` and `quorum remove`; then run the command again"
+        verdict.can_stop,
+        "broker {broker} is empty, but {}. Start the voters that are down, or move the vote with `highwater quorum \
+         add` and `quorum remove`; then run the command again",
+        verdict.reasons.join("; ")
     );
     let cluster = access.cluster().await?.describe(DescribeClusterRequest::default()).await.map_err(call_error)?;
     let advertised = cluster.get_ref().nodes.iter().filter(|node| node.id == broker).map(|node| &node.admin_address);

@@ -7,6 +7,9 @@ use crate::metadata::raft::types::RaftNodeId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// Begins the warning of a report that is `half_way`.
+pub const CHANGE_UNDER_WAY: &str = "a change of the voters is under way";
+
 /// One member of the quorum, as the controller sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberReport {
@@ -61,9 +64,8 @@ impl QuorumReport {
     /// Returns a warning about the voters for the operator, if there is one.
     pub fn warning(&self) -> Option<String> {
         if self.half_way {
-            let why = "a change of the voters is under way: until it ends, each commit needs a majority of the old \
-                       voters and one of the new voters";
-            return Some(why.to_string());
+            let effect = "until it ends, each commit needs a majority of the old voters and one of the new voters";
+            return Some(format!("{CHANGE_UNDER_WAY}: {effect}"));
         }
         even_number_warning(self.members.iter().filter(|m| m.voter).count())
     }
