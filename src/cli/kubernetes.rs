@@ -1,19 +1,18 @@
-//! `highwater kubernetes`: asks the API server for facts that Kubernetes does not pass to a pod.
+//! `highwater kubernetes`: the Helm chart's guard, and lookups of facts that Kubernetes does not pass to a pod.
+
+mod api;
+mod guard;
+mod plan;
+mod release;
 
 use super::output;
-use super::security::files::read_text;
-use crate::platform::http;
-use anyhow::{Context, anyhow, bail};
+use crate::platform::address::host_and_port;
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use serde_json::Value;
-use std::path::Path;
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
 
-const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const OBJECT_BYTES_MAX: u64 = 4 << 20;
-const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Print a pod's zone or outside address. The Helm chart runs this before a node starts.
+/// Print a pod's zone or outside address, or guard a release. The Helm chart runs these commands.
 #[derive(Debug, Args)]
 pub struct Kubernetes {
     #[command(subcommand)]
@@ -34,11 +33,26 @@ enum Command {
         #[arg(long)]
         host: Option<String>,
     },
+    /// Replace outdated pods and permit evictions, both only for nodes that can stop
+    Guard {
+        /// The address of the guard's pod
+        ip: IpAddr,
+        /// The port that the guard opens once all pods are up to date and ready
+        port: u16,
+        /// The guard acts only while the StatefulSets have this annotation checksum/release
+        checksum: String,
+        /// The StatefulSets of the release
+        #[arg(required = true)]
+        stateful_sets: Vec<String>,
+    },
 }
 
 pub fn run(kubernetes: Kubernetes) -> anyhow::Result<()> {
-    let get_node = |name: &str| get(&format!("nodes/{name}"));
+    let get_node = |name: &str| api::get(&format!("api/v1/nodes/{name}"));
     output::line(match kubernetes.command {
+        Command::Guard { ip, port, checksum, stateful_sets } => {
+            return guard::run(SocketAddr::new(ip, port), &checksum, &stateful_sets);
+        }
         Command::NodeLabel { node, label } => {
             let object = get_node(&node)?;
             let value = object["metadata"]["labels"][&label].as_str().filter(|value| !value.is_empty());
@@ -46,8 +60,8 @@ pub fn run(kubernetes: Kubernetes) -> anyhow::Result<()> {
             value.with_context(|| format!("the Kubernetes node {node} has no label {label}; {advice}"))?.to_string()
         }
         Command::ServiceAddress { service, node, host } => {
-            let namespace = service_account("namespace")?;
-            let object = get(&format!("namespaces/{namespace}/services/{service}"))?;
+            let namespace = api::namespace()?;
+            let object = api::get(&format!("api/v1/namespaces/{namespace}/services/{service}"))?;
             outside_address(&object, host, || get_node(&node))
                 .with_context(|| format!("the Service {service} has no outside address"))?
         }
@@ -82,26 +96,6 @@ fn node_address(node: &Value) -> Option<String> {
     let addresses = node["status"]["addresses"].as_array()?;
     let of_type = |kind: &str| addresses.iter().find(|address| address["type"] == kind);
     Some(of_type("ExternalIP").or_else(|| of_type("InternalIP"))?["address"].as_str()?.to_string())
-}
-
-fn host_and_port(host: &str, port: impl std::fmt::Display) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Reads an object of the core API with the pod's service account.
-fn get(path: &str) -> anyhow::Result<Value> {
-    let variable =
-        |name: &str| std::env::var(name).map_err(|_| anyhow!("{name} is not set; this command works only in a pod"));
-    let server = host_and_port(&variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
-    let url = format!("https://{server}/api/v1/{path}");
-    let (ca, token) = (service_account("ca.crt")?, service_account("token")?);
-    let body = http::get_with_token(&url, ca.as_bytes(), &token, OBJECT_BYTES_MAX, TIMEOUT)
-        .with_context(|| format!("cannot get {path} from the Kubernetes API server with the pod's service account"))?;
-    serde_json::from_slice(&body).with_context(|| format!("{url} sent no JSON"))
-}
-
-fn service_account(file: &str) -> anyhow::Result<String> {
-    Ok(read_text(&Path::new(SERVICE_ACCOUNT).join(file))?.trim().to_string())
 }
 
 #[cfg(test)]

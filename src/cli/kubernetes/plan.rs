@@ -1,0 +1,159 @@
+//! The guard's decisions: the disruption budget of each pod, and the next step of an update.
+
+use crate::admin::can_stop::decision::StopVerdict;
+use std::time::Duration;
+
+/// With `force`, the time that the pods must be unchanged before the guard stops a node that the cluster needs. Pods
+/// that only lag for a moment are spared.
+const FORCE_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug, Default)]
+pub struct Pod {
+    pub name: String,
+    pub uid: String,
+    pub node: i32,
+    /// The URL of the admin port, once the pod has an address.
+    pub admin_url: Option<String>,
+    pub is_ready: bool,
+    pub is_terminating: bool,
+    /// The pod was made from an earlier template of its StatefulSet.
+    pub is_outdated: bool,
+    /// The pod has the label of the budget that allows one eviction at a time. The other budget allows none.
+    pub is_in_shared_budget: bool,
+    /// `None` if no node can tell.
+    pub verdict: Option<StopVerdict>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Policy {
+    pub allow_downtime: bool,
+    pub force: bool,
+    /// The time for which all pods must be ready before the next one stops.
+    pub pause: Duration,
+}
+
+pub struct Release {
+    /// In the order of replacement.
+    pub pods: Vec<Pod>,
+    /// The sum of the StatefulSets' replicas.
+    pub pods_wanted: usize,
+    pub policy: Policy,
+}
+
+pub enum Step<'a> {
+    Done,
+    Wait(String),
+    /// Replaces a ready pod. The budget then keeps a drain from taking another pod at the same moment.
+    Evict(&'a Pod),
+    /// Replaces an unready pod, which the budget might hold for ever.
+    Delete(&'a Pod),
+}
+
+impl Release {
+    pub fn belongs_in_shared_budget(&self, pod: &Pod) -> bool {
+        let Some(verdict) = pod.verdict else { return false };
+        // While another pod is unready, the shared budget protects the ready ones. They must stay in it, because
+        // Kubernetes evicts the unready pod only if it counts all others as healthy.
+        let is_protected = pod.is_ready && self.pods.iter().any(|other| !other.is_ready);
+        StopVerdict { must_wait: verdict.must_wait && !is_protected, ..verdict }.can_stop(self.policy.allow_downtime)
+    }
+
+    /// `unchanged_for` is the time since a pod last came, went, or changed its readiness.
+    pub fn next_step(&self, unchanged_for: Duration) -> Step<'_> {
+        let unready = || self.pods.iter().filter(|pod| !pod.is_ready);
+        let broken = || unready().filter(|pod| pod.is_outdated && !pod.is_terminating);
+        let yields_to_force = |pod: &&Pod| pod.verdict.is_none() || self.can_stop(pod) || unchanged_for >= FORCE_AFTER;
+        if let Some(pod) = broken().find(yields_to_force).filter(|_| self.policy.force) {
+            return Step::Delete(pod);
+        }
+        if self.pods.len() != self.pods_wanted {
+            return Step::Wait(format!("there are {} pods instead of {}", self.pods.len(), self.pods_wanted));
+        }
+        // A new pod that does not get ready may show that the new template is wrong, so no further pod gets it.
+        if let Some(pod) = unready().find(|pod| pod.is_terminating || !pod.is_outdated) {
+            return Step::Wait(format!("pod {} is not ready", pod.name));
+        }
+        let Some(next) = self.pods.iter().find(|pod| pod.is_outdated) else { return Step::Done };
+        if let Some(pod) = broken().find(|pod| self.can_stop(pod)) {
+            return Step::Delete(pod);
+        }
+        match broken().next().or_else(|| self.pods.iter().find(|pod| !self.can_stop(pod))) {
+            Some(pod) => Step::Wait(obstacle(pod)),
+            None if unchanged_for < self.policy.pause => Step::Wait("minReadySeconds have not passed".to_string()),
+            None => Step::Evict(next),
+        }
+    }
+
+    fn can_stop(&self, pod: &Pod) -> bool {
+        pod.verdict.is_some_and(|verdict| verdict.can_stop(self.policy.allow_downtime))
+    }
+}
+
+fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
+    let details = format!("`highwater broker can-stop {node}` says why");
+    match verdict {
+        None => format!("no node can tell whether pod {name} can stop; updates.force replaces unready pods anyway"),
+        Some(verdict) if verdict.must_wait => format!("pod {name} cannot stop now; {details}"),
+        Some(_) => format!("pod {name} can stop only with updates.allowDowntime; {details}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a pod: `o`utdated, `r`eady, `t`erminating, must `w`ait, causes `d`owntime, `?` for no verdict.
+    fn release(pods: &str, force: bool) -> Release {
+        let pod = |(node, word): (i32, &str)| Pod {
+            node,
+            is_outdated: word.contains('o'),
+            is_ready: word.contains('r'),
+            is_terminating: word.contains('t'),
+            verdict: (!word.contains('?'))
+                .then(|| StopVerdict { must_wait: word.contains('w'), causes_downtime: word.contains('d') }),
+            ..Pod::default()
+        };
+        let policy = Policy { allow_downtime: false, force, pause: Duration::from_secs(10) };
+        Release { pods: (0..).zip(pods.split(' ')).map(pod).collect(), pods_wanted: 3, policy }
+    }
+
+    #[test]
+    fn an_update_takes_unready_pods_first_and_ready_ones_only_from_a_whole_cluster() {
+        for (pods, force, seconds, expected) in [
+            ("r r r", false, 0, "done"),
+            ("r or or", false, 10, "evict 1"),
+            ("r or or", false, 9, "wait"),
+            ("or or", false, 10, "wait"),
+            ("ot or or", false, 10, "wait"),
+            ("r orw or", false, 10, "wait"),
+            ("or or ord", true, 99, "wait"),
+            ("rw orw o", false, 0, "delete 2"),
+            ("- or o", false, 99, "wait"),
+            ("or? o? o?", false, 99, "wait"),
+            ("or? ? o?", true, 0, "delete 2"),
+            ("or? ? ?", true, 99, "wait"),
+            ("orw ow ow", true, 59, "wait"),
+            ("orw ow ow", true, 60, "delete 1"),
+        ] {
+            let release = release(pods, force);
+            let step = match release.next_step(Duration::from_secs(seconds)) {
+                Step::Done => "done".to_string(),
+                Step::Wait(_) => "wait".to_string(),
+                Step::Evict(pod) => format!("evict {}", pod.node),
+                Step::Delete(pod) => format!("delete {}", pod.node),
+            };
+            assert_eq!(step, expected, "{pods}");
+        }
+    }
+
+    #[test]
+    fn a_needed_pod_is_held_unless_the_shared_budget_protects_it() {
+        for (pods, expected) in
+            [("r rw rd", [true, false, false]), ("- rw rwd", [true, true, false]), ("w r r?", [false, true, false])]
+        {
+            let release = release(pods, false);
+            let shared: Vec<bool> = release.pods.iter().map(|pod| release.belongs_in_shared_budget(pod)).collect();
+            assert_eq!(shared, expected, "{pods}");
+        }
+    }
+}
