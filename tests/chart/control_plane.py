@@ -18,9 +18,9 @@ API_ADDRESS = "10.96.0.1"
 NAMESPACE = "streams"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 ZONES = ["zone-a", "zone-b", "zone-c", "zone-a"]
-VOLUMES = 5
+VOLUMES = 10
 CONTROLLERS = ("statefulset,job,disruption,endpointslice,garbagecollector,serviceaccount,root-ca-cert-publisher,"
-               "persistentvolume-binder,pvc-protection")
+               "persistentvolume-binder,pvc-protection,deployment,replicaset")
 
 
 def sh(script, check=True, **options):

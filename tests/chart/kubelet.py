@@ -1,8 +1,8 @@
 """Stands in for the kubelets: runs each scheduled pod's containers and probes, and reports its status.
 
 A container is a process with the pod's user, network and volumes, in a read-only root. That root has this machine's
-/usr, and the binary under test in /usr/local/bin. Images and resource limits are ignored. No container is restarted:
-a node that ends by itself, or fails its liveness probe, fails the test.
+/usr, and the binary under test in /usr/local/bin. Resource limits are ignored. A container is restarted only after a
+story has broken it: a node that ends by itself, or fails its liveness probe, fails the test.
 """
 
 import base64
@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import signal
+import socket
 import ssl
 import subprocess
 import time
@@ -25,6 +26,10 @@ class Kubelet:
         self.api, self.network, self.binary = api, network, binary
         # All pods that ever ran, by uid, in the order of their starts.
         self.pods = {}
+        # The binaries of images other than the one under test.
+        self.images = {}
+        # The names of pods whose successors start broken.
+        self.broken = set()
         in_background(self.follow)
 
     def follow(self):
@@ -50,6 +55,8 @@ class Pod:
         self.directory = self.api.directory / f"{self.name}.{self.namespace}"
         (self.directory / "root").mkdir(parents=True)
         self.is_deleted, self.is_ready, self.exit_code = False, False, None
+        # While this is set, the main container is down, as in a crash loop.
+        self.is_broken = self.name in kubelet.broken
         # The text of the last response to the readiness probe.
         self.readiness = ""
 
@@ -58,11 +65,30 @@ class Pod:
         self.report("Pending")
         for container in self.spec.get("initContainers", []):
             assert self.start(container).wait() == 0, f"{self.name}: {container['name']} failed:\n{self.log()}"
-        process = self.start(self.container)
+        sidecars = [self.start(container) for container in self.spec["containers"][1:]]
+        self.watch(process := self.start(self.container))
+        while self.is_broken and not self.is_deleted:
+            process.kill()
+            self.is_ready = False
+            self.report("Running")
+            while self.is_broken and not self.is_deleted:
+                time.sleep(0.2)
+            if not self.is_deleted:
+                self.watch(process := self.start(self.container))
+        is_job = self.spec["restartPolicy"] == "Never"
+        assert is_job or self.is_deleted, f"{self.name} ended by itself:\n{self.log()}"
+        self.is_ready = False
+        for running in [process, *sidecars]:
+            running.terminate()
+        self.exit_code = process.wait(max(self.spec["terminationGracePeriodSeconds"], 10))
+        self.end(process)
+
+    def watch(self, process):
+        """Probes the main container until it ends, or has to."""
         self.report("Running")
         failures = {"startupProbe": 0, "livenessProbe": 0, "readinessProbe": 0}
-        due, has_started = dict.fromkeys(failures, 0), False
-        while process.poll() is None and not self.is_deleted:
+        due, has_started = dict.fromkeys(failures, 0), "startupProbe" not in self.container
+        while process.poll() is None and not self.is_deleted and not self.is_broken:
             for kind in ["livenessProbe", "readinessProbe"] if has_started else ["startupProbe"]:
                 if (probe := self.container.get(kind)) and time.monotonic() >= due[kind]:
                     due[kind] = time.monotonic() + probe["periodSeconds"]
@@ -77,12 +103,6 @@ class Pod:
                         self.is_ready = passed
                         self.report("Running")
             time.sleep(0.2)
-        is_job = self.spec["restartPolicy"] == "Never"
-        assert is_job or self.is_deleted, f"{self.name} ended by itself:\n{self.log()}"
-        self.is_ready = False
-        process.terminate()
-        self.exit_code = process.wait(self.spec["terminationGracePeriodSeconds"])
-        self.end(process)
 
     def end(self, process):
         try:
@@ -103,6 +123,10 @@ class Pod:
         self.api.call("PATCH", f"{CORE}/pods/{self.name}/status", {"status": status})
 
     def probe(self, probe):
+        if tcp := probe.get("tcpSocket"):
+            with socket.socket() as connection:
+                connection.settimeout(probe["timeoutSeconds"])
+                return connection.connect_ex((self.address, tcp["port"])) == 0, ""
         get = probe["httpGet"]
         port = next(it["containerPort"] for it in self.container["ports"] if it["name"] == get["port"])
         # Like a kubelet, this checks no certificate.
@@ -172,17 +196,18 @@ class Pod:
         def expand(text):
             return re.sub(r"\$\$|\$\(([^)]*)\)", lambda it: "$" if it[0] == "$$" else variables.get(it[1], it[0]), text)
 
-        for it in container["env"]:
+        for it in container.get("env", []):
             variables[it["name"]] = self.field(it["valueFrom"]) if "valueFrom" in it else expand(it.get("value", ""))
         binds = [("/usr", "usr", "ro"), ("/etc/alternatives", "etc/alternatives", "ro"), ("/dev", "dev", "rw")]
         binds += [(self.volumes[it["name"]], it["mountPath"][1:], "ro" if it.get("readOnly") else "rw")
-                  for it in container["volumeMounts"]]
+                  for it in container.get("volumeMounts", [])]
+        binary = self.kubelet.images.get(container["image"], self.kubelet.binary)
         ids = "--reuid {runAsUser} --regid {runAsGroup} --groups {fsGroup}".format(**self.spec["securityContext"])
         script = [f"mount -t tmpfs none {self.directory}/root", f"cd {self.directory}/root", "mkdir -p proc var run"]
         script += ["ln -s usr/bin usr/lib usr/lib64 .", "ln -s ../run var/run", "mount -t proc none proc"]
         script += [f"mkdir -p {target}; mount --bind -o {mode} {source} {target}" for source, target, mode in binds]
         script += ["mount -t tmpfs none usr/local/bin", "touch usr/local/bin/highwater etc/hosts",
-                   f"mount --bind {self.kubelet.binary} usr/local/bin/highwater", "mount --bind /etc/hosts etc/hosts",
+                   f"mount --bind {binary} usr/local/bin/highwater", "mount --bind /etc/hosts etc/hosts",
                    "echo 'hosts: files' >etc/nsswitch.conf", "mount -o remount,bind,ro .",
                    f'exec chroot . /usr/bin/setpriv {ids} --no-new-privs --bounding-set -all /usr/bin/env -i "$@"']
         return ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--mount", "sh", "-ec", "\n".join(script),

@@ -1,5 +1,7 @@
 //! Renders the Helm chart, and checks the probe on which its rolling updates rely. The `variants` run `stories.py`.
 
+mod can_stop;
+
 use crate::support::metrics::get;
 use crate::support::{Cluster, Finished, HIGHWATER, have, in_ci, run, shell, wait_for};
 use std::time::Duration;
@@ -11,7 +13,10 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const ALL_OPTIONS: &str = "tls.secretName=tls,tls.certManager.issuerRef.name=ca,admin.tokenSecretName=tokens,\
     auth.enabled=true,auth.users[0].name=shop,auth.users[0].secretName=shop,auth.users[0].superUser=true,\
     racks.enabled=true,external.type=LoadBalancer,external.host=kafka-{id}.example.com,\
-    monitoring.serviceMonitor.enabled=true,monitoring.rules.enabled=true";
+    monitoring.serviceMonitor.enabled=true,monitoring.rules.enabled=true,controllers.dedicated=true,\
+    serviceAccount.annotations.role=records,persistence.extraDisks[0].name=second,persistence.extraDisks[0].size=1Ti,\
+    sidecars[0].name=shipper,sidecars[0].image=shipper,initContainers[0].name=tune,initContainers[0].image=tune,\
+    ingress.host=console.example.com,ingress.tlsSecretName=console";
 
 fn have_helm() -> bool {
     have(&format!("{TOOLS}/helm"), &["version"])
@@ -39,13 +44,21 @@ fn the_chart_renders_with_its_defaults_and_with_all_options() {
         "- kafka-2.example.com\n",
         "kind: ServiceMonitor\n",
         "- alert: ",
+        "role: records\n",
+        "name: release-name-highwater-controller\n",
+        "mountPath: /var/lib/highwater-disks/second",
+        "image: shipper\n",
+        "image: tune\n",
+        "- host: \"console.example.com\"\n",
+        ",console.example.com\"\n",
     ] {
         assert!(rendered.contains(expected), "{expected} is missing in:\n{rendered}");
     }
     let pods = |replicas: u32| {
         let values = format!("{ALL_OPTIONS},replicas={replicas}");
         let rendered = helm(&["template", "--show-only", "templates/statefulset.yaml"], &values).stdout();
-        rendered.split_once("  template:\n").expect("a pod template").1.to_string()
+        let templates = rendered.split("\n---").map(|set| set.split_once("  template:\n").expect("a pod template").1);
+        templates.collect::<String>()
     };
     assert_eq!(pods(3), pods(6), "more brokers restart no pod");
 }
@@ -65,6 +78,10 @@ fn the_chart_refuses_wrong_and_unsafe_values() {
         ("terminationGracePeriodSeconds=5", "/terminationGracePeriodSeconds"),
         ("external.type=LoadBalancer", "external.allowAnonymous"),
         ("external.type=LoadBalancer,external.allowAnonymous=true,external.host=a.example", "{id}"),
+        ("ingress.host=console.example.com", "ingress.allowAnonymous"),
+        ("ingress.className=nginx", "set ingress.host"),
+        ("persistence.extraDisks[0].name=data,persistence.extraDisks[0].size=1Gi", "another name"),
+        ("sidecars[0].name=highwater,sidecars[0].image=a", "another name"),
         ("auth.enabled=true", "admin.tokenSecretName"),
         ("auth.users[0].name=a,auth.users[0].secretName=a", "set auth.enabled"),
         ("admin.tokenSecretName=tokens", "set tls.secretName"),
@@ -83,6 +100,23 @@ fn the_chart_has_the_current_alert_rules() {
     assert!(is_same, "run: cp deploy/prometheus/alerts.yml deploy/helm/highwater/files/");
 }
 
+/// A rule about absent targets would else stay silent while any other release has targets.
+#[test]
+fn the_alert_rules_of_a_release_select_only_its_own_targets() {
+    if !have_helm() {
+        return;
+    }
+    let values = "fullnameOverride=kafka,monitoring.serviceMonitor.enabled=true,monitoring.rules.enabled=true";
+    let arguments = ["template", "--namespace", "streams", "--show-only", "templates/monitoring.yaml"];
+    let rendered = helm(&arguments, values).assert_ok("helm template").stdout();
+    let expressions = rendered.split(" expr: ").skip(1).filter_map(|rule| rule.split(" labels:").next());
+    let expressions: String = expressions.collect();
+    let words = expressions.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let metrics = words.filter(|word| *word == "up" || word.starts_with("highwater_")).count();
+    let scoped = expressions.matches(r#"{namespace="streams",job="kafka-nodes""#).count();
+    assert!(metrics > 30 && scoped == metrics && !expressions.contains("job=~"), "{expressions}");
+}
+
 #[test]
 fn a_restarted_node_is_ready_before_it_is_in_sync() {
     let cluster = Cluster::start("in-sync", 3, &["follower.replication.throttled.rate=1"]);
@@ -99,11 +133,18 @@ fn a_restarted_node_is_ready_before_it_is_in_sync() {
     wait_for("node 3 has nothing to catch up on", DEADLINE, || probe().0.starts_with("http/1.1 200").then_some(()));
 }
 
+/// `RELEASED_BINARY=FILE RELEASED_CHART=DIRECTORY cargo test --test integration released_chart -- --ignored`
+#[test]
+#[ignore = "needs the binary and the chart of the last release"]
+fn an_installation_of_the_released_chart_is_upgraded_and_rolled_back() {
+    variants::play("released");
+}
+
 mod variants {
     use super::*;
 
     /// Runs a story in namespaces of its own, so that its addresses, mounts and processes end with it.
-    fn play(story: &str) {
+    pub fn play(story: &str) {
         if run("id", &["-u"]).stdout().trim() != "0" {
             assert!(!in_ci(), "the stories of the chart need root in CI");
             eprintln!("\n*** SKIPPED: the stories of the chart make namespaces and need root ***\n");
@@ -130,6 +171,18 @@ mod variants {
     #[ignore = ".ci/slow runs it"]
     fn a_secure_release_has_racks_users_and_load_balancers() {
         play("security");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn no_eviction_and_no_update_stops_a_node_that_is_needed() {
+        play("failures");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn a_release_has_dedicated_controllers_and_several_disks() {
+        play("dedicated");
     }
 
     #[test]

@@ -46,7 +46,8 @@ def type_in(name):
 
 
 def pod(number):
-    return [it for it in KUBELET.named("highwater-") if it.name == f"highwater-{number}"][-1]
+    name = f"highwater-{number}" if number < 1000 else f"highwater-controller-{number}"
+    return [it for it in KUBELET.named(name) if it.name == name][-1]
 
 
 def ask(command):
@@ -64,12 +65,40 @@ def assert_members(nodes, voters):
 
 
 def wait_for_rollout():
-    sh("kubectl rollout status statefulset/highwater --timeout 240s")
+    sh("kubectl rollout status deployment/highwater-guard --timeout 400s")
+
+
+def may_evict(number):
+    """Asks the API server for an eviction, as a dry run."""
+    name = pod(number).name
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+    try:
+        return API.call("POST", f"{CORE}/pods/{name}/eviction?dryRun=All", eviction) is not None
+    except RuntimeError as error:
+        assert "violate the pod's disruption budget" in str(error), error
+        return False
+
+
+def wait_for_evictable(expected, among=range(3)):
+    wait_for(f"only the pods {expected} may be evicted", lambda: [it for it in among if may_evict(it)] == expected, 90)
+
+
+def wait_for_guard(words):
+    """Waits until the guard's last decision has these words."""
+    def decisions():
+        return [line for line in KUBELET.named("highwater-guard")[-1].log().splitlines() if " is in the " not in line]
+    wait_for(f"the guard says: {words}", lambda: words in "".join(decisions()[-1:]))
+
+
+def assert_refused(values, advice):
+    sh(f"{UPGRADE} --set {values}", check=False)
+    log = KUBELET.named("highwater-before-change")[-1].log()
+    assert advice in log, log
 
 
 def assert_clean_stops():
     for stopped in KUBELET.named("highwater-"):
-        if stopped.spec["restartPolicy"] == "Always" and stopped.exit_code is not None:
+        if stopped.container["name"] == "highwater" and stopped.exit_code is not None:
             log = stopped.log()
             assert stopped.exit_code == 0 and "handing over leaders" in log and "stopping anyway" not in log, log
 
@@ -138,9 +167,7 @@ def life():
     wait_for("the new pod catches up", lambda: pod(2) is not first[2] and "out of sync" in pod(2).readiness)
     sent = load.sent
     wait_for("the producer goes on", lambda: load.sent > sent + 400)
-    eviction = "kubectl create --raw %s/pods/highwater-0/eviction -f - <<<'%s'"
-    body = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "highwater-0"}})
-    assert "disruption budget" in sh(eviction % (CORE, body), check=False)
+    assert not may_evict(0)
     assert not pod(2).is_ready and not first[0].is_deleted and not first[1].is_deleted
     set_rate("52428800")
     wait_for_rollout()
@@ -152,9 +179,7 @@ def life():
     assert_members(nodes=4, voters=3)
 
     step("two brokers cannot hold three replicas")
-    sh(f"{UPGRADE} --set replicas=2", check=False)
-    log = KUBELET.named("highwater-before-change")[-1].log()
-    assert "refused to lower replicas to 2" in log, log
+    assert_refused("replicas=2,updates.allowDowntime=true", "refused to lower replicas to 2")
     assert not any(broker["draining"] for broker in brokers().values()) and not pod(3).is_deleted
 
     # The leaving node is a voter, as after `highwater quorum` or with more voters.
@@ -185,6 +210,125 @@ def life():
     advertised = AdminClient(outside).list_topics(timeout=60).brokers.values()
     assert all(broker.host.startswith("10.96.200.") for broker in advertised), advertised
     load.check(outside)
+    assert_clean_stops()
+
+
+def failures():
+    sh("helm install highwater deploy/helm/highwater --set minReadySeconds=2 --wait")
+    pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
+    inside = {"bootstrap.servers": SERVICE}
+    load = Load(inside)
+    wait_for_evictable([0, 1, 2])
+    first = [pod(number) for number in range(3)]
+
+    step("with a dead node, no other one is evicted, and no upgrade begins")
+    first[0].is_broken = True
+    wait_for_evictable([0])
+    assert_refused("podLabels.round=one", "updates.force")
+    first[0].is_broken = False
+    wait_for_evictable([0, 1, 2])
+
+    step("topics without a replica to spare")
+    pod(0).execute("highwater topic create single --partitions 1 --replicas 1")
+    wait_for_evictable([])
+    assert_refused("podLabels.round=one", "updates.allowDowntime")
+    sh(UPGRADE)
+    pod(0).execute("highwater topic create strict --partitions 1 --config min.insync.replicas=3")
+    pod(0).execute("highwater topic delete single")
+    sh("kubectl rollout restart statefulset/highwater")
+    wait_for_guard("only with updates.allowDowntime")
+    assert not any(it.is_deleted for it in first) and not any(map(may_evict, range(3)))
+
+    step("a pod fails in the middle of an update")
+    KUBELET.broken = {"highwater-0", "highwater-2"}
+    pod(0).execute("highwater topic delete strict")
+    wait_for("the first pod is replaced", lambda: pod(2) is not first[2])
+    first[0].is_broken, pod(2).is_broken = True, False
+    wait_for("the failed pod is replaced next", lambda: pod(0) is not first[0])
+    wait_for_guard("highwater-0 is not ready")
+    sent = load.sent
+    wait_for("the producer goes on", lambda: load.sent > sent + 300)
+    assert not first[1].is_deleted
+    KUBELET.broken, pod(0).is_broken = set(), False
+    wait_for_rollout()
+    assert first[1].exit_code == 0
+    load.check(inside)
+
+    step("with two dead nodes, the last one stays until an upgrade is forced")
+    second = [pod(number) for number in range(3)]
+    second[0].is_broken = second[1].is_broken = True
+    wait_for_evictable([])
+    assert_refused("podLabels.round=two", "updates.force")
+    sh("kubectl rollout restart statefulset/highwater")
+    wait_for_guard("no node can tell")
+    assert not any(it.is_deleted for it in second)
+    type_in("repair")
+    load.check(inside)
+
+
+def dedicated():
+    Path("values.yaml").write_text(json.dumps({
+        "replicas": 2, "minReadySeconds": 0, "antiAffinity": "preferred", "controllers": {"dedicated": True},
+        "persistence": {"extraDisks": [{"name": "second", "size": "1Gi"}]},
+        "serviceAccount": {"annotations": {"example.com/role": "records"}},
+        "initContainers": [{"name": "first", "image": "tools", "command": ["echo", "the init container ran"]}],
+        "sidecars": [{"name": "beside", "image": "tools", "command": ["sh", "-c", "echo a sidecar; exec sleep 1h"]}],
+        "ingress": {"host": "console.example.com", "allowAnonymous": True},
+    }))
+    sh("helm install highwater deploy/helm/highwater -f values.yaml --wait")
+
+    def assert_voters(count):
+        members = {member["node"]: member["voter"] for member in ask("quorum describe")["members"]}
+        assert members == {0: False, 1: False} | dict.fromkeys(range(1000, 1000 + count), True), members
+        assert list(brokers()) == [0, 1]
+
+    assert_voters(3)
+    assert "the init container ran" in pod(0).log() and "a sidecar" in pod(0).log()
+    assert API.call("GET", f"{CORE}/serviceaccounts/highwater")["metadata"]["annotations"]["example.com/role"]
+    pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
+    for disk in ["data", "second"]:
+        wait_for(f"the disk {disk} has partitions", lambda at=disk: list(pod(0).volumes[at].glob("data/*/orders-*")))
+    wait_for("the Service has only the brokers", lambda: all(len(it) == 2 for it in NETWORK.backends.values()))
+    through_ingress = urllib.request.Request(f"http://{HOST}:9094/", headers={"Host": "console.example.com"})
+    with urllib.request.urlopen(through_ingress) as console:
+        assert "<html" in console.read().decode()
+    inside = {"bootstrap.servers": SERVICE}
+    load = Load(inside)
+
+    step("a controller fails")
+    nodes = [0, 1, 1000, 1001, 1002]
+    wait_for_evictable(nodes, among=nodes)
+    pod(1000).is_broken = True
+    wait_for_evictable([1000], among=nodes)
+    pod(1001).execute("highwater broker can-stop 0 --wait 1m")
+    assert_refused("podLabels.round=one", "node 1001 cannot stop")
+    pod(1000).is_broken = False
+    wait_for_evictable(nodes, among=nodes)
+    assert "cannot change" in sh(f"{UPGRADE} --set controllers.dedicated=false", check=False)
+    for voters in [5, 3]:
+        step(f"{voters} controllers")
+        sh(f"{UPGRADE} --set voters={voters}")
+        wait_for_rollout()
+        assert_voters(voters)
+    load.check(inside)
+
+
+def released():
+    KUBELET.images["highwater:released"] = os.environ["RELEASED_BINARY"]
+    sh('helm install highwater "$RELEASED_CHART" --set image.tag=released,minReadySeconds=0 --wait')
+    pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
+    inside = {"bootstrap.servers": SERVICE}
+    load = Load(inside)
+    step("the hook judges the released nodes")
+    pod(0).execute("highwater topic create strict --partitions 1 --config min.insync.replicas=3")
+    assert_refused("image.tag=new", "strict-0 would be below")
+    pod(0).execute("highwater topic delete strict")
+    for command, tag in [(f"{UPGRADE} --set image.tag=new", "new"), ("helm rollback highwater 1", "released")]:
+        step(command)
+        sh(f"{command} --wait")
+        assert all(pod(number).container["image"] == f"highwater:{tag}" for number in range(3))
+        wait_for_evictable([0, 1, 2])
+    load.check(inside)
     assert_clean_stops()
 
 
@@ -232,6 +376,10 @@ def one_node():
     pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
     inside = {"bootstrap.servers": SERVICE}
     load = Load(inside)
+    assert not may_evict(0)
+    assert_refused("podLabels.round=one", "updates.allowDowntime")
+    sh(f"{UPGRADE} --set updates.allowDowntime=true")
+    wait_for_evictable([0], among=[0])
     for replicas in [3, 1]:
         step(f"{replicas} nodes")
         sh(f"{UPGRADE} --set replicas={replicas} --wait")
@@ -255,10 +403,10 @@ API = ControlPlane(DIRECTORY)
 NETWORK = Network(API)
 KUBELET = Kubelet(API, NETWORK, BINARY)
 try:
-    {"life": life, "security": security, "one_node": one_node}[STORY]()
+    {story.__name__: story for story in [life, failures, dedicated, released, security, one_node]}[STORY]()
 except Exception:
     print(sh("kubectl get pods,events"))
-    for shown in KUBELET.named("")[-5:]:
+    for shown in KUBELET.named("")[-5:] + KUBELET.named("highwater-guard")[-1:]:
         print(f"--- {shown.directory.name}: {shown.readiness}", *shown.log().splitlines()[-12:], sep="\n")
     raise
 step("done")

@@ -1,10 +1,22 @@
 # docs/deploy/kubernetes.md explains these values. values.schema.json refuses unknown ones.
 
-# The number of nodes. Pod N is node N, and every node is a broker. Change it with `helm upgrade`, never with
+# The number of brokers. Pod N is node N. Change it with `helm upgrade`, never with
 # `kubectl scale`: only the chart's hooks empty a broker before its pod ends.
 replicas: 3
 # The first pods also vote on the metadata: 3, 5 or 7. With fewer pods, the largest odd number of them votes.
 voters: 3
+
+controllers:
+  # Runs the voters in pods of their own, as nodes 1000, 1001 and so on. It cannot change after the installation.
+  dedicated: false
+  persistence:
+    size: 5Gi
+    # Default: persistence.storageClass.
+    storageClass: ""
+  resources:
+    requests:
+      cpu: 250m
+      memory: 512Mi
 
 image:
   # There is no public image. Build one from deploy/Dockerfile, and push it to your registry.
@@ -21,12 +33,22 @@ config: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# Further containers in each node's pod. One without a securityContext gets the one below.
+sidecars: []
+initContainers: []
 
-# One volume for each pod. Kubernetes allows no change of these after the installation.
+serviceAccount:
+  # For the nodes' ServiceAccount, such as eks.amazonaws.com/role-arn for the bucket.
+  annotations: {}
+
+# The volumes of each broker. Kubernetes allows no change of these after the installation.
 persistence:
   size: 20Gi
   # Default: the cluster's default class.
   storageClass: ""
+  # Further volumes for partitions. The first volume holds partitions too, and the metadata.
+  #   - {name: second, size: 500Gi, storageClass: fast}
+  extraDisks: []
 
 # A CPU limit stalls a node for whole periods, and the page cache counts towards a memory limit. So there are none.
 resources:
@@ -48,7 +70,14 @@ racks:
   enabled: false
   nodeLabel: topology.kubernetes.io/zone
 
-# Lets Kubernetes evict one pod at a time, and only while the others are in sync.
+updates:
+  # Lets updates and evictions stop a node that is always needed: the only voter, or a replica of a topic with no more
+  # replicas than its min.insync.replicas. The cluster or that topic then fails until the node is back.
+  allowDowntime: false
+  # For an upgrade that repairs a broken cluster. It skips the check before the upgrade, and replaces all unready pods.
+  # Set it to false again afterwards.
+  force: false
+# Lets Kubernetes evict one pod at a time, and only if the cluster can spare it.
 disruptionBudget:
   enabled: true
 # The pause of a rolling update after a pod is in sync. Its leaderships return meanwhile.
@@ -114,8 +143,20 @@ admin:
   # A Secret with tokens under the keys `admin` and, optionally, `operator`, `viewer` and `records`. It protects the
   # admin port, and needs tls.secretName.
   tokenSecretName: ""
-  # Further host names under which browsers open the console, for example that of an Ingress.
+  # Further host names under which browsers open the console, for example that of a proxy.
   consoleHosts: []
+
+# An Ingress for the console. It passes on neither the admin API nor the metrics.
+ingress:
+  # The console's name, such as highwater.example.com. Without it there is no Ingress.
+  host: ""
+  className: ""
+  # With admin.tokenSecretName, tell the Ingress controller here that the backend speaks HTTPS.
+  annotations: {}
+  # A Secret with the certificate for browsers.
+  tlsSecretName: ""
+  # Confirms that the console needs no token.
+  allowAnonymous: false
 
 # Logins with SCRAM, and ACLs. Needs admin.tokenSecretName.
 auth:
@@ -137,6 +178,8 @@ monitoring:
     labels: {}
   rules:
     enabled: false
+    # The rules watch this Prometheus job in the release's namespace. Default: the ServiceMonitor's job, or else all.
+    job: ""
     labels: {}
 
 clusterDomain: cluster.local

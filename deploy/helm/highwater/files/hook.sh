@@ -1,20 +1,26 @@
 #!/usr/bin/env bash
 # Runs before and after Helm changes the release. The argument says which.
 #
-#   before: empties the brokers from REPLICAS on, and takes their votes. If it fails, Helm changes nothing.
-#   after:  gives the votes to the first VOTERS nodes, forgets the nodes that left, and sets users and ACLs.
+#   before: empties the brokers from REPLICAS on, and takes the votes of the nodes that leave. With CHECK, it also
+#           demands that each node can stop. If it fails, Helm changes nothing.
+#   after:  gives the votes to VOTERS nodes from FIRST_VOTER on, forgets the nodes that left, and sets users and ACLs.
 set -euo pipefail
 
-host_of() { echo "$POD_PREFIX-$1.$POD_DOMAIN"; }
+# Dedicated controllers have the ids from this one on.
+FIRST_CONTROLLER=1000
+VOTERS_END=$((FIRST_VOTER + VOTERS))
+
+host_of() {
+  if (($1 < FIRST_CONTROLLER)); then echo "$POD_PREFIX-$1.$POD_DOMAIN"; else echo "$POD_PREFIX-controller-$1.$POD_DOMAIN"; fi
+}
 
 export HIGHWATER_CLIENT_CONFIG=/run/highwater/client.toml
-{
-  echo "admin = \"$(for ((id = 0; id < VOTERS; id++)); do echo "$(host_of "$id"):9094"; done | paste -sd ,)\""
-  if [ -f /etc/highwater/token ]; then
-    echo 'ca = "/etc/highwater/ca.crt"'
-    echo "token = \"$(tr -d '\r\n' </etc/highwater/token)\""
-  fi
-} >"$HIGHWATER_CLIENT_CONFIG"
+addresses=$(for ((id = 0; id < VOTERS && id < REPLICAS; id++)); do echo "$(host_of "$id"):9094"; done | paste -sd ,)
+echo "admin = \"$addresses\"" | tee /run/highwater/open.toml >"$HIGHWATER_CLIENT_CONFIG"
+if [ -f /etc/highwater/token ]; then
+  echo 'ca = "/etc/highwater/ca.crt"'
+  echo "token = \"$(tr -d '\r\n' </etc/highwater/token)\""
+fi >>"$HIGHWATER_CLIENT_CONFIG"
 
 # Repeats a command, because pods restart meanwhile. Arguments: the seconds to keep trying, and the command.
 retry() {
@@ -31,41 +37,85 @@ read_members() {
     awk -v domain=".$POD_DOMAIN:" '$1 ~ /^[0-9]+$/ && index($0, domain) { print $1, $2 }')
 }
 
-leaving_nodes() { awk -v first="$REPLICAS" '$1 >= first { print $1 }' <<<"$members" | sort -nu; }
+# Prints the nodes that keep their pods, with the argument 1, or those that leave, with 0.
+nodes_that_stay() {
+  local id
+  while read -r id _; do
+    if (((id < REPLICAS || (id >= FIRST_VOTER && id < VOTERS_END)) == $1)); then echo "$id"; fi
+  done <<<"$members" | sort -nu
+}
+staying_nodes() { nodes_that_stay 1; }
+leaving_nodes() { nodes_that_stay 0; }
 
 # Adds the missing voters first, so that the quorum never has fewer than it should.
 move_votes() {
   local id
   read_members || return
-  for ((id = 0; id < VOTERS; id++)); do
+  for ((id = FIRST_VOTER; id < VOTERS_END; id++)); do
     grep -Eq "^$id (voter|leader)" <<<"$members" || highwater quorum add "$id" || return
   done
   while read -r id role; do
-    [ "$id" -lt "$VOTERS" ] || [ "$role" = learner ] || highwater quorum remove "$id" || return
+    ((id >= FIRST_VOTER && id < VOTERS_END)) || [ "$role" = learner ] || highwater quorum remove "$id" || return
   done <<<"$members"
 }
 
 refuse() {
-  echo "refused to lower replicas to $REPLICAS: $1. No pod was removed." >&2
-  for id in $leaving; do highwater broker remove "$id" --cancel || true; done
+  if [ -n "$emptied" ]; then
+    echo "refused to lower replicas to $REPLICAS: $1. No pod was removed." >&2
+  else
+    echo "refused to change the release: $1. No pod was touched." >&2
+  fi
+  for id in $emptied; do highwater broker remove "$id" --cancel || true; done
   exit 1
 }
 
+refuse_broken() { refuse "$1. Repair the cluster first; if this upgrade is the repair, add --set updates.force=true"; }
+refuse_downtime() { refuse "$1. To accept the outage, add --set updates.allowDowntime=true"; }
+
+# The upgrade that protects the admin port finds it open. The token is never sent there.
+find_cluster() {
+  read_members && return
+  [ -f /etc/highwater/token ] && HIGHWATER_CLIENT_CONFIG=/run/highwater/open.toml read_members || return
+  HIGHWATER_CLIENT_CONFIG=/run/highwater/open.toml
+}
+
+no_broker_is_down() {
+  highwater broker list |
+    awk -v end="$REPLICAS" '$1 ~ /^[0-9]+$/ && $1 < end && $2 != "alive" { print "broker " $1 " is down"; exit 1 }'
+}
+
+check_nodes() {
+  local id
+  [ -n "${CHECK:-}" ] || return 0
+  retry 10 no_broker_is_down || refuse_broken "a broker is down"
+  for id in $(staying_nodes); do
+    highwater broker can-stop "$id" --wait 15s --allow-downtime || refuse_broken "node $id cannot stop now"
+    [ "$CHECK" != strict ] || highwater broker can-stop "$id" --wait 3s || refuse_downtime "node $id is always needed"
+  done
+}
+
 before() {
-  leaving=
-  if ! retry 6 read_members; then
-    # An upgrade that keeps all pods may be the one that repairs the cluster.
-    getent hosts "$(host_of "$REPLICAS")" >/dev/null || exit 0
-    retry 30 read_members || refuse "the cluster does not answer"
+  emptied=
+  highwater help broker can-stop >/dev/null || refuse "this chart needs an image of release 0.5 or later"
+  [ "${CHECK:-} $VOTERS" != "strict 1" ] || refuse_downtime "the only voter would restart"
+  if ! retry 6 find_cluster; then
+    [ -z "${CHECK:-}" ] || refuse_broken "the cluster does not answer"
+    # Only a change that keeps all pods can do without the cluster.
+    getent hosts "$(host_of "$REPLICAS")" >/dev/null ||
+      { ((FIRST_VOTER > 0)) && getent hosts "$(host_of "$VOTERS_END")" >/dev/null; } || exit 0
+    retry 30 find_cluster || refuse "pods would leave, but the cluster does not answer"
   fi
-  leaving=$(leaving_nodes)
-  [ -n "$leaving" ] || exit 0
+  highest=$(cut -d ' ' -f 1 <<<"$members" | sort -n | tail -n 1)
+  (((highest >= FIRST_CONTROLLER) == (FIRST_VOTER > 0))) || refuse "controllers.dedicated cannot change"
+  emptied=$(leaving_nodes | awk -v end="$FIRST_CONTROLLER" '$1 < end')
   # Drain all of them first, so that no replica moves twice. An interrupted removal may have unregistered one.
-  for id in $leaving; do highwater broker drain "$id" || true; done
-  for id in $leaving; do
+  for id in $emptied; do highwater broker drain "$id" || true; done
+  for id in $emptied; do
     highwater broker remove "$id" --empty-only --if-exists || refuse "broker $id cannot be emptied"
   done
-  retry 60 move_votes || refuse "the votes cannot be moved"
+  # The check comes after the moves, so that a dead broker can be removed.
+  check_nodes
+  [ -z "$(leaving_nodes)" ] || retry 60 move_votes || refuse "the votes cannot be moved"
 }
 
 set_password() { highwater user create "${1##*/}" --replace --password-stdin <"$1"; }

@@ -6,6 +6,11 @@ host=$POD_NAME.$POD_DOMAIN
 case $POD_IP in *:*) any='[::]' ;; *) any=0.0.0.0 ;; esac
 cd /run/highwater
 
+# A node takes a missing log directory for a disk that is not mounted. Kubernetes starts no pod without its volumes.
+for disk in /var/lib/highwater-disks/*; do
+  [ ! -d "$disk" ] || mkdir -p "$disk/data"
+done
+
 # Repeats a lookup for two minutes. Roles and load balancers may be created after the pod.
 look_up() {
   until highwater kubernetes "$@"; do

@@ -24,16 +24,32 @@
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 
-{{/* Selects the nodes and the hooks of the release. */}}
+{{/* Selects the nodes, the guard and the hooks of the release. */}}
 {{- define "highwater.releaseLabels" -}}
 app.kubernetes.io/name: highwater
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{/* Selects the nodes. */}}
+{{/* Selects the brokers. */}}
 {{- define "highwater.nodeLabels" -}}
 {{ include "highwater.releaseLabels" . }}
 app.kubernetes.io/component: node
+{{- end -}}
+
+{{/* Selects the pods of one StatefulSet. Takes `root` and `set`. */}}
+{{- define "highwater.setLabels" -}}
+{{ include "highwater.releaseLabels" .root }}
+app.kubernetes.io/component: {{ .set.isBroker | ternary "node" "controller" }}
+{{- end -}}
+
+{{/* Selects the brokers and the dedicated controllers. */}}
+{{- define "highwater.memberLabels" -}}
+{{- if (.Values.controllers).dedicated -}}
+{{ include "highwater.releaseLabels" . }}
+highwater/member: "true"
+{{- else -}}
+{{ include "highwater.nodeLabels" . }}
+{{- end -}}
 {{- end -}}
 
 {{- define "highwater.labels" -}}

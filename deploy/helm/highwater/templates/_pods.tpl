@@ -1,4 +1,4 @@
-{{/* The fields of a pod's spec that nodes and hooks share. */}}
+{{/* The fields of a pod's spec that nodes, the guard and hooks share. */}}
 {{- define "highwater.podSpec" -}}
 automountServiceAccountToken: false
 # A Service named kafka would put KAFKA_PORT into the environment, where a node looks for Kafka's settings.
@@ -29,6 +29,16 @@ securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end -}}
 
+{{/* The volume with the credentials for the API server. */}}
+{{- define "highwater.tokenVolume" -}}
+- name: service-account
+  projected:
+    sources:
+      - serviceAccountToken: {path: token, expirationSeconds: 600}
+      - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+      - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
+{{- end -}}
+
 {{/* The pod's `annotations` or `labels` from the values, as further lines of a map. */}}
 {{- define "highwater.entries" -}}
 {{- range $key, $value := . }}
@@ -36,16 +46,17 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- end -}}
 
-{{/* A Job that runs files/hook.sh. Takes `root`, the `step` of that script, and Helm's `events`. */}}
+{{/* A Job that runs files/hook.sh. Takes `root`, the end of its `name`, the `step` of that script, and Helm's `events`. */}}
 {{- define "highwater.hook" -}}
 {{- $step := .step -}}
+{{- $name := .name -}}
 {{- $events := .events -}}
 {{- with .root -}}
 {{- $users := eq $step "after" | ternary .Values.auth.users list -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "highwater.name" . }}-{{ $step }}-change
+  name: {{ include "highwater.name" . }}-{{ $name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "highwater.labels" . | nindent 4 }}
   annotations:
@@ -83,6 +94,12 @@ spec:
             - {name: POD_DOMAIN, value: {{ include "highwater.podDomain" . | quote }}}
             - {name: REPLICAS, value: {{ .Values.replicas | quote }}}
             - {name: VOTERS, value: {{ include "highwater.voters" . | quote }}}
+            - {name: FIRST_VOTER, value: {{ (include "highwater.sets" . | fromYamlArray | last).first | quote }}}
+            {{- /* A rollback takes no values, and must be able to undo an update that has broken a pod. */}}
+            {{- if and (eq $events "pre-upgrade") (not (.Values.updates).force) }}
+            {{- $isStrict := and (not (.Values.updates).allowDowntime) (include "highwater.replacesPods" .) }}
+            - {name: CHECK, value: {{ empty $isStrict | ternary "allow-downtime" "strict" }}}
+            {{- end }}
             - {name: ACLS, value: {{ join "\n" .Values.auth.acls | replace "$" "$$" | quote }}}
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -1,6 +1,36 @@
-{{/* The number of voters: the largest odd number within both `voters` and `replicas`. */}}
+{{/*
+The StatefulSets as a list. The voters are the first pods of the last one.
+
+`helm upgrade --reuse-values` takes its defaults from the installed chart. So all templates must work without the
+values that chart 0.4.0 lacks; parentheses, as in `(.Values.controllers).dedicated`, allow that.
+*/}}
+{{- define "highwater.sets" -}}
+{{- $disks := .Values.persistence -}}
+- name: {{ include "highwater.name" . | quote }}
+  isBroker: true
+  first: 0
+  replicas: {{ .Values.replicas }}
+  resources: {{ toJson .Values.resources }}
+  disks:
+    - {name: data, size: {{ $disks.size }}, storageClass: {{ quote $disks.storageClass }}}
+    {{- range $disks.extraDisks }}
+    - {name: {{ quote .name }}, size: {{ .size }}, storageClass: {{ .storageClass | default $disks.storageClass | quote }}}
+    {{- end }}
+{{- if (.Values.controllers).dedicated }}
+{{- $disk := .Values.controllers.persistence | default dict }}
+- name: {{ include "highwater.name" . }}-controller
+  isBroker: false
+  first: 1000
+  replicas: {{ .Values.voters }}
+  resources: {{ toJson .Values.controllers.resources }}
+  disks:
+    - {name: data, size: {{ $disk.size }}, storageClass: {{ $disk.storageClass | default $disks.storageClass | quote }}}
+{{- end }}
+{{- end -}}
+
+{{/* The number of voters: the largest odd number within both `voters` and the pods that may vote. */}}
 {{- define "highwater.voters" -}}
-{{- $most := min .Values.voters .Values.replicas -}}
+{{- $most := min .Values.voters (include "highwater.sets" . | fromYamlArray | last).replicas -}}
 {{- sub $most (mod (add1 $most) 2) -}}
 {{- end -}}
 
@@ -14,24 +44,35 @@
 {{- end -}}
 
 {{/*
-The settings that all nodes share. files/prepare.sh adds those of one pod. A change restarts the pods, so nothing here
-may depend on `replicas`, except through the number of voters.
+The settings that the nodes of a StatefulSet share. Takes `root` and `set`. files/prepare.sh adds those of one pod. A
+change restarts the pods, so nothing here may depend on `replicas`, except through the number of voters.
 */}}
 {{- define "highwater.sharedSettings" -}}
+{{- $set := .set -}}
+{{- $root := .root -}}
+{{- with $root -}}
+{{- $voting := include "highwater.sets" . | fromYamlArray | last -}}
 {{- $controllers := list -}}
-{{- range $id := until (include "highwater.voters" . | int) -}}
-{{- $address := printf "%d@%s-%d.%s:9093" $id (include "highwater.name" $) $id (include "highwater.podDomain" $) -}}
+{{- range until (include "highwater.voters" . | int) -}}
+{{- $id := add $voting.first . -}}
+{{- $address := printf "%d@%s-%d.%s:9093" $id $voting.name $id (include "highwater.podDomain" $root) -}}
 {{- $controllers = append $controllers $address -}}
 {{- end -}}
 controllers = {{ toJson $controllers }}
-{{- $listeners := eq .Values.external.type "None" | ternary (list "internal") (list "internal" "external") }}
-{{- range $listeners }}
-listeners.{{ . }}.protocol = {{ include "highwater.kafkaProtocol" $ | quote }}
-{{- if $.Values.tls.secretName }}
-listeners.{{ . }}.client_auth = {{ quote $.Values.tls.clientAuth }}
+{{- if not $voting.isBroker }}
+roles = [{{ $set.isBroker | ternary "broker" "controller" | quote }}]
+{{- end }}
+{{- with rest $set.disks }}
+log_dirs = ["/var/lib/highwater/data"{{ range . }}, "/var/lib/highwater-disks/{{ .name }}/data"{{ end }}]
+{{- end }}
+{{- $isExternal := and $set.isBroker (ne .Values.external.type "None") }}
+{{- range $isExternal | ternary (list "internal" "external") (list "internal") }}
+listeners.{{ . }}.protocol = {{ include "highwater.kafkaProtocol" $root | quote }}
+{{- if $root.Values.tls.secretName }}
+listeners.{{ . }}.client_auth = {{ quote $root.Values.tls.clientAuth }}
 {{- end }}
 {{- end }}
-{{- if .Values.external.tlsSecretName }}
+{{- if and $isExternal .Values.external.tlsSecretName }}
 listeners.external.certificate = "/etc/highwater/external-tls/tls.crt"
 listeners.external.key = "/etc/highwater/external-tls/tls.key"
 {{- end }}
@@ -43,6 +84,7 @@ tls.between_nodes = {{ quote .Values.tls.betweenNodes }}
 tls.node_names = ["*.{{ include "highwater.podDomain" . }}"]
 {{- end }}
 {{- $hosts := concat (include "highwater.serviceHosts" . | splitList ",") .Values.admin.consoleHosts }}
+{{- with (.Values.ingress).host }}{{ $hosts = append $hosts . }}{{ end }}
 {{- $configs := dict "highwater.console.hosts" (join "," $hosts) }}
 {{- if .Values.admin.tokenSecretName }}
 admin_listener.protocol = "SSL"
@@ -64,12 +106,47 @@ admin_listener.protocol = "SSL"
 kafka.{{ toJson $key }} = {{ toJson $value }}
 {{- end }}
 {{- end -}}
+{{- end -}}
 
 {{/* Refuses values that the schema allows one by one, but that do not fit together. */}}
 {{- define "highwater.check" -}}
 {{- $v := .Values -}}
 {{- if not (regexMatch "^[a-z][-a-z0-9]*$" (include "highwater.name" .)) -}}
 {{- fail "the name of a Service begins with a letter and has no dots: choose another release name, or set fullnameOverride" -}}
+{{- end -}}
+{{- $isDedicated := not (empty ($v.controllers).dedicated) -}}
+{{- if and $isDedicated (gt (len (include "highwater.name" .)) 41) -}}
+{{- fail "with controllers.dedicated, the prefix of names has at most 41 characters: set fullnameOverride" -}}
+{{- end -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "highwater.name" .) -}}
+{{- if ne $isDedicated (hasKey .spec.template.metadata.labels "highwater/member") -}}
+{{- fail "controllers.dedicated cannot change after the installation: install a second release, and mirror the topics" -}}
+{{- end -}}
+{{- $running := list -}}
+{{- range rest .spec.volumeClaimTemplates }}{{ $running = append $running .metadata.name }}{{ end -}}
+{{- $wanted := list -}}
+{{- range $v.persistence.extraDisks }}{{ $wanted = append $wanted .name }}{{ end -}}
+{{- if ne (join "," $running) (join "," $wanted) -}}
+{{- fail "Kubernetes allows no change of persistence.extraDisks after the installation: enlarge the volumes, or add brokers" -}}
+{{- end -}}
+{{- end -}}
+{{- $volumes := list "data" "chart" "run" "tls" "external-tls" "tokens" "service-account" -}}
+{{- range $v.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end -}}
+{{- range $v.persistence.extraDisks -}}
+{{- if has .name $volumes }}{{ fail (printf "the pods have a volume %s already: give the disk another name" .name) }}{{ end -}}
+{{- $volumes = append $volumes .name -}}
+{{- end -}}
+{{- $containers := list "highwater" "prepare" -}}
+{{- range concat ($v.sidecars | default list) ($v.initContainers | default list) -}}
+{{- if has .name $containers }}{{ fail (printf "the pods have a container %s already: choose another name" .name) }}{{ end -}}
+{{- $containers = append $containers .name -}}
+{{- end -}}
+{{- with $v.ingress -}}
+{{- if and (not .host) (or .className .annotations .tlsSecretName) -}}
+{{- fail "the values under ingress have no effect: set ingress.host" -}}
+{{- else if and .host (not $v.admin.tokenSecretName) (not .allowAnonymous) -}}
+{{- fail "ingress.host would open the console to everybody: set admin.tokenSecretName, or confirm it with ingress.allowAnonymous=true" -}}
+{{- end -}}
 {{- end -}}
 {{- $needTls := dict "admin.tokenSecretName" $v.admin.tokenSecretName "external.tlsSecretName" $v.external.tlsSecretName -}}
 {{- $_ := set $needTls "tls.certManager.issuerRef" $v.tls.certManager.issuerRef -}}

@@ -36,5 +36,18 @@ metadata:
   labels:
     {{- include "highwater.labels" . | nindent 4 }}
     {{- include "highwater.entries" .Values.monitoring.rules.labels | trim | nindent 4 }}
-spec: {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+{{- $rules := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- $ownJob := $monitor.enabled | ternary (printf "%s-nodes" (include "highwater.name" .)) "" }}
+{{- with .Values.monitoring.rules.job | default $ownJob }}
+{{- /* Each selector gets the release's namespace and job, in place of any guess at the job's name. */}}
+{{- $scope := printf "namespace=%q,job=%q" $.Release.Namespace . }}
+{{- range $rules.groups }}
+{{- range .rules }}
+{{- $expr := regexReplaceAll `\bjob=~?"[^"]*",? *` .expr "" }}
+{{- $expr = regexReplaceAll `\b(up|highwater_\w+)\b(?:\{([^}]*)\})?` $expr (printf "${1}{%s,${2}}" $scope) }}
+{{- $_ := set . "expr" (replace ",}" "}" $expr) }}
+{{- end }}
+{{- end }}
+{{- end }}
+spec: {{- toYaml $rules | nindent 2 }}
 {{- end }}

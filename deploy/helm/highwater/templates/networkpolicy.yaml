@@ -7,7 +7,7 @@ metadata:
   labels: {{- include "highwater.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "highwater.nodeLabels" . | nindent 6 }}
+    matchLabels: {{- include "highwater.memberLabels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - from:

@@ -23,7 +23,7 @@ spec:
   clusterIP: None
   # Nodes must find each other before they are ready, and a node that catches up may already lead.
   publishNotReadyAddresses: true
-  selector: {{- include "highwater.nodeLabels" . | nindent 4 }}
+  selector: {{- include "highwater.memberLabels" . | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: cluster, port: 9093, targetPort: cluster}

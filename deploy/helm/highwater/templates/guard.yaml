@@ -1,0 +1,89 @@
+{{- $name := printf "%s-guard" (include "highwater.name" .) -}}
+{{- $sets := list -}}
+{{- $pods := list -}}
+{{- range $set := include "highwater.sets" . | fromYamlArray -}}
+{{- $sets = append $sets $set.name -}}
+{{- range until (int $set.replicas) }}{{ $pods = append $pods (printf "%s-%d" $set.name (add $set.first .)) }}{{ end -}}
+{{- end -}}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+automountServiceAccountToken: false
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: {{ toJson $sets }}}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], verbs: [patch, delete], resourceNames: {{ toJson $pods }}}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: {{ toJson $pods }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  # The guard is ready once all nodes are updated, which may take hours. This number turns the deadline off.
+  progressDeadlineSeconds: 2147483647
+  revisionHistoryLimit: 1
+  selector:
+    matchLabels:
+      {{- include "highwater.releaseLabels" . | nindent 6 }}
+      app.kubernetes.io/component: guard
+  template:
+    metadata:
+      labels:
+        {{- include "highwater.releaseLabels" . | nindent 8 }}
+        app.kubernetes.io/component: guard
+        {{- include "highwater.entries" .Values.podLabels | trim | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- include "highwater.podSpec" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      # The guard has nothing to save.
+      terminationGracePeriodSeconds: 1
+      {{- with .Values.nodeAffinity }}
+      affinity:
+        nodeAffinity: {{- toYaml . | nindent 10 }}
+      {{- end }}
+      containers:
+        - name: guard
+          {{- include "highwater.container" . | nindent 10 }}
+          {{- $command := list "highwater" "kubernetes" "guard" "$(POD_IP)" "9097" (include "highwater.releaseChecksum" .) }}
+          command: {{ concat $command $sets | toJson }}
+          env:
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+          readinessProbe:
+            tcpSocket: {port: 9097}
+            periodSeconds: 2
+            failureThreshold: 1
+          resources:
+            requests: {cpu: 20m, memory: 32Mi}
+            limits: {cpu: 500m, memory: 512Mi}
+          volumeMounts:
+            - {name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      volumes:
+        {{- include "highwater.tokenVolume" . | nindent 8 }}
