@@ -6,6 +6,8 @@
 //!            partitions/  the logs, unless `log_dirs` names other folders
 //!            log-folders.json  the log folders of the last run
 //!            clean-stop   exists only between a clean stop and the next start
+//!            running      exists from the opening of the logs until a stop is asked for
+//!            crashes      the times of recent starts that found `running`
 //! ```
 
 use super::error::BrokerError;

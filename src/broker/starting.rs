@@ -36,6 +36,7 @@ use crate::metadata::raft::types::RaftNodeId;
 use crate::mirror::engine::Engine;
 use crate::mirror::sync::{context::SyncContext, copier::Copier};
 use crate::platform::{clock, network, threads};
+use crate::replica::canary::report::Canary;
 use crate::replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
 use crate::security::sasl::{self, logins::Logins};
 use crate::share::dead_letters::writer::DeadLetterWriter;
@@ -116,7 +117,7 @@ impl StartedParts {
         }
 
         self.health.starting("registering with the controller");
-        let epoch = self.register(&node, registration).await;
+        let epoch = self.register(&node, registration, local_partitions.canary().clone()).await;
         local_partitions.set_broker_epoch(epoch);
         local_partitions.report_lost_replicas().await;
         folder::retry_while_full(&self.health, async || Ok(log_folders.note_loss_reported()?)).await?;
@@ -290,6 +291,7 @@ impl StartedParts {
         quorum: &Quorum,
         controller: Arc<dyn ControllerChannel>,
     ) -> Result<(LocalPartitions, FolderSet), BrokerError> {
+        let crashes_ms = super::crashes::note_start(self.folder.path());
         self.folder.begin_use()?;
         let config = FolderSetConfig {
             data_dir: self.folder.path().to_path_buf(),
@@ -317,6 +319,7 @@ impl StartedParts {
             config: replica_config(&self.config, self.tls.node_connector(), self.bucket.clone()),
             node: self.config.clone(),
         });
+        local_partitions.canary().update(|report| report.crashes_ms = crashes_ms);
         self.replicas.set(local_partitions.clone());
         self.local_partitions = Some(local_partitions.clone());
         self.log_folders = Some(folders.clone());
@@ -325,8 +328,9 @@ impl StartedParts {
     }
 
     /// Starts the session. Returns the broker epoch once this node's own image includes the registration.
-    async fn register(&self, node: &ClusterMember, registration: BrokerRegistration) -> BrokerEpoch {
+    async fn register(&self, node: &ClusterMember, registration: BrokerRegistration, canary: Canary) -> BrokerEpoch {
         let parts = SessionParts {
+            canary,
             node: node.clone(),
             registration,
             heartbeat_every: millis(&self.config, "broker.heartbeat.interval.ms"),

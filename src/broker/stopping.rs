@@ -38,6 +38,7 @@ impl StartedParts {
             hand_over(&cluster.node.quorum, &cluster.channel, me, epoch).await;
         }
         self.health.stopping("closing ports and logs");
+        super::crashes::note_stop(self.folder.path());
         self.ports_stop.send_replace(true);
         close_ports(self.ports).await;
         self.hosted_stop.send_replace(true);

@@ -29,7 +29,7 @@ fn election_words(reason: ElectionReason, fence: FenceReason) -> String {
         ElectionReason::Returned => "a replica came back".to_string(),
         ElectionReason::Unclean => "unclean: acked records may be lost".to_string(),
         ElectionReason::Reassigned => "replicas moved".to_string(),
-        ElectionReason::Drained => "leader is drained".to_string(),
+        ElectionReason::Drained => "leader is drained or unfit".to_string(),
         ElectionReason::Damaged => "a replica is damaged".to_string(),
         ElectionReason::Durability => "the topic left page-cache mode".to_string(),
         ElectionReason::Mirror => "mirroring began or ended".to_string(),

@@ -23,6 +23,7 @@ pub mod channel;
 pub mod confirmation;
 mod disk_space;
 pub mod formation;
+mod handicaps;
 mod handover;
 pub mod joining;
 mod log_ends;

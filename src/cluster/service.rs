@@ -3,11 +3,11 @@
 use super::admission;
 use super::agreement::{Agreement, Finding};
 use super::confirmation::has_applied;
-use super::disk_space;
 use super::node::{ClusterMember, parse_uuid};
 use super::proto::*;
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
+use super::{disk_space, handicaps};
 use crate::controller::controller::Controller;
 use crate::controller::error::ControllerError;
 use crate::controller::liveness::{self, Verdict};
@@ -140,6 +140,7 @@ impl cluster_server::Cluster for ClusterService {
         let mut inbound = request.into_inner();
         let connection = self.connections.fetch_add(1, Ordering::Relaxed);
         let (node, sessions, agreement) = (self.node.clone(), self.sessions.clone(), self.agreement.clone());
+        let controller = self.controller.clone();
         let (answers, outbound) = mpsc::channel(ANSWERS_MAX);
         tokio::spawn(async move {
             let mut heard: Option<(BrokerId, BrokerEpoch)> = None;
@@ -156,11 +157,14 @@ impl cluster_server::Cluster for ClusterService {
                             cluster_id: node.cluster.text(),
                             verdict: heartbeat_answer::Verdict::Diverged.into(),
                             fenced: true,
+                            peers_write_micros: None,
                         })
                     }
                     Ok(beat) => {
                         heard = Some((beat.broker, beat.epoch));
-                        Ok(answer_of(&node, sessions.heartbeat(beat).await))
+                        let (image, news) = (node.quorum.image(), message.handicaps.as_ref().map(handicaps::decode));
+                        let peers = controller.fitness.note(&image, &beat, message.write_micros, news);
+                        Ok(answer_of(&node, sessions.heartbeat(beat).await, peers))
                     }
                     Err(status) => Err(status),
                 };
@@ -287,12 +291,12 @@ fn checked_beat(node: &ClusterMember, message: &Heartbeat, connection: u64) -> R
     })
 }
 
-fn answer_of(node: &ClusterMember, verdict: Verdict) -> HeartbeatAnswer {
+fn answer_of(node: &ClusterMember, verdict: Verdict, peers_write_micros: Option<u32>) -> HeartbeatAnswer {
     use heartbeat_answer::Verdict as Wire;
     let (verdict, fenced) = match verdict {
         Verdict::Renewed { fenced } => (Wire::Renewed, fenced),
         Verdict::UnknownEpoch => (Wire::UnknownEpoch, true),
         Verdict::NotController => (Wire::NotController, true),
     };
-    HeartbeatAnswer { cluster_id: node.cluster.text(), verdict: verdict.into(), fenced }
+    HeartbeatAnswer { cluster_id: node.cluster.text(), verdict: verdict.into(), fenced, peers_write_micros }
 }

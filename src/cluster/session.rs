@@ -1,16 +1,19 @@
 //! The broker's side of its session: registers this process, then sends heartbeats to the current controller.
 
 use super::node::ClusterMember;
-use super::peers;
 use super::proto::cluster_client::ClusterClient;
 use super::proto::{Heartbeat, HeartbeatAnswer, RegisterRequest, heartbeat_answer, register_answer};
+use super::{handicaps, peers};
 use crate::controller::error::PROPOSE_TIMEOUT;
 use crate::ids::*;
 use crate::metadata::command::BrokerRegistration;
+use crate::metadata::handicap::Handicaps;
 use crate::metadata::raft::types::{RaftNodeId, encode_message};
 use crate::platform::clock;
 use crate::platform::stop::stopped;
+use crate::replica::canary::report::Canary;
 use crate::wire::grpc_error;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,6 +33,7 @@ pub const NOT_REGISTERED: BrokerEpoch = BrokerEpoch(-1);
 pub struct SessionParts {
     pub node: ClusterMember,
     pub registration: BrokerRegistration,
+    pub canary: Canary,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_every: Duration,
     /// Half the session timeout. If no answer comes for this long, the stream is opened anew.
@@ -56,7 +60,9 @@ enum SessionEnd {
 
 /// Keeps the session up until `stop`. Never gives up: without a controller, waits for one.
 pub async fn run(parts: SessionParts, stop: watch::Receiver<bool>) {
-    Session { parts, stop, registered: false, back_off: BACK_OFF.0, last_warning: None }.run().await;
+    Session { parts, stop, registered: false, back_off: BACK_OFF.0, last_warning: None, sent_handicaps: None }
+        .run()
+        .await;
 }
 
 struct Session {
@@ -65,6 +71,8 @@ struct Session {
     registered: bool,
     back_off: Duration,
     last_warning: Option<(String, Instant)>,
+    /// The handicaps that the present stream has carried last.
+    sent_handicaps: Option<Arc<Handicaps>>,
 }
 
 impl Session {
@@ -122,7 +130,8 @@ impl Session {
             }
         }
         let (sender, receiver) = mpsc::channel(HEARTBEATS_MAX);
-        let _ = sender.try_send(self.heartbeat());
+        self.sent_handicaps = None;
+        self.send_heartbeat(&sender);
         let opening = client.session(ReceiverStream::new(receiver));
         let opened = tokio::select! {
             () = stopped(&mut stop) => return SessionEnd::Stopping,
@@ -144,14 +153,14 @@ impl Session {
             tokio::select! {
                 () = stopped(&mut stop) => return SessionEnd::Stopping,
                 () = &mut other_leader => return SessionEnd::ControllerChanged,
-                Ok(()) = ready.changed() => { let _ = sender.try_send(self.heartbeat()); }
-                Ok(()) = wants_shutdown.changed() => { let _ = sender.try_send(self.heartbeat()); }
+                Ok(()) = ready.changed() => self.send_heartbeat(&sender),
+                Ok(()) = wants_shutdown.changed() => self.send_heartbeat(&sender),
                 _ = tick.tick() => {
                     if clock::now().saturating_duration_since(answered) > self.parts.silence_max {
                         return SessionEnd::Broken(format!("controller {} does not answer", leader.node));
                     }
                     // A full channel means that the connection is stuck. The silence limit above ends it.
-                    let _ = sender.try_send(self.heartbeat());
+                    self.send_heartbeat(&sender);
                 }
                 answer = answers.message() => match answer {
                     Ok(Some(answer)) => {
@@ -160,6 +169,8 @@ impl Session {
                             return ended;
                         }
                         self.back_off = BACK_OFF.0;
+                        let peers = answer.peers_write_micros.map(|micros| Duration::from_micros(micros.into()));
+                        self.parts.canary.update(|report| report.peers_write_time = peers);
                     }
                     Ok(None) => return SessionEnd::Broken(format!("controller {} closed the session", leader.node)),
                     Err(status) => {
@@ -189,9 +200,14 @@ impl Session {
         }
     }
 
-    fn heartbeat(&self) -> Heartbeat {
+    fn send_heartbeat(&mut self, sender: &mpsc::Sender<Heartbeat>) {
+        let Ok(permit) = sender.try_reserve() else { return };
+        let report = self.parts.canary.report();
+        let write_time = report.disks.iter().filter_map(|disk| disk.write_time).max();
+        let sent = self.sent_handicaps.replace(report.handicaps.clone());
+        let has_news = sent.is_none_or(|sent| !Arc::ptr_eq(&sent, &report.handicaps));
         let (hashed_index, image_hash) = self.parts.node.quorum.image_hash().unwrap_or_default();
-        Heartbeat {
+        permit.send(Heartbeat {
             cluster_id: self.parts.node.cluster.text(),
             broker_id: self.parts.registration.broker.0,
             broker_epoch: self.parts.epoch.borrow().0,
@@ -201,7 +217,9 @@ impl Session {
             wants_shutdown: *self.parts.wants_shutdown.borrow(),
             hashed_index: hashed_index.0,
             image_hash,
-        }
+            write_micros: write_time.map(|time| u32::try_from(time.as_micros()).unwrap_or(u32::MAX)),
+            handicaps: has_news.then(|| handicaps::encode(&report.handicaps)),
+        });
     }
 
     fn warn_once(&mut self, why: String) {

@@ -235,11 +235,23 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "The most consumer groups in one partition of __consumer_offsets.",
     ),
     int(
+        "highwater.canary.interval.ms",
+        "5000",
+        0,
+        3_600_000,
+        "How often a broker writes and reads a test record in each log directory; 0 turns that off.",
+    ),
+    int(
         "highwater.catch.up.min.bytes.per.second",
         "8388608",
         1,
         i64::MAX,
         "The rate that each consumer of old records keeps when it is slowed for the sake of producers.",
+    ),
+    boolean(
+        "highwater.leader.handover.enable",
+        "true",
+        "Whether this broker gives up its leaderships while its disk is full or slow, or while it keeps crashing.",
     ),
     int(
         "highwater.metrics.clients.max",

@@ -6,6 +6,7 @@ use super::balance::by_hand::PlacedByHand;
 use super::balance::notes;
 use super::election;
 use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
+use super::fitness::Fitness;
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
@@ -48,6 +49,7 @@ pub struct Controller {
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,
     pub balancer: Balancer,
+    pub fitness: Fitness,
 }
 
 impl Controller {
@@ -60,6 +62,7 @@ impl Controller {
             loads: Mutex::new(None),
             voter_changes: VoterChanges::default(),
             balancer,
+            fitness: Fitness::default(),
         }
     }
 
@@ -146,7 +149,9 @@ impl Controller {
             }
             Intent::ElectPreferred { partitions } => {
                 let plan = |image: &Image, ids: Vec<TopicPartition>| {
-                    elections_plan(ids.into_iter().map(|id| election::plan_preferred(image, id)))
+                    let (planned, handicaps) =
+                        (ids.into_iter().map(|id| election::plan_preferred(image, id)), self.fitness.handicaps());
+                    elections_plan(planned.map(|planned| election::unless_unfit(image, &handicaps, planned?)))
                 };
                 self.commit_with_retries(partitions, plan).await
             }

@@ -1,11 +1,13 @@
 //! Returns leadership to the preferred replica once that has been in sync for a while, a few partitions at a time
 //! (replication.md, rule 16). Also moves leaders off a broker that shuts down or is drained, where that was not
-//! possible at once.
+//! possible at once, and off a replica with a handicap.
 
+use super::fitness::ClusterHandicaps;
 use super::replica_states::ReplicaState;
 use crate::ids::*;
 use crate::metadata::command::{Election, ElectionReason, MetadataError};
 use crate::metadata::group_partition::OFFSETS_TOPIC;
+use crate::metadata::handicap::Handicap;
 use crate::metadata::image::Image;
 use crate::metadata::image::topics::Partition;
 use crate::metadata::intent::IntentError;
@@ -18,6 +20,8 @@ pub const STABLE: Duration = Duration::from_secs(5);
 /// The same for a partition of the offsets topic. A new coordinator makes some clients rejoin their groups, and moving
 /// it gains little. Kafka checks for leaders to hand back at the same interval.
 pub const STABLE_COORDINATOR: Duration = Duration::from_secs(300);
+/// Time before a leader with a handicap hands over. Its followers catch up meanwhile, and report their own handicaps.
+const HANDICAP_LASTS: Duration = Duration::from_secs(1);
 /// Elections in one tick, so that only the clients of a few partitions look for their new leader at a time.
 pub const ELECTIONS_PER_TICK: usize = 10;
 /// If many partitions wait, one in so many moves in a tick. Each tick makes followers open their fetch sessions anew,
@@ -33,16 +37,36 @@ pub const TICK: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub struct PreferredElections {
     waiting: BTreeMap<TopicPartition, Instant>,
+    rules: Rules,
+}
+
+#[derive(Default)]
+struct Rules {
+    handicaps: ClusterHandicaps,
+    /// `auto.leader.rebalance.enable` is off, so only leaders that should not stay are replaced.
+    ignores_preference: bool,
 }
 
 impl PreferredElections {
+    pub fn new(hands_back: bool) -> PreferredElections {
+        let rules = Rules { ignores_preference: !hands_back, ..Rules::default() };
+        PreferredElections { waiting: BTreeMap::new(), rules }
+    }
+
+    pub fn set_handicaps(&mut self, handicaps: ClusterHandicaps, image: &Image, now: Instant) {
+        if handicaps != self.rules.handicaps {
+            self.rules.handicaps = handicaps;
+            self.rebuild(image, now);
+        }
+    }
+
     /// Checks every partition: after this node became the controller, and after a snapshot.
     pub fn rebuild(&mut self, image: &Image, now: Instant) {
         let before = std::mem::take(&mut self.waiting);
         for (topic, value) in &image.topics {
             for (number, partition) in value.partitions.iter().enumerate() {
-                if better_leader(image, partition).is_some() {
-                    let id = TopicPartition::new(*topic, i32::try_from(number).unwrap_or(i32::MAX));
+                let id = TopicPartition::new(*topic, i32::try_from(number).unwrap_or(i32::MAX));
+                if better_leader(image, &self.rules, id, partition).is_some() {
                     self.waiting.insert(id, before.get(&id).copied().unwrap_or(now));
                 }
             }
@@ -52,7 +76,7 @@ impl PreferredElections {
     /// Checks the partitions that changed.
     pub fn observe(&mut self, image: &Image, changed: impl IntoIterator<Item = TopicPartition>, now: Instant) {
         for id in changed {
-            if image.partition(id).is_some_and(|p| better_leader(image, p).is_some()) {
+            if image.partition(id).is_some_and(|p| better_leader(image, &self.rules, id, p).is_some()) {
                 self.waiting.entry(id).or_insert(now);
             } else {
                 self.waiting.remove(&id);
@@ -66,14 +90,20 @@ impl PreferredElections {
         let most = (self.waiting.len() / WAITING_PER_ELECTION).clamp(ELECTIONS_PER_TICK, ELECTIONS_PER_TICK_MAX);
         self.waiting.retain(|id, since| {
             let Some((partition, (leader, reason))) =
-                image.partition(*id).and_then(|p| better_leader(image, p).map(|better_leader| (p, better_leader)))
+                image.partition(*id).and_then(|p| Some((p, better_leader(image, &self.rules, *id, p)?)))
             else {
                 return false;
             };
-            let at_once = matches!(reason, ElectionReason::Shutdown | ElectionReason::Drained);
             let coordinates = image.topic(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC);
-            let stable = if coordinates { STABLE_COORDINATOR } else { STABLE };
-            let settled = at_once || now.saturating_duration_since(*since) >= stable;
+            let stable = match reason {
+                ElectionReason::Preferred if coordinates => STABLE_COORDINATOR,
+                ElectionReason::Preferred => STABLE,
+                ElectionReason::Drained if partition.leader.is_some_and(|old| !image.is_draining(old)) => {
+                    HANDICAP_LASTS
+                }
+                _ => Duration::ZERO,
+            };
+            let settled = now.saturating_duration_since(*since) >= stable;
             if settled && elections.len() < most {
                 elections.push(Election { partition: *id, partition_epoch: partition.partition_epoch, leader, reason });
                 *since = now;
@@ -85,7 +115,12 @@ impl PreferredElections {
 }
 
 /// Returns the replica that should lead instead of the current leader, if there is one.
-fn better_leader(image: &Image, partition: &Partition) -> Option<(BrokerId, ElectionReason)> {
+fn better_leader(
+    image: &Image,
+    rules: &Rules,
+    id: TopicPartition,
+    partition: &Partition,
+) -> Option<(BrokerId, ElectionReason)> {
     let leader = partition.leader?;
     let may_lead =
         |id: &BrokerId| partition.isr.contains(id) && image.brokers.get(id).is_some_and(|b| b.takes_replicas());
@@ -96,13 +131,29 @@ fn better_leader(image: &Image, partition: &Partition) -> Option<(BrokerId, Elec
         let next_leader = others.clone().find(|id| may_lead(id)).or_else(|| others.find(|id| image.is_active(**id)))?;
         return Some((*next_leader, ElectionReason::Shutdown));
     }
-    // A drained broker leads only while no other replica can. Now one can.
+    let handicap = |broker: &BrokerId| rules.handicaps.of(*broker, id);
+    let fittest = partition.replicas.iter().copied().filter(|id| *id != leader && may_lead(id)).min_by_key(handicap)?;
+    // A drained broker leads only while no other replica can serve.
     if image.is_draining(leader) {
-        let next_leader = partition.replicas.iter().find(|id| **id != leader && may_lead(id))?;
-        return Some((*next_leader, ElectionReason::Drained));
+        return (handicap(&fittest) < Some(Handicap::RefusesWrites)).then_some((fittest, ElectionReason::Drained));
     }
-    let preferred = partition.replicas.first()?;
-    (*preferred != leader && may_lead(preferred)).then_some((*preferred, ElectionReason::Preferred))
+    // A handicap counts as a drain, because older releases could not read another reason in the metadata log.
+    if handicap(&leader) > handicap(&fittest).max(Some(Handicap::Recovering)) {
+        return Some((fittest, ElectionReason::Drained));
+    }
+    let preferred = partition.replicas.first().filter(|_| !rules.ignores_preference)?;
+    (*preferred != leader && may_lead(preferred) && handicap(preferred) <= handicap(&leader))
+        .then_some((*preferred, ElectionReason::Preferred))
+}
+
+/// Refuses an operator's election that the controller would undo a second later.
+pub fn unless_unfit(image: &Image, handicaps: &ClusterHandicaps, election: Election) -> Result<Election, IntentError> {
+    let (id, new) = (election.partition, election.leader);
+    let Some(old) = image.partition(id).and_then(|partition| partition.leader) else { return Ok(election) };
+    match handicaps.of(new, id).filter(|own| Some(*own) > handicaps.of(old, id).max(Some(Handicap::Recovering))) {
+        Some(own) => Err(IntentError::PreferredLeaderNotAvailable(format!("broker {new} {}", own.words()))),
+        None => Ok(election),
+    }
 }
 
 /// Bytes that the preferred replica may lack when it is elected (rule 16). An in-sync replica may still be behind, and
@@ -239,6 +290,28 @@ mod tests {
         edit(&mut image, id, |p| p.leader = Some(BrokerId(2)));
         elections.observe(&image, [id], now);
         assert!(elections.due(&image, now + STABLE * 2).is_empty(), "a drained broker gets no leadership back");
+    }
+
+    #[test]
+    fn with_any_handicaps_leadership_comes_to_rest_on_an_in_sync_replica_that_is_no_worse() {
+        use crate::metadata::handicap::{Handicap::*, Handicaps};
+        let all = [None, Some(Recovering), Some(SlowDisk), Some(Crashing), Some(RefusesWrites)];
+        for (case, in_sync) in (0..375).flat_map(|case| (1..=3).map(move |count| (case, count))) {
+            let of = |broker: BrokerId| all[case / [1, 5, 25][broker.0 as usize - 1] % 5];
+            let isr: Vec<BrokerId> = (0..in_sync).map(|at| BrokerId(((case / 125 + at) % 3) as i32 + 1)).collect();
+            let mut image = image_with(&[1, 2, 3]);
+            let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2, 3]]), 0);
+            let report = |broker| (broker, Handicaps { of_all: of(broker), ..Handicaps::default() }.into());
+            let handicaps = ClusterHandicaps((1..=3).map(BrokerId).map(report).collect());
+            let (rules, mut leader) = (Rules { handicaps, ignores_preference: false }, isr[0]);
+            for moves in 0.. {
+                edit(&mut image, id, |p| (p.leader, p.isr) = (Some(leader), isr.clone()));
+                let Some((next, _)) = better_leader(&image, &rules, id, image.partition(id).unwrap()) else { break };
+                assert!(moves < 1 && isr.contains(&next) && of(next) <= of(leader), "case {case} with {isr:?}");
+                leader = next;
+            }
+            assert!(isr.iter().all(|other| of(leader) <= of(*other).max(Some(Recovering))), "case {case} with {isr:?}");
+        }
     }
 
     #[test]

@@ -22,8 +22,7 @@ const ROUNDS_MAX: usize = 4;
 
 /// The partitions that the acting controller watches.
 struct Watched {
-    /// `None` if `auto.leader.rebalance.enable` is off.
-    preferred: Option<PreferredElections>,
+    preferred: PreferredElections,
     leaderless: Leaderless,
 }
 
@@ -74,7 +73,8 @@ impl Controller {
                         continue;
                     }
                     let (image, now) = (self.quorum.image(), clock::now());
-                    let due = watched.preferred.as_mut().map(|e| e.due(&image, now)).unwrap_or_default();
+                    watched.preferred.set_handicaps(self.fitness.handicaps(), &image, now);
+                    let due = watched.preferred.due(&image, now);
                     if !due.is_empty() {
                         rounds.push(Box::pin(self.hand_back(due)));
                     }
@@ -90,9 +90,8 @@ impl Controller {
     fn watch_all(&self) -> Watched {
         let (image, now) = (self.quorum.image(), clock::now());
         let hands_back = self.config.kafka.boolean("auto.leader.rebalance.enable");
-        let mut watched =
-            Watched { preferred: hands_back.then(PreferredElections::default), leaderless: Leaderless::default() };
-        watched.preferred.iter_mut().for_each(|preferred| preferred.rebuild(&image, now));
+        let mut watched = Watched { preferred: PreferredElections::new(hands_back), leaderless: Leaderless::default() };
+        watched.preferred.rebuild(&image, now);
         watched.leaderless.rebuild(&image, now);
         watched
     }
@@ -149,7 +148,7 @@ impl Watched {
         let now = clock::now();
         let image = &update.image;
         if update.resync {
-            self.preferred.iter_mut().for_each(|preferred| preferred.rebuild(image, now));
+            self.preferred.rebuild(image, now);
             self.leaderless.rebuild(image, now);
             return;
         }
@@ -164,9 +163,7 @@ impl Watched {
                 event => changed.extend(event.partition()),
             }
         }
-        if let Some(preferred) = &mut self.preferred {
-            preferred.observe(image, changed.iter().copied(), now);
-        }
+        self.preferred.observe(image, changed.iter().copied(), now);
         self.leaderless.observe(image, changed, now);
     }
 }

@@ -29,6 +29,8 @@
 //!                                └→ replica_states: asks brokers how long their logs are
 //! ```
 //!
+//! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes.
+//!
 //! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
 //! checkpoints of tiered storage, and deletes its garbage.
 
@@ -43,6 +45,7 @@ pub mod controller;
 pub mod election;
 mod elector;
 pub mod error;
+pub mod fitness;
 mod groups;
 pub mod isr_change;
 pub mod liveness;

@@ -1,6 +1,6 @@
 //! The kept history of events, for Watch: resumable from a Raft index, bounded.
 
-use super::event::IndexedEvent;
+use super::event::{Event, IndexedEvent};
 use crate::ids::RaftIndex;
 use std::collections::VecDeque;
 
@@ -31,6 +31,11 @@ impl History {
         }
         let first = self.events.partition_point(|event| event.index <= index);
         Ok(self.events.range(first..).cloned().collect())
+    }
+
+    /// The kept events that `is_wanted` accepts.
+    pub fn matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
+        self.events.iter().filter(|kept| is_wanted(&kept.event)).cloned().collect()
     }
 
     pub(super) fn push(&mut self, event: IndexedEvent) {

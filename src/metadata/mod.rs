@@ -23,6 +23,7 @@ pub mod encoding;
 pub mod event;
 pub mod group_change;
 pub mod group_partition;
+pub mod handicap;
 pub mod history;
 pub mod image;
 pub mod intent;

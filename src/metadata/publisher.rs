@@ -76,6 +76,11 @@ impl Publisher {
         self.history.lock().since(index)
     }
 
+    /// The kept events that `is_wanted` accepts.
+    pub fn events_matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
+        self.history.lock().matching(is_wanted)
+    }
+
     /// Publishes the next image, and the events that led to it.
     pub fn advance(&self, image: Image, events: Vec<IndexedEvent>) {
         let mut history = self.history.lock();

@@ -196,6 +196,11 @@ impl Quorum {
         self.core.publisher.events_since(index)
     }
 
+    /// The kept events that `is_wanted` accepts.
+    pub fn events_matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
+        self.core.publisher.events_matching(is_wanted)
+    }
+
     /// Commits a command; only the controller can. Returns its index and answer once this node has applied it.
     ///
     /// While the disk hangs, the Raft core takes nothing from its queue, and the queue has no bound. So commands beyond

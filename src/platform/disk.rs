@@ -49,6 +49,11 @@ pub fn create_dir_all(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)
 }
 
+/// Makes a directory in one that exists.
+pub fn create_dir(path: &Path) -> io::Result<()> {
+    fs::create_dir(path)
+}
+
 /// Makes a folder and the missing ones above it, each with a durable name. If a folder's name was not synced, the
 /// synced files in it can be lost with it.
 pub fn create_dir_all_durable(path: &Path) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! The partitions hosted on this node. They follow the changes of the metadata image.
 
+use super::canary::{self, report::Canary};
 use super::compaction;
 use super::config::ReplicaConfig;
 use super::context::ReplicaContext;
@@ -103,6 +104,7 @@ impl LocalPartitions {
         tasks.spawn(tiering::driver::run(registry.clone()));
         tasks.spawn(integrity::watch_over(registry.node.clone(), registry.controller.clone(), integrity_events));
         tasks.spawn(integrity::scrub(registry.clone()));
+        tasks.spawn(canary::tasks::run(registry.clone()));
         tasks.spawn(folder_moves::run(registry.clone()));
         for number in 0..registry.folders.members().len() {
             tasks.spawn(folder_watch::watch(registry.clone(), number));
@@ -132,6 +134,15 @@ impl LocalPartitions {
 
     pub fn folders(&self) -> &FolderSet {
         &self.registry.folders
+    }
+
+    pub fn canary(&self) -> &Canary {
+        &self.registry.canary
+    }
+
+    /// How many logs could not be opened.
+    pub fn unopened_count(&self) -> usize {
+        self.registry.failed_opens.load(Ordering::Relaxed)
     }
 
     /// Folders of unknown partitions that are kept for a grace time.

@@ -22,6 +22,7 @@
 //! | `local_partitions`, `registry` | all partitions of this node; `context` is the state that they share |
 //! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
 //! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
+//! | `canary/` | this broker's test of itself, and whether it is fit to lead |
 //! | `tiering/` | uploads, retention and compaction of tiered partitions |
 //! | `deletion` | deletes records on request, and waits for the replicas |
 //! | `replay` | reads a whole internal partition for its coordinator |
@@ -30,6 +31,7 @@
 //! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
 
 pub mod batcher;
+pub mod canary;
 mod compaction;
 pub mod config;
 mod contact;

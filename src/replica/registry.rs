@@ -1,5 +1,6 @@
 //! The partitions hosted on this node by their ids, and the parts of the broker that the tasks of replicas use.
 
+use super::canary::report::Canary;
 use super::context::ReplicaContext;
 use super::partition::{Partition, TaskQueues};
 use crate::config::node::NodeConfig;
@@ -27,6 +28,7 @@ pub(super) struct PartitionRegistry {
     pub queues: Arc<TaskQueues>,
     pub quorum: Quorum,
     pub folders: FolderSet,
+    pub canary: Canary,
     /// Notified when a log folder has gone offline.
     pub folder_failed: Notify,
     /// Partitions that could not take up their role and now can, and the signal for them.
@@ -61,6 +63,7 @@ impl PartitionRegistry {
             queues,
             quorum,
             folders,
+            canary: Canary::default(),
             folder_failed: Notify::new(),
             unapplied: Mutex::default(),
             has_unapplied: Notify::new(),

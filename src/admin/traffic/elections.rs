@@ -125,7 +125,7 @@ fn explain(reason: ElectionReason, old: &str, new: &str) -> (String, bool) {
         ElectionReason::Returned => (format!("{new} came back to partitions without a leader"), false),
         ElectionReason::Unclean => ("unclean election: acknowledged records may be lost".into(), true),
         ElectionReason::Reassigned => ("replicas moved to other brokers".into(), false),
-        ElectionReason::Drained => (format!("{old} was drained"), false),
+        ElectionReason::Drained => (format!("{old} was drained, or unfit to lead"), false),
         ElectionReason::Damaged => (format!("replicas on {old} were damaged or lost"), true),
         ElectionReason::Created => ("the partitions were created".into(), false),
         ElectionReason::Durability => ("the topic left page-cache mode".into(), false),

@@ -205,6 +205,7 @@ async fn start_node(
         let (_ready, ready) = watch::channel(true);
         let (_wants_shutdown, wants_shutdown) = watch::channel(false);
         let parts = SessionParts {
+            canary: Default::default(),
             registration: registration(me, &config),
             node: joining,
             heartbeat_every: Duration::from_millis(100),

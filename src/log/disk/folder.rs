@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
+mod canary;
 pub(in crate::log) mod context;
 mod copies;
 pub(in crate::log) mod high_watermarks;

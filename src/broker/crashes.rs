@@ -1,0 +1,32 @@
+//! Counts this node's crashes in its data directory. The files are only hints, so no failure of them stops the node.
+//!
+//! The marker of a clean stop would not do: it is also missing after an orderly stop that left a log unopened.
+
+use crate::platform::{clock, disk};
+use crate::replica::canary::judge::count_recent;
+use std::path::Path;
+
+const RUNNING: &str = "running";
+/// Has one time on each line.
+const FILE: &str = "crashes";
+const KEPT_MAX: usize = 100;
+
+/// Returns the recent crashes in milliseconds since 1970, with one for now if the last run did not end orderly.
+pub fn note_start(data_dir: &Path) -> Vec<i64> {
+    let has_crashed = disk::exists(&data_dir.join(RUNNING));
+    let _ = disk::File::open_or_create(&data_dir.join(RUNNING));
+    let (path, now_ms) = (data_dir.join(FILE), clock::wall_ms());
+    let bytes = disk::read_file(&path).ok().flatten().unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    let earlier = text.lines().filter_map(|line| line.parse().ok()).filter(|at| count_recent(&[*at], now_ms) > 0);
+    let times: Vec<i64> = has_crashed.then_some(now_ms).into_iter().chain(earlier).take(KEPT_MAX).collect();
+    let lines = Vec::from_iter(times.iter().map(i64::to_string)).join("\n");
+    if has_crashed && let Err(error) = disk::write_atomic_unsynced(&path, lines.as_bytes()) {
+        tracing::warn!(path = %path.display(), %error, "cannot note that the last run ended in a crash");
+    }
+    times
+}
+
+pub fn note_stop(data_dir: &Path) {
+    let _ = disk::remove_file(&data_dir.join(RUNNING));
+}
