@@ -31,7 +31,12 @@ pub struct BrokersService {
 
 impl Brokers for BrokersService {
     async fn list(&self, _request: Request<ListBrokersRequest>) -> Result<Response<ListBrokersResponse>, Status> {
-        Ok(Response::new(ListBrokersResponse { brokers: summaries(&self.quorum.image()) }))
+        let mut brokers = summaries(&self.quorum.image());
+        // Without a quorum no broker is fenced or unfenced, so the image does not tell which of them run.
+        if self.quorum.stale_ms().is_some() {
+            brokers.iter_mut().for_each(|broker| broker.set_liveness(Liveness::Unspecified));
+        }
+        Ok(Response::new(ListBrokersResponse { brokers }))
     }
 
     async fn list_log_folders(

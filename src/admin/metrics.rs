@@ -1,5 +1,6 @@
 //! The `/metrics` page, computed at each request.
 
+mod health;
 mod mirrors;
 mod queues;
 mod replicas;
@@ -10,8 +11,9 @@ mod top;
 use self::top::TopTraffic;
 use super::brokers::liveness;
 use super::counts::{ByReason, Counts, Totals};
+use super::doctor::examiner::Examiner;
 use super::parts::{AdminParts, LocalGroups, LocalShares, LocalTransactions, TransactionParts};
-use super::proto::Liveness;
+use super::proto::{FindProblemsResponse, Liveness};
 use super::tier::local::LocalTier;
 use crate::group::coordinator::Coordinator;
 use crate::group::counts::Gauges;
@@ -40,6 +42,7 @@ pub struct Metrics {
     tls: Arc<NodeTls>,
     local_partitions: LocalPartitions,
     counts: Counts,
+    examiner: Arc<Examiner>,
     groups: LocalGroups,
     mirror_copier: Copier,
     shares: LocalShares,
@@ -53,7 +56,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub fn new(parts: &AdminParts, counts: Counts) -> Metrics {
+    pub fn new(parts: &AdminParts, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
         let lag_lines_max = usize::try_from(parts.config.kafka.int("highwater.group.lag.metrics.max")).unwrap_or(0);
         Metrics {
             node: parts.config.node_id,
@@ -61,6 +64,7 @@ impl Metrics {
             tls: parts.tls.clone(),
             local_partitions: parts.local_partitions.clone(),
             counts,
+            examiner,
             groups: parts.groups.clone(),
             mirror_copier: parts.mirror_copier.clone(),
             shares: parts.shares.clone(),
@@ -74,12 +78,13 @@ impl Metrics {
 
     /// Computes the page on a thread that serves no requests. Returns `None` if the node stops meanwhile.
     pub async fn page(self: Arc<Self>) -> Option<String> {
+        let examination = self.examiner.examine_promptly().await;
         let _turn = self.turn.acquire().await.ok()?;
         let own = self.clone();
-        threads::spawn_blocking(move || own.render()).await.ok()
+        threads::spawn_blocking(move || own.render(&examination)).await.ok()
     }
 
-    fn render(&self) -> String {
+    fn render(&self, examination: &FindProblemsResponse) -> String {
         let (page, image) = (Page::default(), self.quorum.image());
         let in_cluster = ClusterTotals::of(&image);
         write_node(&page, &self.local_partitions);
@@ -88,7 +93,11 @@ impl Metrics {
         }
         page.set(&names::ACL_DENIALS, crate::security::acl::denials::total());
         self.tls.write_metrics(&page);
-        in_cluster.write(&page);
+        health::write(&page, examination, &self.local_partitions);
+        // Without a quorum the image is old. A missing line is better than a wrong one.
+        if self.quorum.stale_ms().is_none() {
+            in_cluster.write(&page);
+        }
         let (moving, left) = self.moves_led(&image, in_cluster.moving);
         page.set(&names::PARTITIONS_MOVING, moving);
         page.set(&names::MOVES_LEFT_RECORDS, left);

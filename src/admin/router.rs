@@ -1,7 +1,8 @@
 //! Routes a request on the admin port by its path.
 
+use super::doctor::examiner::Examiner;
 use super::in_sync::{Probe, Probes};
-use super::proto::STALE_HEADER;
+use super::proto::{STALE_HEADER, Verdict};
 use crate::telemetry::health::HealthState;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub struct AdminRouter {
     ready: watch::Receiver<HealthState>,
     probes: Option<Arc<Probes>>,
     metrics: Page,
+    examiner: Option<Arc<Examiner>>,
     disk_troubles: Arc<dyn Fn() -> String + Send + Sync>,
     stale_ms: Arc<dyn Fn() -> Option<u64> + Send + Sync>,
 }
@@ -53,6 +55,11 @@ impl AdminRouter {
     /// that is restarted or taken out of service for them would serve even less.
     pub fn with_disk_troubles(self, lines: impl Fn() -> String + Send + Sync + 'static) -> AdminRouter {
         AdminRouter { disk_troubles: Arc::new(lines), ..self }
+    }
+
+    /// Sets the source of the verdict on `/healthz/cluster`, which is unknown until then.
+    pub fn with_examiner(self, examiner: Arc<Examiner>) -> AdminRouter {
+        AdminRouter { examiner: Some(examiner), ..self }
     }
 }
 
@@ -91,6 +98,7 @@ impl Routes {
             probes: None,
             metrics,
             disk_troubles: Arc::new(String::new),
+            examiner: None,
             stale_ms: Arc::new(|| None),
         }
     }
@@ -151,6 +159,7 @@ impl Service<Request<Body>> for AdminRouter {
                 lines if lines.is_empty() => page(StatusCode::OK, PLAIN, "ok\n"),
                 lines => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, lines),
             },
+            "/healthz/cluster" => return Box::pin(verdict_page(self.examiner.clone())),
             "/healthz" => page(StatusCode::OK, PLAIN, format!("ok\n{}", (self.disk_troubles)())),
             "/readyz" => match &*self.ready.borrow() {
                 HealthState::Ready => page(StatusCode::OK, PLAIN, "ready\n"),
@@ -166,6 +175,20 @@ impl Service<Request<Body>> for AdminRouter {
         };
         Box::pin(async move { Ok(answer) })
     }
+}
+
+/// Anybody may read this page, so it has no findings: they name topics, groups and paths.
+async fn verdict_page(examiner: Option<Arc<Examiner>>) -> Result<Response<Body>, Infallible> {
+    let verdict = match examiner {
+        Some(examiner) => examiner.examine_promptly().await.verdict(),
+        None => Verdict::Unknown,
+    };
+    let serves = matches!(verdict, Verdict::Healthy | Verdict::Degraded);
+    Ok(page(
+        if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
+        PLAIN,
+        format!("{}\n", verdict.name()),
+    ))
 }
 
 /// Returns the answer to a request that the gate refused, in the request's own protocol.

@@ -9,6 +9,7 @@ use super::client_metrics::service::ClientMetricsService;
 use super::cluster::ClusterService;
 use super::configs::ConfigsService;
 use super::counts::{self, Counts};
+use super::doctor::examiner::Examiner;
 use super::doctor::service::DoctorService;
 use super::events::EventsService;
 use super::gate::connections::Connections;
@@ -187,9 +188,10 @@ async fn services(
     let traffic = TrafficService::start(&parts, stop.clone());
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
-    let metrics = Arc::new(Metrics::new(&parts, counts));
     let nodes = Nodes::new(&parts);
-    let doctor = DoctorService::start(&parts, nodes.clone(), metrics.clone(), stop.clone());
+    let examiner = Examiner::start(&parts, nodes.clone(), ready.clone(), stop.clone());
+    let metrics = Arc::new(Metrics::new(&parts, counts, examiner.clone()));
+    let doctor = DoctorService { config: parts.config.clone(), metrics: metrics.clone(), examiner: examiner.clone() };
     let (audit, purger) = (AuditService::new(&parts, nodes.clone()), Purger::new(&parts, nodes.clone()));
     let client_metrics = ClientMetricsService::new(&parts, nodes.clone());
     let queues = Queues { config: parts.config.clone(), nodes: nodes.clone(), shares: parts.shares.clone() };
@@ -257,7 +259,10 @@ async fn services(
     reporter.set_service_status("", ServingStatus::NotServing).await;
     tokio::spawn(follow_readiness(reporter, names, ready));
     let quorum = parts.quorum;
-    Ok(router.with_disk_troubles(move || log_folders::troubles(&folders)).with_stale_ms(move || quorum.stale_ms()))
+    Ok(router
+        .with_examiner(examiner)
+        .with_disk_troubles(move || log_folders::troubles(&folders))
+        .with_stale_ms(move || quorum.stale_ms()))
 }
 
 /// Builds the reflection service, which lists and describes the services of this port.

@@ -29,7 +29,7 @@ pub struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show nodes, controller, quorum and partitions, as one node sees them; exit code 1 if it has no quorum
+    /// Show health, nodes, controller, quorum and partitions, as one node sees them; exit code 1 if it has no quorum
     Status,
     /// Print events as they happen, until Ctrl-C; if the node is lost, continue at another one
     Watch {

@@ -2,12 +2,14 @@
 
 use super::addresses::{self, AddressSource, Origin, Port};
 use super::client_settings::ClientSettings;
+use super::config::load::load;
 use super::dev::folder::{ClusterFile, DEFAULT_FOLDER};
 use super::dev::secure;
 use super::options::{ADMIN_VARIABLE, BOOTSTRAP_VARIABLE, GlobalOptions};
 use super::profile_file::{ClusterProfile, ProfileFile};
 use super::staleness::{ObservedChannel, Staleness};
 use crate::admin::proto;
+use crate::cluster::peers;
 use crate::platform::tls::grpc;
 use crate::telemetry::escape::escaped;
 use crate::wire::grpc_error;
@@ -21,6 +23,7 @@ use tonic::{Code, Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
+const DEFAULT_ADMIN: &str = "127.0.0.1:9094";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A paused node never answers, although its kernel accepts connections.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -38,6 +41,8 @@ pub struct ClusterAccess {
     pub bootstrap: Vec<String>,
     pub settings: ClientSettings,
     pub staleness: Staleness,
+    /// Nothing names a cluster, so the addresses are the default ports of this machine.
+    pub is_default: bool,
 }
 
 impl ClusterAccess {
@@ -65,7 +70,7 @@ impl ClusterAccess {
             Err(_) if sources.iter().any(|source| source.of(port).is_some()) => None,
             read => read?,
         };
-        let defaults = || (vec!["127.0.0.1:9094".into()], vec!["127.0.0.1:9092".into()]);
+        let defaults = || (vec![DEFAULT_ADMIN.into()], vec!["127.0.0.1:9092".into()]);
         let (admin, bootstrap) = dev.as_ref().map_or_else(defaults, dev_addresses);
         sources.push(AddressSource { origin: Origin::Local, admin: Some(admin), bootstrap: Some(bootstrap) });
         let choose = |wanted| match addresses::choose(&sources, wanted) {
@@ -73,7 +78,8 @@ impl ClusterAccess {
             chosen => chosen,
         };
         let (admin, bootstrap) = (choose(Port::Admin)?, choose(Port::Kafka)?);
-        let mut access = ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default() };
+        let is_default = !has_addresses && !is_named && dev.is_none();
+        let mut access = ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default(), is_default };
         if let Some(file) = dev.filter(|file| access.names_only(file)) {
             access.settings = ClusterAccess::of_dev(Path::new(DEFAULT_FOLDER), &file)?.settings;
         }
@@ -87,7 +93,7 @@ impl ClusterAccess {
             false => ClientSettings::default(),
         };
         let (admin, bootstrap) = dev_addresses(file);
-        Ok(ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default() })
+        Ok(ClusterAccess { admin, bootstrap, settings, staleness: Staleness::default(), is_default: false })
     }
 
     /// Tells whether all addresses belong to this dev cluster. Its credentials are not used for any other.
@@ -132,10 +138,40 @@ impl ClusterAccess {
         let asked = async {
             let channel = self.connect(address, endpoint(address)?.timeout(CALL_TIMEOUT)).await?;
             let health = HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await;
+            // The admin port of every release has this service.
+            if health.as_ref().is_err_and(|status| status.code() == Code::Unimplemented) {
+                return Err(match self.admin_address_behind(address).await {
+                    Some(admin) => format!("this is a port between nodes; the node's admin port is {admin}"),
+                    None => "this is not an admin port".to_string(),
+                });
+            }
             let health = health.map_err(|status| grpc_error::reason(&status))?.into_inner();
             Ok((channel, health.status() == tonic_health::pb::health_check_response::ServingStatus::Serving))
         };
         tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer".to_string()))
+    }
+
+    /// Asks a cluster port for the admin address of its node.
+    async fn admin_address_behind(&self, address: &str) -> Option<String> {
+        let described = peers::describe(&self.settings.admin_connector, address, String::new()).await;
+        Some(described.ok()?.admin_address).filter(|admin| !admin.is_empty())
+    }
+
+    /// Finds the admin port of this machine's node, if one of Kafka's listeners has taken the default port. The
+    /// controller's listener tells it. So do Kafka's variables, which a command inherits in the node's container.
+    pub async fn find_moved_admin_port(&mut self) {
+        if self.probe(DEFAULT_ADMIN).await.is_ok() {
+            return;
+        }
+        let of_variables = || {
+            let config = load(None, &[]).config?;
+            let is_taken = config.kafka_listeners.iter().any(|listener| listener.bind.ends_with(":9094"));
+            is_taken.then_some(config.admin_listener.bind)
+        };
+        let moved = self.admin_address_behind(DEFAULT_ADMIN).await.or_else(of_variables);
+        if let Some((_, port)) = moved.as_ref().and_then(|address| address.rsplit_once(':')) {
+            self.admin = vec![format!("127.0.0.1:{port}")];
+        }
     }
 
     /// Returns a channel for a stream, which has no deadline of its own.

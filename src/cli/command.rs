@@ -164,7 +164,11 @@ pub fn main() -> ExitCode {
         let is_kafka_client = matches!(command, Command::Produce(_) | Command::Consume(_) | Command::Bench(_))
             || matches!(&command, Command::Group(group) if group.is_kafka_client());
         let port = if is_kafka_client { Port::Kafka } else { Port::Admin };
-        let access = ClusterAccess::of(&global, port)?;
+        let mut access = ClusterAccess::of(&global, port)?;
+        // An address that the user has typed may be a tunnel, whose neighbouring ports lead to another cluster.
+        if port == Port::Admin && access.is_default {
+            access.find_moved_admin_port().await;
+        }
         let done = match command {
             Command::Serve(_)
             | Command::Config(_)

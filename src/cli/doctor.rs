@@ -3,9 +3,9 @@
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use super::options;
 use super::output::{self, Format};
-use crate::admin::doctor::finding::{self, counted};
+use crate::admin::doctor::finding::counted;
 use crate::admin::proto::doctor_client::DoctorClient;
-use crate::admin::proto::{FindProblemsRequest, FindProblemsResponse, Finding, Severity};
+use crate::admin::proto::{FindProblemsRequest, FindProblemsResponse, Finding, Severity, Verdict};
 use crate::wire::grpc_error;
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
@@ -48,7 +48,7 @@ pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyh
     let bundle = doctor.bundle.map(bundle::unused_path).transpose()?;
     let (channel, mut report) = examine(access).await?;
     report.findings.extend(reach::findings(access, &report).await);
-    finding::sort(&mut report.findings);
+    report.conclude();
     // A finding says it better.
     access.staleness.take();
     let mut json = to_json(&report);
@@ -72,6 +72,7 @@ pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyh
         FailOn::Never => return Ok(()),
     };
     ensure!(report.findings.iter().all(|finding| finding.severity() < least), "the cluster needs attention");
+    ensure!(report.verdict() != Verdict::Unknown, "the cluster could not be examined");
     Ok(())
 }
 
@@ -109,6 +110,12 @@ async fn examine(access: &ClusterAccess) -> anyhow::Result<(Option<AdminChannel>
     Ok((None, FindProblemsResponse { findings: vec![finding], checks: vec!["nodes".into()], ..Default::default() }))
 }
 
+/// Returns the result of a brief examination. Its verdict is unknown if the node gives none.
+pub async fn health(channel: AdminChannel) -> FindProblemsResponse {
+    let response = client(channel).find_problems(FindProblemsRequest::default()).await;
+    response.map(tonic::Response::into_inner).unwrap_or_default()
+}
+
 fn client(channel: AdminChannel) -> DoctorClient<AdminChannel> {
     DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -128,16 +135,21 @@ fn print(report: &FindProblemsResponse) -> anyhow::Result<()> {
         }
         output::line("")?;
     }
-    let passed = report.checks.iter().filter(|check| report.findings.iter().all(|finding| finding.check != **check));
-    let passed: Vec<&str> = passed.map(String::as_str).collect();
-    if !passed.is_empty() {
-        output::line(format!("nothing found in: {}", passed.join(", ")))?;
+    let quiet = report.checks.iter().filter(|check| report.severity_of(check).is_none()).cloned();
+    let (unknown, passed): (Vec<_>, Vec<_>) = quiet.partition(|check| report.incomplete_checks.contains(check));
+    for (label, checks) in [("nothing found in", passed), ("unknown, because facts are missing", unknown)] {
+        if !checks.is_empty() {
+            output::line(format!("{label}: {}", checks.join(", ")))?;
+        }
     }
     let count = |severity| report.findings.iter().filter(|finding| finding.severity() == severity).count() as u64;
     let [critical, warnings, notes] = [Severity::Critical, Severity::Warning, Severity::Note].map(count);
-    output::line(match critical + warnings + notes {
-        0 => "the cluster is healthy".into(),
-        _ => format!("{critical} critical, {}, {}", counted(warnings, "warning"), counted(notes, "note")),
+    if !report.findings.is_empty() {
+        output::line(format!("{critical} critical, {}, {}", counted(warnings, "warning"), counted(notes, "note")))?;
+    }
+    output::line(match report.verdict() {
+        Verdict::Unknown | Verdict::Unspecified => "the cluster's health is unknown".into(),
+        verdict => format!("the cluster is {}", verdict.name()),
     })
 }
 
@@ -150,7 +162,10 @@ fn to_json(report: &FindProblemsResponse) -> Value {
         })
     });
     let worst = report.findings.first().map(|finding| name(finding.severity()));
-    json!({ "worst": worst, "findings": Value::from_iter(findings), "checks": report.checks })
+    json!({
+        "health": report.verdict().name(), "worst": worst, "findings": Value::from_iter(findings),
+        "checks": report.checks, "incomplete_checks": report.incomplete_checks,
+    })
 }
 
 fn name(severity: Severity) -> &'static str {

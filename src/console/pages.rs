@@ -49,7 +49,7 @@ const fn part(name: &'static str, refresh_ms: u64, calls: fn(&Fields) -> Result<
     Part { name, refresh: Duration::from_millis(refresh_ms), calls }
 }
 
-static STATUS: Part = part("status", 400, |_| Ok(vec![cluster()]));
+static STATUS: Part = part("status", 400, |_| Ok(vec![cluster(), health()]));
 
 static MAP: Part = part("map", 200, |_| {
     Ok(vec![cluster(), Call::new("map", "Cluster/ListPartitions", &ListPartitionsRequest { limit: MAP_PARTITIONS })])
@@ -64,8 +64,7 @@ static ELECTIONS: Part = part("elections", 400, |_| {
     Ok(vec![Call::new("list", "Traffic/ListElections", &ListElectionsRequest { limit: 30 })])
 });
 
-static FINDINGS: Part =
-    part("findings", 3_000, |_| Ok(vec![Call::new("list", "Doctor/FindProblems", &FindProblemsRequest::default())]));
+static FINDINGS: Part = part("findings", 1_000, |_| Ok(vec![health()]));
 
 static TOPICS: Part = part("topics", 2_000, |query| {
     let request = ListTopicTrafficRequest {
@@ -159,8 +158,9 @@ static SUBSCRIPTIONS: Part = part("subscriptions", 5_000, |_| {
     Ok(vec![Call::new("list", "ClientMetrics/ListSubscriptions", &ListMetricsSubscriptionsRequest {})])
 });
 
-static BROKERS: Part =
-    part("brokers", 1_000, |_| Ok(vec![Call::new("list", "Brokers/List", &ListBrokersRequest {}), traffic(0)]));
+static BROKERS: Part = part("brokers", 1_000, |_| {
+    Ok(vec![Call::new("list", "Brokers/List", &ListBrokersRequest {}), traffic(0), health()])
+});
 
 static MOVES: Part = part("moves", 1_000, |_| {
     Ok(vec![
@@ -197,6 +197,10 @@ static AUDIT: Part = part("audit", 5_000, |query| {
 
 fn cluster() -> Call {
     Call::new("cluster", "Cluster/Describe", &DescribeClusterRequest::default())
+}
+
+fn health() -> Call {
+    Call::new("health", "Doctor/FindProblems", &FindProblemsRequest::default())
 }
 
 fn traffic(history_ms: u64) -> Call {

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod definition;
+mod health;
 mod mirrors;
 mod queues;
 mod tiering;
@@ -13,6 +14,7 @@ mod traffic;
 pub use bucket::*;
 pub use definition::{FixedLabel, Kind, Metric};
 use definition::{counter, gauge};
+pub use health::*;
 pub use mirrors::*;
 pub use queues::*;
 pub use tiering::*;
@@ -328,6 +330,12 @@ pub static TLS_HANDSHAKE_FAILURES: Metric = counter(
 
 /// All metrics, in the order of `docs/metrics.md`.
 pub static ALL: &[&Metric] = &[
+    &HEALTH,
+    &HEALTH_CHECK,
+    &CANARY_TIME,
+    &CANARY_FAILING,
+    &RECENT_CRASHES,
+    &AVOIDS_LEADING,
     &BYTES_IN,
     &RECORDS_IN,
     &BYTES_OUT,

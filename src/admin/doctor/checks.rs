@@ -1,15 +1,18 @@
 //! The checks: pure functions from the facts of a cluster to findings.
 
-use super::facts::Facts;
+use super::facts::{Facts, NodeState};
 use super::finding;
-use crate::admin::proto::{FindProblemsResponse, Finding};
+use crate::admin::proto::{FindProblemsResponse, Finding, Severity};
 
 mod addresses;
 mod balance;
+mod canary;
 mod clients;
+mod failures;
 mod machines;
 mod members;
 mod mirrors;
+mod racks;
 mod replicas;
 #[cfg(test)]
 mod tests;
@@ -17,31 +20,82 @@ mod tier;
 
 type Check = fn(&Facts) -> Vec<Finding>;
 
+/// The facts without which a check may miss a problem.
+#[derive(Clone, Copy)]
+enum Needs {
+    Nothing,
+    CurrentImage,
+    AllNodes,
+    Both,
+}
+
 /// In the order in which findings of equal severity are shown: causes before their effects.
-const CHECKS: [(&str, Check); 15] = [
-    ("quorum", members::quorum),
-    ("nodes", members::nodes),
-    ("addresses", addresses::advertised),
-    ("clocks", machines::clocks),
-    ("disks", machines::disks),
-    ("file-systems", machines::file_systems),
-    ("open-files", machines::open_files),
-    ("replicas", replicas::replicas),
-    ("tiered-storage", tier::bucket),
-    ("balance", balance::balance),
-    ("groups", clients::groups),
-    ("transactions", clients::transactions),
-    ("links", mirrors::links),
-    ("versions", members::versions),
-    ("certificates", machines::certificates),
+const CHECKS: [(&str, Needs, Check); 19] = [
+    ("quorum", Needs::Nothing, members::quorum),
+    ("nodes", Needs::CurrentImage, members::nodes),
+    ("addresses", Needs::Both, addresses::advertised),
+    ("clocks", Needs::AllNodes, machines::clocks),
+    ("disks", Needs::AllNodes, machines::disks),
+    ("canary", Needs::AllNodes, canary::canary),
+    ("crashes", Needs::Both, failures::crashes),
+    ("file-systems", Needs::AllNodes, machines::file_systems),
+    ("open-files", Needs::AllNodes, machines::open_files),
+    ("replicas", Needs::Both, replicas::replicas),
+    ("elections", Needs::CurrentImage, failures::unclean_elections),
+    ("tiered-storage", Needs::AllNodes, tier::bucket),
+    ("racks", Needs::CurrentImage, racks::racks),
+    ("balance", Needs::Both, balance::balance),
+    ("groups", Needs::Both, clients::groups),
+    ("transactions", Needs::AllNodes, clients::transactions),
+    ("links", Needs::Both, mirrors::links),
+    ("versions", Needs::CurrentImage, members::versions),
+    ("certificates", Needs::AllNodes, machines::certificates),
 ];
 
 /// The most findings of one check. A last one counts the others.
 const FINDINGS_MAX: usize = 10;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
+    let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. }));
+    let mut response = FindProblemsResponse {
+        checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
+        cluster_id: facts.image.cluster_id.to_string(),
+        silent_nodes: silent.map(|(id, _)| id.0).collect(),
+        ..FindProblemsResponse::default()
+    };
+    match &facts.unsettled {
+        Some(state) => {
+            let finding =
+                Finding::new(Severity::Warning, format!("Node {} cannot judge, because it is {state}.", facts.me));
+            let finding =
+                finding.because("Nothing was checked.").mend("Ask another node, or ask again in some seconds.");
+            (response.findings, response.incomplete_checks) =
+                (vec![finding.of_check("nodes")], response.checks.clone());
+        }
+        None => {
+            (response.findings, response.incomplete_checks) = (findings(facts), incomplete_checks(facts));
+            response.listeners = addresses::of_running_brokers(facts);
+        }
+    }
+    response.conclude();
+    response
+}
+
+fn incomplete_checks(facts: &Facts) -> Vec<String> {
+    let is_old = facts.stale_ms.is_some() || facts.report.is_none();
+    let lacks_nodes = facts.nodes.values().any(|state| matches!(state, NodeState::Silent { .. } | NodeState::Older));
+    let incomplete = CHECKS.iter().filter(|(_, needs, _)| match needs {
+        Needs::Nothing => false,
+        Needs::CurrentImage => is_old,
+        Needs::AllNodes => lacks_nodes,
+        Needs::Both => is_old || lacks_nodes,
+    });
+    incomplete.map(|(name, ..)| name.to_string()).collect()
+}
+
+fn findings(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (name, check) in CHECKS {
+    for (name, _, check) in CHECKS {
         let mut found = check(facts);
         finding::sort(&mut found);
         if found.len() > FINDINGS_MAX + 1 {
@@ -52,11 +106,5 @@ pub fn examine(facts: &Facts) -> FindProblemsResponse {
         }
         findings.extend(found.into_iter().map(|finding| finding.of_check(name)));
     }
-    finding::sort(&mut findings);
-    FindProblemsResponse {
-        findings,
-        checks: CHECKS.iter().map(|(name, _)| name.to_string()).collect(),
-        cluster_id: facts.image.cluster_id.to_string(),
-        listeners: addresses::of_running_brokers(facts),
-    }
+    findings
 }

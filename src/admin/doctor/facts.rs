@@ -1,12 +1,13 @@
 //! Everything that the checks know of a cluster.
 
-use crate::admin::proto::{NodeFacts, Severity};
+use crate::admin::proto::{DirectoryFacts, LogFolderState, NodeFacts, Severity};
 use crate::ids::BrokerId;
+use crate::metadata::event::IndexedEvent;
 use crate::metadata::image::Image;
 use crate::metadata::quorum::status::QuorumMember;
 use crate::metadata::voters::report::QuorumReport;
+use crate::platform::address::is_loopback;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 #[derive(Default)]
@@ -21,6 +22,10 @@ pub struct Facts {
     /// `None` if no controller has responded.
     pub report: Option<QuorumReport>,
     pub nodes: BTreeMap<BrokerId, NodeState>,
+    /// The state of the examining node, if it has just started or is stopping.
+    pub unsettled: Option<String>,
+    /// The kept events of unplanned fences and unclean elections.
+    pub failures: Vec<IndexedEvent>,
 }
 
 pub enum NodeState {
@@ -69,8 +74,8 @@ impl Facts {
     }
 }
 
-/// Tells whether "host:port" leads back to the machine that dials it.
-pub fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+impl DirectoryFacts {
+    pub(super) fn refuses_records(&self) -> bool {
+        matches!(self.state(), LogFolderState::Full | LogFolderState::Offline) || !self.canary_failure.is_empty()
+    }
 }

@@ -2,33 +2,44 @@
 
 use super::facts::{Examined, Facts, NodeState};
 use super::local::LocalNode;
-use crate::admin::nodes::{BRIEF_WAIT, Nodes};
+use crate::admin::nodes::Nodes;
 use crate::admin::peers::MESSAGE_BYTES_MAX;
 use crate::admin::proto::DescribeNodeRequest;
 use crate::admin::proto::doctor_client::DoctorClient;
 use crate::ids::BrokerId;
+use crate::metadata::command::{ElectionReason, FenceReason};
+use crate::metadata::event::Event;
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
 use crate::metadata::quorum::Quorum;
 use crate::metadata::voters::report::QuorumReport;
 use crate::platform::clock;
+use crate::telemetry::health::HealthState;
 use futures::future::join_all;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Code;
 
 const THOROUGH_WAIT: Duration = Duration::from_secs(3);
+/// A node that is only busy must not count as silent.
+const BRIEF_WAIT: Duration = Duration::from_millis(1_500);
+/// The time in which a node that has just started may still hold the metadata of its last run.
+const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
 pub struct Gatherer {
     pub quorum: Quorum,
     pub controller: Arc<dyn ControllerChannel>,
     pub nodes: Nodes,
     pub local: Arc<LocalNode>,
+    pub state: watch::Receiver<HealthState>,
+    pub started: Instant,
 }
 
 impl Gatherer {
     pub async fn facts(&self, thorough: bool) -> Facts {
         let wait = if thorough { THOROUGH_WAIT } else { BRIEF_WAIT };
+        let unsettled = self.unsettled();
         let ids = self.nodes.all();
         let states: Vec<_> = ids.iter().map(|node| self.state_of(*node, thorough, wait)).collect();
         let states = join_all(states).await;
@@ -41,8 +52,16 @@ impl Gatherer {
             stale_ms: self.quorum.stale_ms(),
             members: self.quorum.status().members,
             report,
+            unsettled: unsettled.or_else(|| self.unsettled()),
+            failures: self.quorum.events_matching(is_failure),
             nodes: ids.into_iter().zip(states).collect(),
         }
+    }
+
+    fn unsettled(&self) -> Option<String> {
+        let state = self.state.borrow();
+        let is_new = !state.is_ready() && clock::now() - self.started < SETTLES_WITHIN;
+        (is_new || matches!(*state, HealthState::Stopping(_))).then(|| state.to_string())
     }
 
     async fn report(&self, wait: Duration) -> Option<QuorumReport> {
@@ -83,5 +102,13 @@ impl Gatherer {
             Err(status) if status.code() == Code::Unimplemented => NodeState::Older,
             Err(status) => NodeState::Silent { reason: status.message().into() },
         }
+    }
+}
+
+fn is_failure(event: &Event) -> bool {
+    match event {
+        Event::BrokerFenced { reason, .. } => *reason != FenceReason::Shutdown,
+        Event::LeaderElected { reason, .. } => *reason == ElectionReason::Unclean,
+        _ => false,
     }
 }

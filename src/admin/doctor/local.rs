@@ -2,18 +2,25 @@
 
 use super::stalls::StallWatch;
 use crate::admin::log_folders;
-use crate::admin::parts::{AdminParts, LocalTransactions};
+use crate::admin::parts::{AdminParts, LocalShares, LocalTransactions};
 use crate::admin::proto::{
     AdvertisedListener, CertificateFacts, DirectoryFacts, HangingTransaction, LinkProblem, NodeFacts,
 };
 use crate::admin::tier::local::LocalTier;
 use crate::admin::transactions::views;
 use crate::config::node::NodeConfig;
+use crate::metadata::handicap::Handicap;
+use crate::metadata::image::Image;
+use crate::metadata::image::config_layers::ConfigLayers;
+use crate::metadata::quorum::Quorum;
 use crate::mirror::sync::copier::Copier;
 use crate::platform::disk::{self, file_system};
 use crate::platform::{clock, process, threads};
+use crate::replica::canary::judge::count_recent;
+use crate::replica::canary::report::CanaryReport;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::tls::node::NodeTls;
+use crate::telemetry::traffic::totals;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +34,8 @@ const THOROUGH_SEARCH: Duration = Duration::from_millis(1_500);
 pub struct LocalNode {
     config: Arc<NodeConfig>,
     local_partitions: LocalPartitions,
+    quorum: Quorum,
+    shares: LocalShares,
     tls: Arc<NodeTls>,
     transactions: LocalTransactions,
     stalls: StallWatch,
@@ -41,6 +50,8 @@ impl LocalNode {
         LocalNode {
             config: parts.config.clone(),
             local_partitions: parts.local_partitions.clone(),
+            quorum: parts.quorum.clone(),
+            shares: parts.shares.clone(),
             tls: parts.tls.clone(),
             transactions: parts.transactions.clone(),
             stalls,
@@ -79,12 +90,15 @@ impl LocalNode {
             expires_at_ms: port.current().expiry_seconds.saturating_mul(1_000),
             is_reload_failing: port.is_reload_failing(),
         });
+        let (image, canary) = (self.quorum.image(), self.local_partitions.canary().report());
+        let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
+        let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
         NodeFacts {
             node,
             version: env!("CARGO_PKG_VERSION").into(),
             machine_id: disk::boot_id().unwrap_or_default(),
             listeners: listeners.collect(),
-            directories: self.directories(),
+            directories: self.directories(&image, &canary),
             open_files_max: process::open_files_limit(),
             open_files: process::count_open_files().ok(),
             replica_bytes: self.local_partitions.all().iter().map(|partition| partition.status().size_bytes).sum(),
@@ -92,8 +106,23 @@ impl LocalNode {
             certificates: certificates.collect(),
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),
+            recent_crashes: u32::try_from(count_recent(&canary.crashes_ms, clock::wall_ms())).unwrap_or(u32::MAX),
+            avoids_leading: canary.handicaps.worst().is_some(),
+            is_canary_off: self.config.is_broker && self.config.kafka.int("highwater.canary.interval.ms") == 0,
+            connection_failure: canary.connection_failure.unwrap_or_default(),
+            produces_fail: canary.produces_fail,
+            fetches_fail: canary.fetches_fail,
+            full_listeners: self.full_listeners(&image),
+            unopened_logs: self.local_partitions.unopened_count() as u64,
+            blocked_dead_letters: blocked_queues.map(|led| led.archiving).sum(),
             ..NodeFacts::default()
         }
+    }
+
+    fn full_listeners(&self, image: &Image) -> Vec<String> {
+        let max = ConfigLayers::new(&image.configs, &self.config.kafka, self.config.node_id).int("max.connections");
+        let full = totals::listeners().into_iter().filter(|listener| listener.open() >= max.unsigned_abs());
+        full.map(|listener| listener.name.clone()).collect()
     }
 
     fn link_problems(&self) -> Vec<LinkProblem> {
@@ -106,7 +135,7 @@ impl LocalNode {
     }
 
     /// Returns the data directory first, and then the other log directories.
-    fn directories(&self) -> Vec<DirectoryFacts> {
+    fn directories(&self, image: &Image, canary: &CanaryReport) -> Vec<DirectoryFacts> {
         let at = |path: &Path| DirectoryFacts {
             path: path.display().to_string(),
             file_system: file_system::volatile_kind(path).or(file_system::kind(path)).unwrap_or_default().into(),
@@ -116,13 +145,27 @@ impl LocalNode {
         let data = &self.config.data_dir;
         let (total_bytes, free_bytes) = disk::total_space(data).ok().zip(disk::free_space(data).ok()).unwrap_or((0, 0));
         let mut all = vec![DirectoryFacts { total_bytes, free_bytes, ..at(data) }];
-        for log in log_folders::describe(self.local_partitions.folders()).into_iter().filter(|_| self.config.is_broker)
-        {
-            let (path, state, total_bytes, free_bytes) =
-                (Path::new(&log.path), log.state, log.total_bytes, log.free_bytes);
+        let (folders, me) = (self.local_partitions.folders(), self.config.node_id);
+        for (number, log) in log_folders::describe(folders).into_iter().enumerate().filter(|_| self.config.is_broker) {
+            let (path, tested) = (Path::new(&log.path), canary.disks.get(number).cloned().unwrap_or_default());
+            let mut facts = DirectoryFacts {
+                holds_logs: true,
+                state: log.state,
+                total_bytes: log.total_bytes,
+                free_bytes: log.free_bytes,
+                canary_failure: tested.failure.unwrap_or_default(),
+                canary_ms: tested.write_time.and_then(|time| time.as_millis().try_into().ok()),
+                is_slow: tested.handicap == Some(Handicap::SlowDisk),
+                ..at(path)
+            };
+            if facts.refuses_records() {
+                let here = image.partitions_on(me).filter(|id| folders.number_of(*id) == Some(number));
+                let led = here.filter(|id| image.partition(*id).is_some_and(|partition| partition.leader == Some(me)));
+                facts.refusing_leaders = Some(led.count() as u64);
+            }
             match path == data {
-                true => (all[0].holds_logs, all[0].state) = (true, state),
-                false => all.push(DirectoryFacts { holds_logs: true, state, total_bytes, free_bytes, ..at(path) }),
+                true => all[0] = DirectoryFacts { total_bytes, free_bytes, ..facts },
+                false => all.push(facts),
             }
         }
         all

@@ -1,9 +1,9 @@
 //! The `Doctor` service: finds the problems of a cluster, and says how to mend each.
 //!
 //! ```text
-//! FindProblems ─→ service: one examination at a time, shared by all callers
-//!                   └→ gather ─┬→ the image, and the controller's view of the quorum ─┬→ facts ─→ checks ─→ finding
-//!                              └→ DescribeNode, on each node ─→ local ←─ stalls ──────┘
+//! service, /metrics, /healthz/cluster ─→ examiner: one examination at a time, shared by all callers
+//!    └→ gather ─┬→ the image, its events, and the controller's view of the quorum ─┬→ facts ─→ checks ─→ verdict
+//!               └→ DescribeNode, on each node ─→ local ←─ stalls, replica/canary ──┘
 //! ListBundleFiles ─→ bundle: the log, configs and metrics of one node
 //! ```
 //!
@@ -11,11 +11,13 @@
 
 mod bundle;
 mod checks;
+pub(super) mod examiner;
 mod facts;
 pub mod finding;
 mod gather;
 mod local;
 pub(super) mod service;
 mod stalls;
+mod verdict;
 
 pub use self::stalls::REDRIVE_GROUP_PREFIX;

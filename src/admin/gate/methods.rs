@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 const PACKAGE: &str = "/highwater.admin.v1.";
 /// Probes carry no credentials, so these paths need none.
-const OPEN_PATHS: [&str; 8] = [
+const OPEN_PATHS: [&str; 9] = [
     "/healthz",
+    "/healthz/cluster",
     "/healthz/disks",
     "/readyz",
     "/readyz/in-sync",

@@ -1,11 +1,13 @@
 //! `highwater cluster status`.
 
-use crate::admin::proto::{DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, Liveness, Node};
+use crate::admin::proto::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, FindProblemsResponse, Liveness, Node,
+};
 use crate::cli::cluster_access::{
     AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, call_error,
 };
 use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::{staleness, voters};
+use crate::cli::{doctor, staleness, voters};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -16,17 +18,27 @@ const CONFIRMATION_TIMEOUT_MS: u64 = 5_000;
 pub async fn run(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let channel = access.admin().await?;
     let mut cluster = describe(channel.clone()).await?;
+    let examining = tokio::spawn(doctor::health(channel.clone()));
     let mut report = None;
     // A node needs some seconds to notice that it has lost the quorum, so ask for proof.
     if cluster.stale_ms.is_none() {
         let timeout = Duration::from_millis(CONFIRMATION_TIMEOUT_MS);
         report = voters::confirmed_report(&mut QuorumClient::new(channel.clone()), timeout).await;
-        cluster = describe(channel).await?;
+        cluster = describe(channel.clone()).await?;
         cluster.stale_ms = cluster.stale_ms.or(report.is_none().then_some(CONFIRMATION_TIMEOUT_MS));
     }
+    let mut health = examining.await?;
+    if cluster.stale_ms.is_some() {
+        // The quorum may have been lost since the examination.
+        health = doctor::health(channel).await;
+    }
     match format {
-        Format::Json => output::json(&to_json(&cluster, report.as_ref()))?,
-        Format::Table => print(&cluster, report.as_ref())?,
+        Format::Json => {
+            let mut json = to_json(&cluster, report.as_ref());
+            (json["health"], json["health_reason"]) = (json!(health.verdict().name()), json!(health.reason()));
+            output::json(&json)?;
+        }
+        Format::Table => print(&cluster, report.as_ref(), &health)?,
     }
     // The error below replaces the usual warning.
     access.staleness.take();
@@ -41,8 +53,14 @@ pub async fn describe(channel: AdminChannel) -> anyhow::Result<DescribeClusterRe
     Ok(client.describe(DescribeClusterRequest::default()).await.map_err(call_error)?.into_inner())
 }
 
-fn print(cluster: &DescribeClusterResponse, report: Option<&DescribeQuorumResponse>) -> anyhow::Result<()> {
+fn print(
+    cluster: &DescribeClusterResponse,
+    report: Option<&DescribeQuorumResponse>,
+    health: &FindProblemsResponse,
+) -> anyhow::Result<()> {
     output::line(format!("cluster     {}", cluster.cluster_id))?;
+    let reason = health.reason().map(|reason| format!(": {reason} See `highwater doctor`.")).unwrap_or_default();
+    output::line(format!("health      {}{reason}", health.verdict().name()))?;
     output::line(format!("controller  {} (term {})", or_dash(controller(cluster)), cluster.term))?;
     output::line(format!("quorum      {}", quorum_words(cluster, report)))?;
     output::line(format!(

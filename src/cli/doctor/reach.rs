@@ -4,9 +4,9 @@ use super::verdict::{self, Bootstrap, Reach};
 use crate::admin::proto::{AdvertisedListener, FindProblemsResponse, Finding};
 use crate::cli::client_settings::ClientSettings;
 use crate::cli::cluster_access::ClusterAccess;
-use crate::platform::address::host_and_port;
-use crate::platform::network;
+use crate::platform::address::{host_and_port, is_loopback};
 use crate::platform::tls::connector::Connector;
+use crate::platform::{disk, network};
 use crate::security::sasl::client::{Login, LoginError, log_in};
 use crate::wire::client::{ClientError, Connection};
 use futures::future::join_all;
@@ -15,12 +15,15 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 const CLIENT_ID: &str = "highwater-doctor";
 /// The time for each step: the connection, the login, a request.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 const BROKER_RESOURCE: i8 = 4;
+/// Docker and Podman make one of these files in each container.
+const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 pub async fn findings(access: &ClusterAccess, report: &FindProblemsResponse) -> Vec<Finding> {
     if report.listeners.is_empty() {
@@ -39,7 +42,11 @@ async fn bootstrap(access: &ClusterAccess, cluster_id: &str) -> Bootstrap {
         let mut connection = open(&settings.kafka_connector, settings.login.as_ref(), address).await.ok()?;
         metadata(&mut connection).await.ok()
     };
-    let mut bootstrap = Bootstrap::default();
+    let mut bootstrap = Bootstrap {
+        is_on_loopback: access.admin.iter().chain(&access.bootstrap).all(|address| is_loopback(address)),
+        is_in_container: CONTAINER_MARKERS.iter().any(|path| disk::exists(Path::new(path))),
+        ..Bootstrap::default()
+    };
     for (address, response) in access.bootstrap.iter().zip(join_all(access.bootstrap.iter().map(ask)).await) {
         match response {
             Some(response) if response.cluster_id.as_deref() == Some(cluster_id) => {

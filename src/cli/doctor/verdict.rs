@@ -3,6 +3,7 @@
 use crate::admin::doctor::finding::listed;
 use crate::admin::proto::Severity::{Critical, Note, Warning};
 use crate::admin::proto::{AdvertisedListener, Finding};
+use crate::platform::address::is_loopback;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of dialling one advertised address.
@@ -24,6 +25,9 @@ pub struct Bootstrap {
     /// The addresses that a client is sent to.
     pub leads_to: BTreeSet<String>,
     pub of_other_clusters: Vec<String>,
+    /// The cluster is named by loopback addresses, so the command may run beside a broker and not beside its clients.
+    pub is_on_loopback: bool,
+    pub is_in_container: bool,
 }
 
 type Dialled<'a> = (&'a AdvertisedListener, Reach);
@@ -37,6 +41,10 @@ pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> 
     for (name, all) in &by_name {
         // A listener may be meant for another network, unless clients here are sent to it or have no other.
         let is_needed = !some_listener_works || all.iter().any(|(one, _)| bootstrap.leads_to.contains(&one.address));
+        // A loopback address that fails in a broker's container is a port that the container's host publishes.
+        let is_for_host = bootstrap.is_on_loopback
+            && (some_listener_works || bootstrap.is_in_container)
+            && all.iter().all(|(one, _)| is_loopback(&one.address));
         let (mut unreached, mut refused) = (Vec::new(), Vec::new());
         for (AdvertisedListener { broker, address, .. }, reach) in all {
             match reach {
@@ -53,12 +61,12 @@ pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> 
                 "Set listeners.{name}.advertised to the address at which clients reach that broker, and restart it. Or \
                  mend the name, the firewall or the port mapping on the way."
             );
-            found.push(match is_needed {
+            found.push(match is_needed && !is_for_host {
                 true => Finding::new(Critical, problem)
                     .because("Clients here are sent to this address, and cannot use the partitions that are led there.")
                     .mend(advertise),
                 false => Finding::new(Note, problem)
-                    .because("Another listener works from here, so this one may be meant for another network.")
+                    .because("It may be meant for another network, such as the host of this container.")
                     .mend("Run `highwater doctor` where the clients of this listener run."),
             });
         }

@@ -1,10 +1,10 @@
 //! Checks the advertised addresses, as far as that is possible without standing where the clients are.
 
-use crate::admin::doctor::facts::{Facts, NodeState, is_loopback};
+use crate::admin::doctor::facts::{Facts, NodeState};
 use crate::admin::doctor::finding::named;
 use crate::admin::proto::Severity::{Critical, Note, Warning};
 use crate::admin::proto::{AdvertisedListener, Finding};
-use crate::platform::address::host_and_port;
+use crate::platform::address::{host_and_port, is_loopback};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the listeners of the brokers that respond and are not fenced.

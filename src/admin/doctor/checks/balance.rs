@@ -1,7 +1,7 @@
 //! Checks that replicas, bytes and leaders are spread evenly over the brokers.
 
 use crate::admin::doctor::facts::Facts;
-use crate::admin::doctor::finding::size;
+use crate::admin::doctor::finding::{operand, size};
 use crate::admin::proto::Finding;
 use crate::admin::proto::Severity::{Note, Warning};
 use crate::ids::BrokerId;
@@ -49,10 +49,14 @@ pub fn balance(facts: &Facts) -> Vec<Finding> {
             spreads.filter(|spread| spread.percent > TOLERANCE_PERCENT && spread.most.0 - spread.least.0 >= gap_min);
         uneven.max_by_key(|spread| spread.percent)
     };
+    // A broker that avoids leading has a finding of its own.
+    let judges_leaders = facts.of_nodes().all(|node| !node.avoids_leading);
+    let busiest = busiest_leader(facts).filter(|_| judges_leaders);
+    let of_leaders = worst(&|id| Some(leaders.get(id).copied().unwrap_or(0)), COUNT_GAP_MIN);
     let uneven = [
         ("Replicas", worst(&|id| Some(replicas.get(id).copied().unwrap_or(0)), COUNT_GAP_MIN)),
         ("Bytes", worst(&|id| bytes.get(id).copied(), BYTES_GAP_MIN)),
-        ("Leaders", worst(&|id| Some(leaders.get(id).copied().unwrap_or(0)), COUNT_GAP_MIN)),
+        ("Leaders", of_leaders.filter(|_| judges_leaders && busiest.is_none())),
     ];
     let findings = uneven.into_iter().filter_map(|(what, spread)| {
         let Spread { least, most, percent } = spread?;
@@ -67,7 +71,53 @@ pub fn balance(facts: &Facts) -> Vec<Finding> {
                 .run("highwater balance plan"),
         )
     });
-    findings.collect()
+    findings.chain(busiest).collect()
+}
+
+/// Finds a broker that leads far more than its share of the users' partitions. Racks are no excuse for that, because
+/// any replica can lead.
+fn busiest_leader(facts: &Facts) -> Option<Finding> {
+    #[derive(Default)]
+    struct Load<'a> {
+        led: u32,
+        hosted: u32,
+        fair_share: f64,
+        /// A topic in which the broker leads in place of the preferred replica.
+        stands_in: Option<&'a str>,
+    }
+    let (image, mut loads) = (&facts.image, BTreeMap::<BrokerId, Load<'_>>::new());
+    for topic in image.topics.values().filter(|topic| !topic.name.starts_with("__")) {
+        for partition in &topic.partitions {
+            let able = || partition.replicas.iter().filter(|id| !image.is_draining(**id));
+            for id in able() {
+                let (load, leads) = (loads.entry(*id).or_default(), partition.leader == Some(*id));
+                load.hosted += 1;
+                load.led += u32::from(leads);
+                load.fair_share += 1.0 / able().count() as f64;
+                if leads && able().next() != Some(id) {
+                    load.stands_in = Some(&topic.name);
+                }
+            }
+        }
+    }
+    let excess = |load: &Load<'_>| (f64::from(load.led) - load.fair_share).round() as u64;
+    let (id, load) =
+        loads.iter().filter(|(_, load)| excess(load) > COUNT_GAP_MIN).max_by_key(|(_, load)| excess(load))?;
+    let severity = match f64::from(load.led) / load.fair_share {
+        ..1.5 => return None,
+        ratio if excess(load) >= WARNING_GAP_MIN && (ratio > 2.1 || load.led == load.hosted) => Warning,
+        _ => Note,
+    };
+    let finding = Finding::new(severity, format!("Broker {id} leads {} of its {} partitions.", load.led, load.hosted))
+        .because("It serves all their clients, and limits the whole cluster.");
+    Some(match load.stands_in {
+        Some(topic) => finding
+            .mend("Elect the preferred replicas. With auto.leader.rebalance.enable that happens by itself.")
+            .run(format!("highwater topic elect {}", operand(topic))),
+        None => {
+            finding.mend("Look at the plan. `highwater balance apply` carries it out.").run("highwater balance plan")
+        }
+    })
 }
 
 fn spread(loads: Vec<(u64, BrokerId)>) -> Option<Spread> {

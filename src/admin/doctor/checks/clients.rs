@@ -49,6 +49,13 @@ pub fn groups(facts: &Facts) -> Vec<Finding> {
             .run(describe(name)),
         );
     }
+    let blocked: u64 = facts.of_nodes().map(|node| node.blocked_dead_letters).sum();
+    found.extend((blocked > 0).then(|| {
+        Finding::new(Critical, format!("Share groups cannot write {}.", counted(blocked, "dead letter")))
+            .because("Their queues stop once the records behind these fill the window.")
+            .mend("`highwater group describe` of a share group gives the reason.")
+            .run("highwater group list")
+    }));
     if let Some(first) = abandoned.first() {
         let names = listed(abandoned.iter().map(|name| format!("'{name}'")));
         found.push(

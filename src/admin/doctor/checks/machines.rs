@@ -1,5 +1,6 @@
 //! Checks the machine under each node: its clock, disks, file systems, open files and certificates.
 
+use super::canary::refusal;
 use crate::admin::access::quoting::quote;
 use crate::admin::doctor::facts::Facts;
 use crate::admin::doctor::finding::{duration, listed, named, size};
@@ -58,10 +59,10 @@ pub fn disks(facts: &Facts) -> Vec<Finding> {
                     .mend("Replace or mount the disk, or take the directory out of log_dirs. Then restart the node.")
                     .run("highwater broker disks")
             }
-            LogFolderState::Full => Finding::new(Critical, format!("The log directory {path} of node {node} is full."))
-                .because("It refuses records, so producers of its partitions fail and its followers fall behind.")
-                .mend(format!("Drain the broker, so that others lead meanwhile. {make_room}"))
-                .run(format!("highwater broker drain {node}")),
+            LogFolderState::Full => {
+                refusal(facts, node, directory, format!("The log directory {path} of node {node} is full."))
+                    .mend(make_room)
+            }
             _ if is_below(FREE_NOTE_PERCENT) => {
                 let severity = if is_below(FREE_WARNING_PERCENT) { Warning } else { Note };
                 let problem = format!("The disk of {path} on node {node} has {} of {} free.", size(free), size(total));

@@ -72,7 +72,7 @@ pub fn replicas(facts: &Facts) -> Vec<Finding> {
                 .because(
                     "These partitions are offline during each restart of their broker, and are lost with its disk.",
                 )
-                .mend("Add replicas with `highwater topic reassign TOPIC --replicas 1,2,3`.")
+                .mend("Add replicas with `highwater topic reassign TOPIC --replication-factor 3`.")
         }),
     ];
     let damaged = facts.of_nodes().filter(|node| node.damaged_replicas > 0).map(|node| {

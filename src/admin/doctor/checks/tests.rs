@@ -178,7 +178,7 @@ fn the_odd_clock_is_named_and_a_slow_response_is_no_skew() {
 fn troubles_of_a_machine_are_found_once() {
     assert_finds(|facts| node(facts).directories[0].free_bytes = 40, &[("disks", Warning, "on node 2")]);
     let full = |facts: &mut Facts| node(facts).directories[0].set_state(LogFolderState::Full);
-    assert_finds(full, &[("disks", Critical, "highwater broker drain 2")]);
+    assert_finds(full, &[("disks", Critical, "of node 2 is full")]);
     assert_finds(|facts| node(facts).directories[0].is_volatile = true, &[("file-systems", Warning, "of node 2")]);
     assert_finds(|facts| node(facts).open_files_max = Some(1_024), &[("open-files", Warning, "1024 on node 2")]);
     assert_finds(|facts| node(facts).open_files = Some(95_000), &[("open-files", Critical, "95000")]);
@@ -231,4 +231,47 @@ fn commands_quote_the_names_of_clients_and_findings_are_bounded() {
         vec![("transactions", Critical, "highwater txn abort --topic orders --partition 1 --start-offset 7"); 10];
     expected.push(("transactions", Critical, "40 more findings"));
     assert_finds(|facts| node(facts).hanging = vec![hanging; 50], &expected);
+}
+
+#[test]
+fn a_disk_that_refuses_records_is_critical_unless_other_replicas_stand_in() {
+    let refuse = |facts: &mut Facts, id, leaders| {
+        let directory = &mut examined(facts, id).facts.directories[0];
+        directory.set_state(LogFolderState::Online);
+        (directory.canary_failure, directory.refusing_leaders) = ("quota".into(), Some(leaders));
+    };
+    assert_finds(|facts| refuse(facts, 2, 0), &[("canary", Warning, "of node 2: quota")]);
+    assert_finds(|facts| refuse(facts, 2, 1), &[("canary", Critical, "quota")]);
+    assert_finds(|facts| (2..=3).for_each(|id| refuse(facts, id, 0)), &[("canary", Critical, "quota"); 2]);
+}
+
+#[test]
+fn missing_facts_never_make_a_healthy_verdict() {
+    let verdict = |change: fn(&mut Facts)| {
+        let mut facts = healthy();
+        change(&mut facts);
+        let response = examine(&facts);
+        (response.verdict().name(), response.incomplete_checks.contains(&"replicas".to_string()))
+    };
+    assert_eq!(verdict(|_| {}), ("healthy", false));
+    assert_eq!(verdict(|facts| drop(facts.nodes.insert(BrokerId(3), NodeState::Older))), ("unknown", true));
+    assert_eq!(verdict(|facts| facts.report = None), ("degraded", true));
+    assert_eq!(verdict(|facts| facts.stale_ms = Some(1)), ("critical", true));
+    assert_eq!(
+        verdict(|facts| (facts.stale_ms, facts.unsettled) = (Some(1), Some("starting".into()))),
+        ("unknown", true)
+    );
+}
+
+#[test]
+fn replicas_and_voters_that_share_a_rack_without_need_are_found() {
+    let racks = |names: &'static str| {
+        move |facts: &mut Facts| {
+            add_broker(facts, 4);
+            (1..).zip(names.chars()).for_each(|(id, rack)| broker(facts, id).registration.rack = Some(rack.into()));
+        }
+    };
+    assert_finds(racks("abcd"), &[]);
+    assert_finds(racks("aaab"), &[("racks", Warning, "in one rack for 30 partitions")]);
+    assert_finds(racks("aabc"), &[("racks", Warning, "share a rack"), ("racks", Warning, "voters is in the rack 'a'")]);
 }

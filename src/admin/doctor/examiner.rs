@@ -1,0 +1,111 @@
+//! Examines the cluster when somebody asks, and shares the result among all callers.
+
+use super::checks;
+use super::gather::Gatherer;
+use super::local::LocalNode;
+use super::stalls::StallWatch;
+use crate::admin::nodes::Nodes;
+use crate::admin::parts::AdminParts;
+use crate::admin::proto::{FindProblemsResponse, Verdict};
+use crate::platform::stop::stopped;
+use crate::platform::{clock, threads};
+use crate::telemetry::health::HealthState;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// Callers share a brief examination for this long after its start, and until its end.
+const SHARED_FOR: Duration = Duration::from_secs(1);
+/// The wait of a probe or a scrape. Their callers give up after a second or more.
+const PROMPT_WAIT: Duration = Duration::from_millis(600);
+/// The ages up to which the last result stands in for a slow examination. Bad news must outlast the time between two
+/// scrapes, because a silent node slows every examination down.
+const GOOD_NEWS_LASTS: Duration = Duration::from_secs(5);
+const BAD_NEWS_LASTS: Duration = Duration::from_secs(150);
+
+/// The start of an examination, and its result. That is `None` if the node stops meanwhile.
+type Examination = (Instant, Shared<BoxFuture<'static, Option<FindProblemsResponse>>>);
+
+pub struct Examiner {
+    pub(super) gatherer: Gatherer,
+    /// The newest examination of each kind.
+    brief: Mutex<Option<Examination>>,
+    thorough: Mutex<Option<Examination>>,
+    last_result: Mutex<Option<(Instant, FindProblemsResponse)>>,
+}
+
+impl Examiner {
+    /// Also starts to watch this node's groups, until `stop`.
+    pub(in crate::admin) fn start(
+        parts: &AdminParts,
+        nodes: Nodes,
+        state: watch::Receiver<HealthState>,
+        mut stop: watch::Receiver<bool>,
+    ) -> Arc<Examiner> {
+        let stalls = StallWatch::default();
+        let watching = stalls.clone().run(parts.groups.clone(), parts.quorum.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = watching => {}
+                () = stopped(&mut stop) => {}
+            }
+        });
+        let local = Arc::new(LocalNode::new(parts, stalls));
+        let (quorum, controller) = (parts.quorum.clone(), parts.controller.clone());
+        let gatherer = Gatherer { quorum, controller, nodes, local, state, started: clock::now() };
+        Arc::new(Examiner {
+            gatherer,
+            brief: Mutex::default(),
+            thorough: Mutex::default(),
+            last_result: Mutex::default(),
+        })
+    }
+
+    /// A thorough examination begins after this call. Returns `None` if the node stops meanwhile.
+    pub async fn examine(self: &Arc<Self>, thorough: bool) -> Option<FindProblemsResponse> {
+        let asked = clock::now();
+        loop {
+            let (began, result) = self.join_or_begin(thorough, asked);
+            let result = result.await;
+            if !thorough || began >= asked {
+                return result;
+            }
+        }
+    }
+
+    /// As a brief examination, but within [`PROMPT_WAIT`]. The verdict is unknown if no result is at hand by then.
+    pub async fn examine_promptly(self: &Arc<Self>) -> FindProblemsResponse {
+        let fresh = timeout(PROMPT_WAIT, self.examine(false)).await.ok().flatten();
+        let last = || {
+            let (ended, result) = self.last_result.lock().clone()?;
+            let lasts = if result.verdict() == Verdict::Healthy { GOOD_NEWS_LASTS } else { BAD_NEWS_LASTS };
+            (clock::now() - ended < lasts).then_some(result)
+        };
+        fresh.or_else(last).unwrap_or_default()
+    }
+
+    fn join_or_begin(self: &Arc<Self>, thorough: bool, asked: Instant) -> Examination {
+        let (newest, age_max) = if thorough { (&self.thorough, Duration::ZERO) } else { (&self.brief, SHARED_FOR) };
+        let mut newest = newest.lock();
+        newest.take_if(|(began, result)| result.peek().is_some() && *began + age_max < asked);
+        let begin = || {
+            let result = self.clone().run(thorough).boxed().shared();
+            // The examination ends even if its callers give up.
+            tokio::spawn(result.clone());
+            (clock::now(), result)
+        };
+        newest.get_or_insert_with(begin).clone()
+    }
+
+    async fn run(self: Arc<Self>, thorough: bool) -> Option<FindProblemsResponse> {
+        let facts = self.gatherer.facts(thorough).await;
+        // The checks visit every partition.
+        let result = threads::spawn_blocking(move || checks::examine(&facts)).await.ok()?;
+        *self.last_result.lock() = Some((clock::now(), result.clone()));
+        Some(result)
+    }
+}

@@ -1,0 +1,32 @@
+//! The metrics of the verdict on the cluster's health, and of this node's canary.
+
+use crate::admin::proto::FindProblemsResponse;
+use crate::platform::clock;
+use crate::replica::canary::judge::count_recent;
+use crate::replica::local_partitions::LocalPartitions;
+use crate::telemetry::metrics as names;
+use crate::telemetry::metrics_page::Page;
+
+pub fn write(page: &Page, examination: &FindProblemsResponse, local_partitions: &LocalPartitions) {
+    for verdict in names::HEALTH.label.iter().flat_map(|label| label.values) {
+        page.set_labeled(&names::HEALTH, verdict, u64::from(*verdict == examination.verdict().name()));
+    }
+    for check in &examination.checks {
+        let severity = examination.severity_of(check);
+        if severity.is_some() || !examination.incomplete_checks.contains(check) {
+            page.set_with_labels(&names::HEALTH_CHECK, [check], severity.map_or(0, |severity| severity as u64));
+        }
+    }
+    let canary = local_partitions.canary().report();
+    page.set(&names::RECENT_CRASHES, count_recent(&canary.crashes_ms, clock::wall_ms()) as u64);
+    page.set(&names::AVOIDS_LEADING, u64::from(canary.handicaps.worst().is_some()));
+    for (disk, member) in canary.disks.iter().zip(local_partitions.folders().members()) {
+        let path = member.path.to_string_lossy();
+        if let Some(time) = disk.write_time {
+            page.set_fraction(&names::CANARY_TIME, [&path], time.as_secs_f64());
+        }
+        if disk.write_time.is_some() || disk.failure.is_some() {
+            page.set_with_labels(&names::CANARY_FAILING, [&path], u64::from(disk.failure.is_some()));
+        }
+    }
+}
