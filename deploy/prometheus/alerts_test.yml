@@ -14,7 +14,7 @@ tests:
       - alertname: HighwaterNodeDown
         eval_time: 30m
         exp_alerts:
-          - exp_labels: {job: "hw", instance: "a", severity: "critical"}
+          - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a does not answer scrapes."
               runbook: docs/alerts.md#highwaternodedown
@@ -144,7 +144,7 @@ tests:
       - alertname: HighwaterDiskFull
         eval_time: 30m
         exp_alerts:
-          - exp_labels: {job: "hw", instance: "a", folder: "/d", severity: "critical"}
+          - exp_labels: {job: "hw", instance: "a", folder: "/d", severity: "warning"}
             exp_annotations:
               summary: "/d on a is full, and refuses records."
               runbook: docs/alerts.md#highwaterdiskfull
@@ -310,7 +310,7 @@ tests:
       - alertname: HighwaterTransactionHanging
         eval_time: 30m
         exp_alerts:
-          - exp_labels: {job: "hw", severity: "warning"}
+          - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Hanging transactions: 1."
               runbook: docs/alerts.md#highwatertransactionhanging
@@ -509,3 +509,69 @@ tests:
             exp_annotations:
               summary: "a found a missing or damaged object in the bucket."
               runbook: docs/alerts.md#highwaterbucketobjectdamaged
+  - name: HighwaterCritical
+    interval: 1m
+    input_series:
+      - {series: 'highwater_health_check_severity{job="hw",instance="a",check="disks"}', values: 2+0x5 3+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterCritical, eval_time: 6m}
+      - alertname: HighwaterCritical
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", check: "disks", severity: "critical"}
+            exp_annotations:
+              summary: "The cluster is critical: see the check disks of highwater doctor."
+              runbook: docs/alerts.md#highwatercritical
+  - name: HighwaterDegraded
+    interval: 1m
+    input_series:
+      - {series: 'highwater_health{job="hw",instance="a",verdict="degraded"}', values: 0+0x5 1+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterDegraded, eval_time: 6m}
+      - alertname: HighwaterDegraded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", severity: "warning"}
+            exp_annotations:
+              summary: "The cluster is degraded: see highwater doctor."
+              runbook: docs/alerts.md#highwaterdegraded
+  - name: HighwaterHealthUnknown
+    interval: 1m
+    input_series:
+      - {series: 'highwater_health{job="hw",instance="a",verdict="unknown"}', values: 0+0x5 1+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterHealthUnknown, eval_time: 6m}
+      - alertname: HighwaterHealthUnknown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", severity: "warning"}
+            exp_annotations:
+              summary: "No node can tell the health of the cluster."
+              runbook: docs/alerts.md#highwaterhealthunknown
+  - name: HighwaterTargetsMissing
+    interval: 1m
+    input_series:
+      - {series: 'highwater_raft_term{job="hw",instance="a"}', values: 1+0x5 stale}
+      - {series: 'highwater_raft_term{job="other",instance="b"}', values: 1+0x30}
+    alert_rule_test:
+      - {alertname: HighwaterTargetsMissing, eval_time: 6m}
+      - alertname: HighwaterTargetsMissing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", severity: "critical"}
+            exp_annotations:
+              summary: "No node of the cluster is scraped."
+              runbook: docs/alerts.md#highwatertargetsmissing
+  - name: HighwaterNodeCrashing
+    interval: 1m
+    input_series:
+      - {series: 'highwater_recent_crashes{job="hw",instance="a"}', values: 2+0x6 14+0x21 stale}
+    alert_rule_test:
+      - {alertname: HighwaterNodeCrashing, eval_time: 6m}
+      - alertname: HighwaterNodeCrashing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", instance: "a", severity: "warning"}
+            exp_annotations:
+              summary: "a keeps crashing."
+              runbook: docs/alerts.md#highwaternodecrashing

@@ -10,7 +10,7 @@ groups:
           or up{job=~".*highwater.*"} == 0
         for: 1m
         labels:
-          severity: critical
+          severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
           runbook: docs/alerts.md#highwaternodedown
@@ -70,6 +70,50 @@ groups:
         annotations:
           summary: "Voters that do not answer the controller: {{ $value }}."
           runbook: docs/alerts.md#highwatervoterdead
+  - name: highwater-health
+    rules:
+      - alert: HighwaterCritical
+        expr: max by (namespace, job, check) (highwater_health_check_severity) == 3
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster is critical: see the check {{ $labels.check }} of highwater doctor."
+          runbook: docs/alerts.md#highwatercritical
+      - alert: HighwaterDegraded
+        expr: max by (namespace, job) (highwater_health{verdict="degraded"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster is degraded: see highwater doctor."
+          runbook: docs/alerts.md#highwaterdegraded
+      - alert: HighwaterHealthUnknown
+        expr: min by (namespace, job) (highwater_health{verdict="unknown"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No node can tell the health of the cluster."
+          runbook: docs/alerts.md#highwaterhealthunknown
+      - alert: HighwaterTargetsMissing
+        expr: |-
+          group by (namespace, job) (last_over_time(highwater_raft_term[1d]))
+            unless group by (namespace, job) (highwater_raft_term)
+          or absent_over_time(highwater_raft_term[1d])
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of the cluster is scraped."
+          runbook: docs/alerts.md#highwatertargetsmissing
+      - alert: HighwaterNodeCrashing
+        expr: max_over_time(highwater_recent_crashes[5m]) >= 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps crashing."
+          runbook: docs/alerts.md#highwaternodecrashing
   - name: highwater-data
     rules:
       - alert: HighwaterUncleanElection
@@ -90,7 +134,7 @@ groups:
         expr: highwater_log_folder_full > 0
         for: 1m
         labels:
-          severity: critical
+          severity: warning
         annotations:
           summary: "{{ $labels.folder }} on {{ $labels.instance }} is full, and refuses records."
           runbook: docs/alerts.md#highwaterdiskfull
@@ -226,7 +270,7 @@ groups:
         expr: sum by (namespace, job) (highwater_transactions_hanging) > 0
         for: 5m
         labels:
-          severity: warning
+          severity: critical
         annotations:
           summary: "Hanging transactions: {{ $value }}."
           runbook: docs/alerts.md#highwatertransactionhanging
