@@ -23,6 +23,7 @@ mod floors;
 mod folders;
 mod groups;
 mod hanging;
+mod health;
 mod hostile;
 mod kafka_settings;
 mod kafka_tools;

@@ -42,6 +42,9 @@ pub struct Args {
     /// Make every fault once, in a fixed order; takes about three minutes
     #[arg(long, conflicts_with = "time")]
     pub short: bool,
+    /// Hold each fault until the doctor, the console, the probe and the metrics agree with the clients, and print a table
+    #[arg(long, requires = "short")]
+    pub views: bool,
     /// Records a second of the plain producers together; below 100 the other clients, the uploads and the nodes' timeouts
     /// slow down too
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(4..=100_000))]
@@ -94,6 +97,7 @@ impl Args {
     pub fn repeat(&self, seed: u64) -> String {
         let mut command = format!("cargo run --release -p chaos -- --seed {seed}");
         match self.short {
+            true if self.views => command += " --short --views",
             true => command += " --short",
             false => command += &format!(" --time {}s", self.time.as_secs()),
         }

@@ -12,7 +12,7 @@ use crate::faults::driver::Driver;
 use crate::faults::inject::TestedCluster;
 use crate::faults::kind::Kind;
 use crate::faults::plan::{self, FaultOptions};
-use crate::faults::{aim, power};
+use crate::faults::{aim, power, table};
 use crate::form::{self, Blueprint};
 use crate::history::History;
 use crate::mode::{self, Mode};
@@ -256,6 +256,9 @@ fn make_faults(driver: &mut Driver, args: &Args, options: &FaultOptions, chance:
     driver.wait_writable("the beginning")?;
     driver.wait_for_workers("the beginning")?;
     driver.wait_for_commits()?;
+    if args.views {
+        return make_table(driver, options, chance);
+    }
     if args.short {
         return every_fault_once(driver, options, chance);
     }
@@ -291,6 +294,17 @@ fn every_fault_once(driver: &mut Driver, options: &FaultOptions, chance: &mut Ra
     }
     let names: Vec<&str> = missing.kinds.iter().map(|kind| kind.name()).collect();
     bail!("these faults could not be made in {SHORT_TRIES} tries, and run.log says why: {}", names.join(", "))
+}
+
+/// Makes every fault once, with none beside it in the mirror, and prints the table of faults and views.
+fn make_table(driver: &mut Driver, options: &FaultOptions, chance: &mut Random) -> anyhow::Result<()> {
+    driver.table = Some(Vec::new());
+    driver.check_views(None)?;
+    every_fault_once(driver, &FaultOptions { has_mirror: false, ..options.clone() }, chance)?;
+    driver.check_views(None)?;
+    driver.status.print(&table::heading());
+    driver.table.take().iter().flatten().for_each(|row| driver.status.print(&row.line()));
+    Ok(())
 }
 
 /// Makes faults in a promoted or restored cluster, for a tenth of the run's time.

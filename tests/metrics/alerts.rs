@@ -2,15 +2,14 @@
 
 use super::DEADLINE;
 use super::traffic::{producer, send};
-use crate::support::metrics::{get_at, scrape, sum};
-use crate::support::process::Process;
-use crate::support::{Cluster, have, leaders, load, run, wait_for};
+use crate::support::metrics::{scrape, sum};
+use crate::support::prometheus::{Prometheus, tool};
+use crate::support::{Cluster, leaders, load, run, wait_for};
 use highwater::telemetry::metrics::{ALL, Kind, Metric};
 use regex::Regex;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
 const RULE_TESTS: &str = "deploy/prometheus/alerts_test.yml";
@@ -27,13 +26,6 @@ fn read(file: &str) -> String {
 /// Returns the first group of each match.
 fn find_all(pattern: &str, text: &str) -> BTreeSet<String> {
     Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_string()).collect()
-}
-
-/// Returns the program that `.ci/tools` has unpacked, or else the installed one.
-fn tool(name: &str) -> Option<String> {
-    let unpacked = Path::new(env!("CARGO_TARGET_TMPDIR")).join("prometheus/usr/bin").join(name);
-    let program = if unpacked.exists() { unpacked.display().to_string() } else { name.to_string() };
-    have(&program, &["--version"]).then_some(program)
 }
 
 /// Returns the title of the panel and the expression of each query.
@@ -95,53 +87,14 @@ fn every_alert_has_a_runbook_and_passes_its_test() {
     }
 }
 
-struct Prometheus {
-    address: String,
-    _process: Process,
-}
-
-impl Prometheus {
-    /// Starts a Prometheus with the real rules, except that they fire without their delays.
-    fn start(program: &str, cluster: &Cluster) -> Prometheus {
-        let (dir, address) = (&cluster.dir, format!("127.0.0.1:{}", cluster.spare_port()));
-        let rules = Regex::new(r"(?m)^ +for: .*\n").unwrap().replace_all(&read(RULES), "").into_owned();
-        std::fs::write(dir.join("alerts.yml"), rules).unwrap();
-        let targets: Vec<String> = (1..=cluster.nodes).map(|node| cluster.admin(node)).collect();
-        let config = serde_json::json!({
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-            "rule_files": ["alerts.yml"],
-            "scrape_configs": [{"job_name": "kafka", "static_configs": [{"targets": targets}]}],
-        });
-        std::fs::write(dir.join("prometheus.yml"), config.to_string()).unwrap();
-        let mut command = Command::new(program);
-        command.current_dir(dir).args(["--config.file=prometheus.yml", "--storage.tsdb.path=prometheus"]);
-        command.arg(format!("--web.listen-address={address}"));
-        Prometheus { address, _process: Process::start("prometheus", command, dir.join("prometheus.log")) }
-    }
-
-    /// Returns the series of an instant query, or `None` while Prometheus starts.
-    fn query(&self, expression: &str) -> Option<Vec<Value>> {
-        let encoded: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
-        let (_, body) = get_at(&self.address, &format!("/api/v1/query?query={encoded}"))?;
-        // A long body comes in chunks, whose sizes stand on lines of their own.
-        let is_size = |line: &&str| line.len() < 8 && line.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let response: Value =
-            serde_json::from_str(&body.split("\r\n").filter(|line| !is_size(line)).collect::<String>()).ok()?;
-        assert_ne!(response["errorType"], "bad_data", "{expression}: {response}");
-        response["data"]["result"].as_array().cloned()
-    }
-
-    /// Waits until exactly these alerts of the group `highwater-availability` fire.
-    fn wait_firing(&self, wanted: &[&str]) {
-        let rules = read(RULES);
-        let availability = find_all(r"- alert: (\w+)", rules.split("- name: ").nth(1).unwrap());
-        wait_for(&format!("exactly {wanted:?} fire"), DEADLINE, || {
-            let alerts = self.query(r#"group by (alertname) (ALERTS{alertstate="firing"})"#)?;
-            let names = alerts.iter().filter_map(|alert| alert["metric"]["alertname"].as_str());
-            let firing: BTreeSet<&str> = names.filter(|name| availability.contains(*name)).collect();
-            (firing == wanted.iter().copied().collect()).then_some(())
-        });
-    }
+/// Waits until exactly these alerts of the group `highwater-availability` fire.
+fn wait_firing(prometheus: &Prometheus, wanted: &[&str]) {
+    let rules = read(RULES);
+    let availability = find_all(r"- alert: (\w+)", rules.split("- name: ").nth(1).unwrap());
+    wait_for(&format!("exactly {wanted:?} fire"), DEADLINE, || {
+        let firing = &prometheus.firing(".*")? & &availability;
+        (firing == wanted.iter().map(ToString::to_string).collect()).then_some(())
+    });
 }
 
 #[test]
@@ -176,7 +129,7 @@ fn prometheus_fills_the_dashboard_and_alerts_on_a_killed_node() {
     assert!(
         all("highwater_replication_sent_bytes_total") >= copied && all("highwater_raft_commit_seconds_count") > 0.0
     );
-    prometheus.wait_firing(&[]);
+    wait_firing(&prometheus, &[]);
 
     let leader = u16::try_from(leaders::partitions(&cluster, "orders").unwrap()[0].0).unwrap();
     let follower = leader % 3 + 1;
@@ -194,12 +147,10 @@ fn prometheus_fills_the_dashboard_and_alerts_on_a_killed_node() {
     );
 
     cluster.kill(follower);
-    prometheus.wait_firing(&[
-        "HighwaterNodeDown",
-        "HighwaterBrokerFenced",
-        "HighwaterPartitionsUnderReplicated",
-        "HighwaterVoterDead",
-    ]);
+    wait_firing(
+        &prometheus,
+        &["HighwaterNodeDown", "HighwaterBrokerFenced", "HighwaterPartitionsUnderReplicated", "HighwaterVoterDead"],
+    );
     cluster.start_node(follower);
-    prometheus.wait_firing(&[]);
+    wait_firing(&prometheus, &[]);
 }

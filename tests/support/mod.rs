@@ -8,6 +8,8 @@ pub mod ports;
 pub mod powered;
 pub mod process;
 pub mod programs;
+pub mod prometheus;
+pub mod views;
 
 use ports::Ports;
 use std::path::{Path, PathBuf};

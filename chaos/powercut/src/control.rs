@@ -30,6 +30,8 @@ pub enum Fault {
     /// All readers together get this many bytes a second. Nothing is ever in the page cache, so a read with
     /// RWF_NOWAIT fails with EAGAIN.
     SlowRead { below: PathBuf, bytes_per_second: u64 },
+    /// Each fsync and fdatasync takes this much longer.
+    SlowSync { below: PathBuf, ms: u64 },
     /// The disk has lost one page of 4 KiB of this file; the first page has number 0. A pread ends before it, and other
     /// reads of it fail with EIO. So does a write of a part of it, because the kernel must read the rest. The page is
     /// good again once it is written whole or cut off.
@@ -50,6 +52,7 @@ impl Fault {
             Fault::Write { below } => ("write".to_string(), below),
             Fault::Full { below, bytes } => (format!("full={bytes}"), below),
             Fault::SlowRead { below, bytes_per_second } => (format!("slow-read={bytes_per_second}"), below),
+            Fault::SlowSync { below, ms } => (format!("slow-sync={ms}"), below),
             Fault::BadPage { file, page } => (format!("bad-page={page}"), file),
             Fault::OldError { file } => ("old-error".to_string(), file),
             Fault::IgnoredSyncfs { below } => ("ignored-syncfs".to_string(), below),
@@ -71,6 +74,7 @@ impl Fault {
             other => match other.split_once('=')? {
                 ("full", bytes) => Some(Fault::Full { below, bytes: bytes.parse().ok()? }),
                 ("slow-read", rate) => Some(Fault::SlowRead { below, bytes_per_second: rate.parse().ok()? }),
+                ("slow-sync", ms) => Some(Fault::SlowSync { below, ms: ms.parse().ok()? }),
                 ("bad-page", page) => Some(Fault::BadPage { file: below, page: page.parse().ok()? }),
                 _ => None,
             },

@@ -167,6 +167,7 @@ impl Recorder {
 
     /// Handles fsync or fdatasync of a file or folder.
     pub fn sync(&self, fd: RawFd, call: impl FnOnce() -> isize) -> isize {
+        self.faults.delay_sync(fd);
         let stat = sys::stat(fd);
         if stat.as_ref().is_ok_and(|stat| stat.key.0 == self.device) {
             self.count();

@@ -88,6 +88,8 @@ pub enum Kind {
     ImagesDiffer,
     /// After everything was healed, the cluster was not writable or not in sync in time.
     TooSlow,
+    /// During a fault, the views of health disagreed with each other or with the clients.
+    WrongVerdict,
     /// A node ended by itself.
     NodeEnded,
 }
@@ -136,6 +138,7 @@ impl Kind {
             Kind::ReplicasDiffer => "replicas differ",
             Kind::ImagesDiffer => "images differ",
             Kind::TooSlow => "too slow",
+            Kind::WrongVerdict => "wrong verdict",
             Kind::NodeEnded => "node ended",
         }
     }
@@ -146,6 +149,7 @@ impl Kind {
         !matches!(
             self,
             Kind::TooSlow
+                | Kind::WrongVerdict
                 | Kind::NodeEnded
                 | Kind::Unreadable
                 | Kind::HungOwner

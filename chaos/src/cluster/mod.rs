@@ -18,3 +18,5 @@ pub mod nodes;
 #[path = "../../../tests/support/ports.rs"]
 pub mod ports;
 pub mod threads;
+#[path = "../../../tests/support/views.rs"]
+pub mod views;

@@ -3,7 +3,8 @@
 
 use super::inject::{Begun, TestedCluster};
 use super::kind::Kind as FaultKind;
-use super::plan::{Round, Step};
+use super::plan::{Fault, Round, Step};
+use super::table::Row;
 use crate::checker::{Anomaly, Kind};
 use crate::clock::{Clock, seconds};
 use crate::cluster::layout::{NodeId, Site};
@@ -31,6 +32,10 @@ const COMMITS_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The workers must have finished this many records this soon after all partitions accept writes again.
 const CONFIRMED_BETWEEN_ROUNDS: u64 = 30;
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(30);
+/// The views of health must tell the truth about a fault within this time.
+const VIEWS_WITHIN_MS: u32 = 40_000;
+/// Clients can use a partition if it has acked a record that was sent within this time.
+const JUST_SENT_MS: u32 = 2_000;
 const TICK: Duration = Duration::from_millis(20);
 /// A node that ended is restarted after this time, as a supervisor would do.
 const RESTART_AFTER_MS: u32 = 1_000;
@@ -52,6 +57,8 @@ pub struct Driver {
     pub mirrored_ms: Vec<u32>,
     /// The kind of each fault that was made, without those that were left out.
     pub made: Vec<FaultKind>,
+    /// The table of faults and views, if the run makes one.
+    pub table: Option<Vec<Row>>,
     has_bug: bool,
     restarts: Vec<(u32, Site, NodeId)>,
     ends: usize,
@@ -77,6 +84,7 @@ impl Driver {
             writable_ms,
             mirrored_ms: Vec::new(),
             made: Vec::new(),
+            table: None,
             has_bug,
             restarts,
             ends: 0,
@@ -104,6 +112,7 @@ impl Driver {
                 }
             } else if let Some(at) = held.iter().position(|(until, _)| due(*until)) {
                 let (_, step) = held.remove(at);
+                self.check_views(Some(&step.fault))?;
                 self.end(step)?;
             }
             self.tick()?;
@@ -119,6 +128,24 @@ impl Driver {
         self.wait_for_mirror(round)?;
         self.wait_for_workers(&round.to_string())?;
         self.wait_for_commits()
+    }
+
+    /// Holds a fault until its row of the table is as expected.
+    pub fn check_views(&mut self, fault: Option<&Fault>) -> anyhow::Result<()> {
+        let until_ms = self.clock.ms() + VIEWS_WITHIN_MS;
+        while let Some(table) = &mut self.table {
+            let is_of_link = fault.is_some_and(|fault| fault.kind() == FaultKind::CutLink);
+            let viewed = self.mirror.as_ref().filter(|_| is_of_link).unwrap_or(&self.cluster);
+            let row = Row::observe(fault, &self.cluster, viewed, self.clock.ms().saturating_sub(JUST_SENT_MS));
+            let evidence = (!row.is_as_expected()).then(|| format!("{}: {}", row.line(), row.views.problems));
+            if evidence.is_none() || self.clock.ms() > until_ms {
+                table.push(row);
+                evidence.into_iter().for_each(|evidence| self.report(Anomaly::new(Kind::WrongVerdict, evidence)));
+                break;
+            }
+            self.wait(RETRY_PAUSE, |_| false)?;
+        }
+        Ok(())
     }
 
     /// Waits until the queue's workers get confirmations again, so that the next fault meets some.

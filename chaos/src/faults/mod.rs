@@ -10,3 +10,4 @@ pub mod inject;
 pub mod kind;
 pub mod plan;
 pub mod power;
+pub mod table;

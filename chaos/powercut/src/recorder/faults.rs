@@ -114,6 +114,16 @@ impl Faults {
         lock_mutex(&self.active_faults).iter().any(fails).then_some(libc::EIO)
     }
 
+    /// Waits as long as a slow disk takes for a sync of an open file or folder.
+    pub fn delay_sync(&self, fd: RawFd) {
+        let Some(path) = self.are_any().then(|| sys::path_of(fd).ok()).flatten() else { return };
+        let delay_ms = lock_mutex(&self.active_faults).iter().find_map(|fault| match fault {
+            Fault::SlowSync { below: folder, ms } if below(&path, folder.as_os_str().as_bytes()) => Some(*ms),
+            _ => None,
+        });
+        std::thread::sleep(Duration::from_millis(delay_ms.unwrap_or(0)));
+    }
+
     /// Returns whether an open file holds an old error, and forgets that error.
     pub fn take_old_error(&self, fd: RawFd) -> bool {
         let Some(path) = self.are_any().then(|| sys::path_of(fd).ok()).flatten() else { return false };

@@ -1,0 +1,113 @@
+//! Brokers with a full, refusing or slow disk, and brokers that keep crashing.
+
+use super::{Alerts, DEADLINE, wait_for_verdict, wait_until_leading};
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::metrics::scrape;
+use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::{Cluster, leaders};
+use powercut::Fault;
+use std::time::Duration;
+
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A reserve above the disk's size leaves no room for records.
+fn set_full(cluster: &Cluster, broker: &str, is_full: bool) {
+    let reserve = format!("highwater.disk.reserve.bytes={}", if is_full { 1_i64 << 60 } else { -1 });
+    cluster.cli(1, &["broker", "config", "set", broker, &reserve]).assert_ok("broker config set");
+}
+
+#[test]
+fn a_broker_with_a_full_disk_leads_only_where_no_other_can_until_it_has_room() {
+    let cluster = Cluster::start("full-leader", 3, &[]);
+    let alerts = Alerts::of(&cluster);
+    cluster.create_topic("t", 6, 3, &[]);
+    let mut load = Load::start_slow(&cluster.bootstrap(), "t", 6, PAUSE);
+    load.wait_acked_in(6, DEADLINE);
+    set_full(&cluster, "2", true);
+    wait_until_leading(&cluster, 2, 0);
+    load.wait_acked_in(6, DEADLINE);
+    wait_for_verdict(&cluster, "degraded", "of node 2 is full");
+    alerts.wait_for("HighwaterDiskFull", false);
+
+    cluster.create_topic("single", 3, 1, &[]);
+    wait_for_verdict(&cluster, "critical", "of node 2 is full");
+    assert!(leaders::partitions(&cluster, "single").unwrap().contains(&(2, 1)), "the only replica serves reads");
+
+    set_full(&cluster, "2", false);
+    wait_until_leading(&cluster, 2, 2);
+    wait_for_verdict(&cluster, "healthy", "");
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", 6));
+}
+
+#[test]
+fn an_idle_cluster_with_all_disks_full_is_critical() {
+    let cluster = Cluster::start("all-full", 3, &[]);
+    let alerts = Alerts::of(&cluster);
+    cluster.create_topic("t", 6, 3, &[]);
+    set_full(&cluster, "default", true);
+    wait_for_verdict(&cluster, "critical", "of node 3 is full");
+    alerts.wait_for("HighwaterCritical", true);
+    (1..=3).for_each(|broker| wait_until_leading(&cluster, broker, 2));
+}
+
+/// The free space does not show an exhausted quota, and no client writes.
+#[test]
+fn the_canary_finds_a_disk_that_refuses_records_and_only_its_leaders_move() {
+    let mut powered = PowerCutCluster::new("quota", 3);
+    let (config, disks) =
+        (powered.cluster.node_dir(2).join("highwater.toml"), ["a", "b"].map(|name| powered.data(2).join(name)));
+    std::fs::write(&config, format!("log_dirs = {disks:?}\n{}", std::fs::read_to_string(&config).unwrap())).unwrap();
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 18);
+    wait_until_leading(&powered.cluster, 2, 6);
+    let leaders = powered.partitions("t").unwrap();
+    let led_from = |disk: &std::path::Path| {
+        let names = std::fs::read_dir(disk.join("partitions")).unwrap().flatten().map(|entry| entry.file_name());
+        let numbers =
+            names.filter_map(|name| name.to_str()?.strip_prefix("t-")?.split('.').next()?.parse::<usize>().ok());
+        numbers.filter(|number| leaders[*number].0 == 2).count()
+    };
+    let busier = disks.iter().max_by_key(|disk| led_from(disk)).unwrap();
+    powered.set_faults(2, &[Fault::Full { below: busier.clone(), bytes: 0 }]);
+    wait_for_verdict(&powered.cluster, "degraded", &format!("A test record fails in {} of node 2", busier.display()));
+    wait_until_leading(&powered.cluster, 2, 6 - led_from(busier));
+    let elected = powered.cluster.cli(1, &["topic", "elect", "t"]);
+    assert!(!elected.ok(), "{}", elected.stdout());
+
+    powered.set_faults(2, &[]);
+    std::fs::remove_dir_all(disks.iter().find(|disk| *disk != busier).unwrap().join("partitions/.canary")).unwrap();
+    wait_until_leading(&powered.cluster, 2, 6);
+    wait_for_verdict(&powered.cluster, "healthy", "");
+}
+
+#[test]
+fn a_broker_with_a_far_slower_disk_hands_its_leaderships_over() {
+    let mut powered = PowerCutCluster::new("slow-leader", 3);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 6);
+    powered.set_faults(2, &[Fault::SlowSync { below: powered.data(2).join("partitions"), ms: 2_000 }]);
+    wait_until_leading(&powered.cluster, 2, 0);
+    wait_for_verdict(&powered.cluster, "degraded", "of node 2, far longer than elsewhere");
+    powered.set_faults(2, &[]);
+    wait_until_leading(&powered.cluster, 2, 2);
+}
+
+#[test]
+fn a_broker_that_keeps_crashing_is_named_and_leads_only_after_it_has_stayed_up() {
+    let cluster = Cluster::start("crash-loop", 3, &[]);
+    let alerts = Alerts::of(&cluster);
+    cluster.create_topic("t", 6, 3, &[]);
+    for _ in 0..2 {
+        cluster.kill(2);
+        cluster.start_node(2);
+    }
+    cluster.kill(2);
+    wait_for_verdict(&cluster, "degraded", "Node 2 has crashed, hung or been cut off 3 times");
+    cluster.start_node(2);
+    wait_for_verdict(&cluster, "degraded", "Node 2 has crashed 3 times");
+    wait_until_leading(&cluster, 2, 2);
+    assert!(cluster.log(2).contains("this broker keeps crashing"));
+    assert_eq!(scrape(&cluster, 2).unwrap()["highwater_avoids_leading"], 0.0, "it leads before its time");
+    alerts.wait_for("HighwaterNodeCrashing", false);
+}
