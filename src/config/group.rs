@@ -61,7 +61,10 @@ pub fn normalise(name: &str, value: &str, broker: &BrokerConfigs) -> Result<Stri
     }
     let (low, high) = (broker.int(&min), broker.int(&max));
     if !(low..=high).contains(&number) {
-        return Err(ConfigError(format!("{name} must be from {low} ({min}) to {high} ({max})")));
+        let fault = if number < low { "low" } else { "high" };
+        return Err(ConfigError(format!(
+            "{name} must be from {low} ({min}) to {high} ({max}), so {number} is too {fault}"
+        )));
     }
     Ok(value)
 }

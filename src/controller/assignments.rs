@@ -130,14 +130,14 @@ fn check_assignments(image: &Image, assignments: &[Vec<BrokerId>], factor: Optio
         if replicas.is_empty() {
             return wrong(format!("partition {partition} has no replicas"));
         }
+        if let Some(broker) = repeated_broker(replicas) {
+            return wrong(format!("partition {partition} names broker {broker} twice"));
+        }
         if replicas.len() != factor {
             return wrong(format!(
                 "partition {partition} has {} replicas where the topic's other partitions have {factor}",
                 replicas.len()
             ));
-        }
-        if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-            return wrong(format!("partition {partition} names a broker twice"));
         }
         if let Some(unknown) = replicas.iter().find(|id| !image.brokers.contains_key(*id)) {
             return wrong(format!("partition {partition} names broker {unknown}, which is not registered"));
@@ -150,6 +150,12 @@ fn check_assignments(image: &Image, assignments: &[Vec<BrokerId>], factor: Optio
         }
     }
     Ok(())
+}
+
+/// Returns the first broker that the list names twice.
+pub fn repeated_broker(replicas: &[BrokerId]) -> Option<BrokerId> {
+    let mut seen = BTreeSet::new();
+    replicas.iter().copied().find(|broker| !seen.insert(*broker))
 }
 
 /// Checks the number of partitions before this node allocates memory for them.

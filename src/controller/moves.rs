@@ -1,5 +1,6 @@
 //! Moves partitions to other replicas, on request or because a broker is to be removed (KIP-455).
 
+use super::assignments::repeated_broker;
 use super::placement::Load;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use crate::ids::*;
@@ -50,8 +51,8 @@ fn check(
             if replicas.is_empty() {
                 return wrong("a partition needs at least one replica".into());
             }
-            if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-                return wrong("the replicas name a broker twice".into());
+            if let Some(broker) = repeated_broker(replicas) {
+                return wrong(format!("the replicas name broker {broker} twice"));
             }
             let factor = partition.original().len();
             if keep_replication_factor && replicas.len() != factor {

@@ -12,6 +12,7 @@ use super::login::without_sasl;
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::{HandlerTiming, Reply};
 use super::versions::{self, *};
+use super::wording::responses::KafkaWording;
 use crate::telemetry::traffic::requests::Api as CountedApi;
 use crate::wire::codec::{Header, decode_request as decode};
 use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
@@ -48,6 +49,12 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
             respond!($request, |request| $handler(&context, request))
         };
     }
+    // For admin calls, whose error messages programs match.
+    macro_rules! worded {
+        ($request:ty, $handler:path) => {
+            respond!(decode::<$request>(key, version, body)?, |request| $handler(&context, request), in_kafkas_words)
+        };
+    }
     // For changes that do not go through the controller, whose channel audits all others.
     macro_rules! audited {
         ($request:ty, $handler:path) => {
@@ -60,10 +67,10 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
         };
     }
     macro_rules! respond {
-        ($request:expr, $handler:expr) => {{
+        ($request:expr, $handler:expr $(, $finish:ident)?) => {{
             let request = $request;
             Started::Later(Box::pin(async move {
-                let response = verdict::answer(&context, request, $handler).await;
+                let response = verdict::answer(&context, request, $handler).await$(.$finish())?;
                 count_errors(context.api(), &response);
                 Outcome::reply(&header, &response)
             }))
@@ -132,12 +139,12 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
         LEAVE_GROUP => later!(LeaveGroupRequest, groups::classic::leave),
         SYNC_GROUP => later!(SyncGroupRequest, groups::classic::sync),
         STREAMS_GROUP_HEARTBEAT => later!(StreamsGroupHeartbeatRequest, groups::streams::heartbeat::handle),
-        STREAMS_GROUP_DESCRIBE => later!(StreamsGroupDescribeRequest, groups::streams::describe::handle),
-        DESCRIBE_GROUPS => later!(DescribeGroupsRequest, groups::classic::describe),
+        STREAMS_GROUP_DESCRIBE => worded!(StreamsGroupDescribeRequest, groups::streams::describe::handle),
+        DESCRIBE_GROUPS => worded!(DescribeGroupsRequest, groups::classic::describe),
         LIST_GROUPS => later!(ListGroupsRequest, groups::classic::list),
         API_VERSIONS => later!(ApiVersionsRequest, cluster::api_versions::handle),
-        CREATE_TOPICS => later!(CreateTopicsRequest, topics::create_delete::create),
-        DELETE_TOPICS => later!(DeleteTopicsRequest, topics::create_delete::delete),
+        CREATE_TOPICS => worded!(CreateTopicsRequest, topics::create_delete::create),
+        DELETE_TOPICS => worded!(DeleteTopicsRequest, topics::create_delete::delete),
         DELETE_RECORDS => audited!(DeleteRecordsRequest, topics::delete_records::delete),
         INIT_PRODUCER_ID => later!(InitProducerIdRequest, produce::init_producer_id::handle),
         ADD_PARTITIONS_TO_TXN => later!(AddPartitionsToTxnRequest, transactions::add::partitions),
@@ -152,11 +159,11 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
             }))
         }
         OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
-        DESCRIBE_ACLS => later!(DescribeAclsRequest, acls::requests::describe),
-        CREATE_ACLS => later!(CreateAclsRequest, acls::requests::create),
-        DELETE_ACLS => later!(DeleteAclsRequest, acls::requests::delete),
-        DESCRIBE_CONFIGS => later!(DescribeConfigsRequest, configs::describe::handle),
-        ALTER_CONFIGS => later!(AlterConfigsRequest, configs::replace::handle),
+        DESCRIBE_ACLS => worded!(DescribeAclsRequest, acls::requests::describe),
+        CREATE_ACLS => worded!(CreateAclsRequest, acls::requests::create),
+        DELETE_ACLS => worded!(DeleteAclsRequest, acls::requests::delete),
+        DESCRIBE_CONFIGS => worded!(DescribeConfigsRequest, configs::describe::handle),
+        ALTER_CONFIGS => worded!(AlterConfigsRequest, configs::replace::handle),
         ALTER_REPLICA_LOG_DIRS => audited!(AlterReplicaLogDirsRequest, cluster::alter_log_dirs::handle),
         DESCRIBE_LOG_DIRS if version == cluster::log_dirs::WITH_CORDONED => {
             let request = decode::<DescribeLogDirsRequest>(key, version - 1, body)?;
@@ -171,41 +178,45 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
             }))
         }
         DESCRIBE_LOG_DIRS => later!(DescribeLogDirsRequest, cluster::log_dirs::describe),
-        CREATE_PARTITIONS => later!(CreatePartitionsRequest, topics::create_delete::create_partitions),
+        CREATE_PARTITIONS => worded!(CreatePartitionsRequest, topics::create_delete::create_partitions),
         DELETE_GROUPS => audited!(DeleteGroupsRequest, groups::classic::delete),
-        ELECT_LEADERS => later!(ElectLeadersRequest, topics::elections::elect),
-        ALTER_PARTITION_REASSIGNMENTS => later!(AlterPartitionReassignmentsRequest, topics::reassignments::alter),
-        LIST_PARTITION_REASSIGNMENTS => later!(ListPartitionReassignmentsRequest, topics::reassignments::list),
-        INCREMENTAL_ALTER_CONFIGS => audited!(IncrementalAlterConfigsRequest, configs::alter::handle),
+        ELECT_LEADERS => worded!(ElectLeadersRequest, topics::elections::elect),
+        ALTER_PARTITION_REASSIGNMENTS => worded!(AlterPartitionReassignmentsRequest, topics::reassignments::alter),
+        LIST_PARTITION_REASSIGNMENTS => worded!(ListPartitionReassignmentsRequest, topics::reassignments::list),
+        INCREMENTAL_ALTER_CONFIGS => respond!(
+            decode::<IncrementalAlterConfigsRequest>(key, version, body)?,
+            |request| audited(&context, request, |request| configs::alter::handle(&context, request)),
+            in_kafkas_words
+        ),
         TXN_OFFSET_COMMIT => later!(TxnOffsetCommitRequest, groups::txn_offset_commit::handle),
         OFFSET_DELETE => audited!(OffsetDeleteRequest, groups::offset_delete::delete),
-        DESCRIBE_CLIENT_QUOTAS => later!(DescribeClientQuotasRequest, quotas::describe),
-        ALTER_CLIENT_QUOTAS => later!(AlterClientQuotasRequest, quotas::alter),
+        DESCRIBE_CLIENT_QUOTAS => worded!(DescribeClientQuotasRequest, quotas::describe),
+        ALTER_CLIENT_QUOTAS => worded!(AlterClientQuotasRequest, quotas::alter),
         SASL_HANDSHAKE => later!(SaslHandshakeRequest, without_sasl::handshake),
         SASL_AUTHENTICATE => later!(SaslAuthenticateRequest, without_sasl::authenticate),
         CREATE_DELEGATION_TOKEN => later!(CreateDelegationTokenRequest, credentials::tokens::create),
         RENEW_DELEGATION_TOKEN => later!(RenewDelegationTokenRequest, credentials::tokens::renew),
         EXPIRE_DELEGATION_TOKEN => later!(ExpireDelegationTokenRequest, credentials::tokens::expire),
         DESCRIBE_DELEGATION_TOKEN => later!(DescribeDelegationTokenRequest, credentials::tokens::describe),
-        DESCRIBE_USER_SCRAM_CREDENTIALS => later!(DescribeUserScramCredentialsRequest, credentials::users::describe),
-        ALTER_USER_SCRAM_CREDENTIALS => later!(AlterUserScramCredentialsRequest, credentials::users::alter),
-        DESCRIBE_QUORUM => later!(DescribeQuorumRequest, cluster::quorum::describe),
-        UPDATE_FEATURES => later!(UpdateFeaturesRequest, cluster::update_features::update),
+        DESCRIBE_USER_SCRAM_CREDENTIALS => worded!(DescribeUserScramCredentialsRequest, credentials::users::describe),
+        ALTER_USER_SCRAM_CREDENTIALS => worded!(AlterUserScramCredentialsRequest, credentials::users::alter),
+        DESCRIBE_QUORUM => worded!(DescribeQuorumRequest, cluster::quorum::describe),
+        UPDATE_FEATURES => worded!(UpdateFeaturesRequest, cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
         WRITE_TXN_MARKERS => audited!(WriteTxnMarkersRequest, transactions::markers::write),
         DESCRIBE_PRODUCERS => later!(DescribeProducersRequest, transactions::producers::describe),
-        UNREGISTER_BROKER => later!(UnregisterBrokerRequest, cluster::brokers::unregister),
+        UNREGISTER_BROKER => worded!(UnregisterBrokerRequest, cluster::brokers::unregister),
         DESCRIBE_TRANSACTIONS => later!(DescribeTransactionsRequest, transactions::describe::describe),
         LIST_TRANSACTIONS => later!(ListTransactionsRequest, transactions::describe::list),
         CONSUMER_GROUP_HEARTBEAT => later!(ConsumerGroupHeartbeatRequest, groups::consumer::heartbeat),
-        CONSUMER_GROUP_DESCRIBE => later!(ConsumerGroupDescribeRequest, groups::consumer::describe),
+        CONSUMER_GROUP_DESCRIBE => worded!(ConsumerGroupDescribeRequest, groups::consumer::describe),
         GET_TELEMETRY_SUBSCRIPTIONS | PUSH_TELEMETRY if !context.services.client_metrics.is_enabled => {
             return Err(CloseReason::UnknownApi(key));
         }
         GET_TELEMETRY_SUBSCRIPTIONS => later!(GetTelemetrySubscriptionsRequest, client_metrics::subscribe),
         PUSH_TELEMETRY => later!(PushTelemetryRequest, client_metrics::push),
         SHARE_GROUP_HEARTBEAT => later!(ShareGroupHeartbeatRequest, groups::share::heartbeat),
-        SHARE_GROUP_DESCRIBE => later!(ShareGroupDescribeRequest, groups::share::describe),
+        SHARE_GROUP_DESCRIBE => worded!(ShareGroupDescribeRequest, groups::share::describe),
         READ_SHARE_GROUP_STATE => later!(ReadShareGroupStateRequest, groups::share_state::read),
         WRITE_SHARE_GROUP_STATE => later!(WriteShareGroupStateRequest, groups::share_state::write),
         DESCRIBE_SHARE_GROUP_OFFSETS => later!(DescribeShareGroupOffsetsRequest, groups::share_offsets::describe),
@@ -224,7 +235,7 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
                 Outcome::reply(&header, &response)
             }))
         }
-        REMOVE_RAFT_VOTER => later!(RemoveRaftVoterRequest, cluster::quorum::remove),
+        REMOVE_RAFT_VOTER => worded!(RemoveRaftVoterRequest, cluster::quorum::remove),
         other => return Err(CloseReason::UnknownApi(other)),
     })
 }

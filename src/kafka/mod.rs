@@ -15,7 +15,7 @@
 //! - `timers` measures the stages of each request, and `slow_log` names those that took too long.
 //! - `error_counts` counts the error codes in responses.
 //! - `catch_up` slows consumers of old records while they make producers wait.
-//! - `errors` translates the errors of all rooms into Kafka's codes.
+//! - `errors` translates the errors of all rooms into Kafka's codes, and `wording` their messages into Kafka's sentences.
 
 pub mod audit;
 mod authorize;
@@ -44,6 +44,7 @@ mod throttle;
 mod throttle_state;
 mod timers;
 pub mod versions;
+mod wording;
 
 // For the fuzz targets.
 #[doc(hidden)]

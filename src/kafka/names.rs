@@ -4,6 +4,8 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// Kafka's name for the log of the metadata quorum.
+pub const QUORUM_TOPIC: &str = "__cluster_metadata";
 
 pub fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_string())

@@ -5,6 +5,9 @@ use super::verdict::{Authorize, Verdict, denial};
 use crate::kafka::handlers::operations::NOT_ASKED;
 use crate::metadata::access::acl::Operation::{Alter, Describe};
 use crate::security::acl::resource::Resource;
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -69,7 +72,16 @@ impl Authorize for ListPartitionReassignmentsRequest {
 impl Authorize for AlterPartitionReassignmentsRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<AlterPartitionReassignmentsResponse> {
         Verdict::whole(rights.require(Alter, Resource::Cluster), |code| {
-            AlterPartitionReassignmentsResponse::default().with_error_code(code).with_error_message(Some(denial()))
+            // Java's client reports an unknown error unless each partition has a row.
+            let topics = self.topics.iter().map(|topic| {
+                let row = ReassignablePartitionResponse::default().with_error_code(code).with_error_message(None);
+                let rows = topic.partitions.iter().map(|asked| row.clone().with_partition_index(asked.partition_index));
+                ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(rows.collect())
+            });
+            AlterPartitionReassignmentsResponse::default()
+                .with_responses(topics.collect())
+                .with_error_code(code)
+                .with_error_message(Some(denial()))
         })
     }
 }

@@ -90,6 +90,11 @@ impl Conversation {
             }
             Err(failure) => {
                 let message = match &failure {
+                    LoginFailure::Refused { mechanism, refusal } if mechanism.starts_with("SCRAM") => format!(
+                        "Authentication failed during authentication due to invalid credentials with SASL mechanism \
+                         {mechanism} ({})",
+                        refusal.for_client()
+                    ),
                     LoginFailure::Refused { refusal, .. } => format!("Authentication failed: {}", refusal.for_client()),
                     other => other.to_string(),
                 };

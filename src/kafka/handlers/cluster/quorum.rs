@@ -8,7 +8,7 @@ use crate::kafka::body_reader::{BodyError, BodyReader};
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
 use crate::kafka::handlers::intents::timeout;
-use crate::kafka::names::text;
+use crate::kafka::names::{QUORUM_TOPIC, text};
 use crate::kafka::outcome::CloseReason;
 use crate::metadata::intent::{Intent, IntentAnswer};
 use crate::metadata::voters;
@@ -28,8 +28,6 @@ use uuid::Uuid;
 /// The version of AddRaftVoter that the generated codec does not know. It has `ack_when_committed` at its end.
 pub const WITH_ACK: i16 = 1;
 
-/// The one partition that has a quorum.
-const QUORUM_TOPIC: &str = "__cluster_metadata";
 /// The only listener of a controller, at which its peers reach it.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{catch_up, submit_valid};
 use crate::kafka::names::text;
+use crate::kafka::wording::sentences::with_advice;
 use crate::metadata::access::change::AccessChange;
 use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
 use crate::metadata::image::access::Access;
@@ -155,7 +156,9 @@ fn change_of(access: &Access, user: &str, alterations: &[Alteration]) -> Result<
             2 => ScramMechanism::Sha512,
             _ => return Err(ErrorReply::new(Code::UnsupportedSaslMechanism, "the SCRAM mechanism is unknown")),
         };
-        let credential = upsertion.map(|new| credential_of(mechanism, new)).transpose().map_err(unacceptable)?;
+        let credential = upsertion
+            .map(|new| credential_of(mechanism, new).map_err(|error| refused_credential(new, &error)))
+            .transpose()?;
         if credentials.insert(mechanism, credential).is_some() {
             return Err(ErrorReply::new(Code::DuplicateResource, "the request changes one password twice"));
         }
@@ -165,6 +168,16 @@ fn change_of(access: &Access, user: &str, alterations: &[Alteration]) -> Result<
         return Err(ErrorReply::new(Code::ResourceNotFound, "the user has no password for this mechanism"));
     }
     Ok(AccessChange::SetCredentials { user: user.into(), credentials: credentials.into_iter().collect() })
+}
+
+fn refused_credential(new: &ScramCredentialUpsertion, error: &InvalidCredential) -> ErrorReply {
+    let has_few = new.iterations < keys::ITERATIONS.start().cast_signed();
+    let message = match error {
+        InvalidCredential::Iterations if has_few => with_advice("Too few iterations", &error.to_string()),
+        InvalidCredential::Iterations => with_advice("Too many iterations", &error.to_string()),
+        _ => error.to_string(),
+    };
+    ErrorReply::new(Code::UnacceptableCredential, message)
 }
 
 fn credential_of(

@@ -10,6 +10,8 @@ use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{self, Code};
 use crate::kafka::names::text;
 use crate::kafka::repeated::{each_partition_once, first_of_each};
+use crate::kafka::wording::responses::SHARE_GROUPS;
+use crate::kafka::wording::sentences::reworded;
 use crate::metadata::image::Image;
 use crate::metadata::share_state::NO_START;
 use crate::wire::share::offsets::*;
@@ -129,7 +131,11 @@ pub async fn delete(
     let response = DeleteShareGroupOffsetsResponse::default();
     let were_known = match unless_deposed(context, &request.group_id, deletion).await {
         Ok(were_known) => were_known,
-        Err(error) => return response.with_error_code(errors::group(&error)).with_error_message(message(&error)),
+        Err(error) => {
+            let code = errors::group(&error);
+            let message = reworded(code, &error.to_string(), SHARE_GROUPS, &request.group_id);
+            return response.with_error_code(code).with_error_message(Some(text(&message)));
+        }
     };
     let rows = topics.into_iter().zip(ids).zip(were_known).map(|((topic, id), was_known)| {
         let row = DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name).with_topic_id(id.0);

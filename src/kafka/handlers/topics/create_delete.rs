@@ -11,11 +11,12 @@ use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::{submit_valid, timeout};
-use crate::kafka::names::{text, topic_name};
+use crate::kafka::names::{QUORUM_TOPIC, text, topic_name};
+use crate::metadata::command::MetadataError;
 use crate::metadata::config_view::{self, DescribedConfig};
 use crate::metadata::image::Image;
 use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::intent::{Intent, PartitionsIntent, TopicIntent, TopicOutcome};
+use crate::metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -44,10 +45,15 @@ pub async fn create(
 ) -> CreateTopicsResponse {
     let services = &context.services;
     let counts = count_names(request.topics.iter().map(|topic| topic.name.as_str()));
-    let items = request
-        .topics
-        .iter()
-        .map(|topic| if counts[topic.name.as_str()] > 1 { Err(named_twice()) } else { creatable(topic) });
+    let image = services.quorum.image();
+    let items = request.topics.iter().map(|topic| match creatable(topic) {
+        _ if counts[topic.name.as_str()] > 1 => Err(named_twice()),
+        // Programs that create their topics at each start ignore only this error.
+        Err(_) if image.topic_by_name(&topic.name).is_some() => {
+            Err(ErrorReply::from(&IntentError::from(MetadataError::TopicExists(topic.name.to_string()))))
+        }
+        checked => checked,
+    });
     let (items, charges) = mutation_quota::admit(context, request.validate_only, items.collect());
     let results = submit_valid(items, async |topics| {
         let intent = Intent::CreateTopics { topics, validate_only: request.validate_only };
@@ -70,6 +76,10 @@ pub async fn create(
 }
 
 fn creatable(topic: &CreatableTopic) -> Result<TopicIntent, ErrorReply> {
+    if topic.name.as_str() == QUORUM_TOPIC {
+        let message = format!("Creation of internal topic {QUORUM_TOPIC} is prohibited.");
+        return Err(ErrorReply::new(Code::InvalidRequest, message));
+    }
     let mut configs = BTreeMap::new();
     for config in &topic.configs {
         let Some(value) = &config.value else {
