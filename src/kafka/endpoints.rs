@@ -7,6 +7,10 @@ use crate::metadata::image::Image;
 use crate::metadata::image::brokers::Broker;
 use crate::replica::error::LeaderHint;
 
+/// The types of endpoints that DescribeCluster asks for.
+pub const BROKERS: i8 = 1;
+pub const CONTROLLERS: i8 = 2;
+
 /// The listener that a request came in on.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerRef<'a> {

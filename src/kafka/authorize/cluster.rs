@@ -2,6 +2,7 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial};
+use crate::kafka::endpoints::CONTROLLERS;
 use crate::kafka::handlers::operations::NOT_ASKED;
 use crate::metadata::access::acl::Operation::{Alter, Describe};
 use crate::security::acl::resource::Resource;
@@ -28,9 +29,14 @@ names_no_resource!(ApiVersionsRequest, SaslHandshakeRequest, SaslAuthenticateReq
 // As in Kafka, every client may push its own metrics.
 names_no_resource!(GetTelemetrySubscriptionsRequest, PushTelemetryRequest);
 
-/// Every client may learn the brokers.
+/// Every client may learn the brokers. The controllers need the same right as DescribeQuorum.
 impl Authorize for DescribeClusterRequest {
-    fn authorize(&mut self, _: &Rights<'_>) -> Verdict<DescribeClusterResponse> {
+    fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<DescribeClusterResponse> {
+        if self.endpoint_type == CONTROLLERS
+            && let Err(code) = rights.require(Describe, Resource::Cluster)
+        {
+            return Verdict::Refused(DescribeClusterResponse::default().with_error_code(code.code()));
+        }
         Verdict::amend(|response: &mut DescribeClusterResponse, rights| {
             limit_operations(&mut response.cluster_authorized_operations, rights)
         })

@@ -1,9 +1,10 @@
 //! DescribeCluster, UnregisterBroker.
 
+use super::quorum::current_report;
 use crate::ids::BrokerId;
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::{ListenerRef, controller_for_clients};
+use crate::kafka::endpoints::{BROKERS, CONTROLLERS, ListenerRef, controller_for_clients};
 use crate::kafka::errors::{Code, ErrorReply};
 use crate::kafka::handlers::intents::outcomes;
 use crate::kafka::handlers::operations::{CLUSTER_OPERATIONS, NOT_ASKED};
@@ -16,15 +17,38 @@ use kafka_protocol::messages::{
 };
 use std::time::Duration;
 
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
-
 pub async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeClusterRequest>,
 ) -> DescribeClusterResponse {
     let image = context.services.quorum.image();
-    answer(&image, ListenerRef::of(context), context.services.config.node_id, context.version, &request)
+    let response = answer(&image, ListenerRef::of(context), context.services.config.node_id, context.version, &request);
+    if request.endpoint_type != CONTROLLERS {
+        return response;
+    }
+    let response = only_controllers(context, response).await.unwrap_or_else(|ErrorReply { code, message }| {
+        DescribeClusterResponse::default().with_error_code(code.code()).with_error_message(Some(text(&message)))
+    });
+    response.with_endpoint_type(CONTROLLERS)
+}
+
+/// Keeps the brokers that vote, for clients with `bootstrap.controllers` (KIP-919). Such a client sends its requests to
+/// the named controller. If the leader has no listener for clients, another voter stands in and passes them on.
+async fn only_controllers(
+    context: &RequestContext,
+    mut response: DescribeClusterResponse,
+) -> Result<DescribeClusterResponse, ErrorReply> {
+    let report = current_report(context).await?;
+    let votes = |id: i32| report.members.iter().any(|member| member.voter && member.node.node.0 == id);
+    response.brokers.retain(|broker| votes(broker.broker_id.0));
+    let leader = response.brokers.iter().find(|broker| broker.broker_id.0 == report.leader.node.0);
+    let Some(controller) = leader.or(response.brokers.first()) else {
+        let message = "no controller serves clients on this listener; use bootstrap.servers or --bootstrap-server, \
+                       because brokers take all requests for controllers";
+        return Err(ErrorReply::new(Code::MismatchedEndpointType, message));
+    };
+    response.controller_id = controller.broker_id;
+    Ok(response)
 }
 
 /// The request carries no timeout of its own.
@@ -54,16 +78,9 @@ fn answer(
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let response = DescribeClusterResponse::default().with_cluster_id(text(&image.cluster_id.to_string()));
-    let refusal = match request.endpoint_type {
-        BROKERS => None,
-        CONTROLLERS => Some((
-            Code::MismatchedEndpointType,
-            "this listener belongs to a broker; controllers have no Kafka listener",
-        )),
-        _ => Some((Code::UnsupportedEndpointType, "endpoint types are 1 (brokers) and 2 (controllers)")),
-    };
-    if let Some((code, message)) = refusal.filter(|_| version >= 1) {
-        return response.with_error_code(code.code()).with_error_message(Some(text(message)));
+    if ![BROKERS, CONTROLLERS].contains(&request.endpoint_type) {
+        let message = "endpoint types are 1 (brokers) and 2 (controllers)";
+        return response.with_error_code(Code::UnsupportedEndpointType.code()).with_error_message(Some(text(message)));
     }
     let with_fenced = version >= 2 && request.include_fenced_brokers;
     let brokers =
@@ -113,9 +130,9 @@ mod tests {
     }
 
     #[test]
-    fn controllers_are_not_described_here() {
+    fn an_unknown_type_of_endpoint_is_refused() {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-        assert_eq!(ask(1, &request).error_code, 114);
+        assert_eq!(ask(1, &request).error_code, 0);
         assert_eq!(ask(2, &request.with_endpoint_type(9)).error_code, 115);
     }
 }

@@ -31,6 +31,8 @@ pub const SUPPORTED: &[Feature] = &[
     only("eligible.leader.replicas.version", 1),
     // KIP-848: clients look for it before they use the consumer protocol.
     only("group.version", 1),
+    // KIP-853: voters are added and removed while the cluster runs.
+    only("kraft.version", 1),
     // 4.3-IV0. Tools infer the broker's release from it.
     only("metadata.version", 30),
     // KIP-932. Level 2 only adds dead letters (KIP-1191), so a request for level 1 is met too.
@@ -88,7 +90,7 @@ mod tests {
             assert!(feature.min >= 1 && (feature.min..=feature.max).contains(&feature.finalized), "{feature:?}");
             assert_eq!(check(feature.name, feature.finalized), Ok(()));
         }
-        assert_eq!(check("kraft.version", 0), Ok(()), "it is off");
+        assert_eq!(check("other.version", 0), Ok(()), "it is off");
     }
 
     #[test]
@@ -97,7 +99,7 @@ mod tests {
             ("metadata.version", 29, "supports only level 30"),
             ("metadata.version", 31, "supports only level 30"),
             ("group.version", 0, "supports only level 1"),
-            ("kraft.version", 1, "no such feature"),
+            ("other.version", 1, "no such feature"),
             ("group.version", -1, "at least 0"),
         ] {
             let refused = check(name, level).unwrap_err().to_string();

@@ -1,15 +1,16 @@
 //! DescribeQuorum, AddRaftVoter and RemoveRaftVoter (KIP-595, KIP-836, KIP-853). Any node takes these requests and
 //! asks the controller, which alone knows how far the other members are.
 
-use crate::config::node::host_and_port;
 use crate::ids::{BrokerId, DirectoryId, RaftIndex};
 use crate::kafka::authorize::proof::Authorized;
 use crate::kafka::body_reader::{BodyError, BodyReader};
 use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
+use crate::kafka::endpoints::ListenerRef;
+use crate::kafka::errors::{self, Code, ErrorReply};
 use crate::kafka::handlers::intents::timeout;
 use crate::kafka::names::{QUORUM_TOPIC, text};
 use crate::kafka::outcome::CloseReason;
+use crate::metadata::image::Image;
 use crate::metadata::intent::{Intent, IntentAnswer};
 use crate::metadata::voters;
 use crate::metadata::voters::report::{MemberReport, QuorumReport};
@@ -28,8 +29,6 @@ use uuid::Uuid;
 /// The version of AddRaftVoter that the generated codec does not know. It has `ack_when_committed` at its end.
 pub const WITH_ACK: i16 = 1;
 
-/// The only listener of a controller, at which its peers reach it.
-const CONTROLLER_LISTENER: &str = "CONTROLLER";
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// RemoveRaftVoter carries no timeout of its own.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,16 +38,28 @@ pub async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeQuorumRequest>,
 ) -> DescribeQuorumResponse {
+    match current_report(context).await {
+        Ok(report) if context.version >= 2 => {
+            let nodes = nodes(&report, &context.services.quorum.image(), ListenerRef::of(context));
+            described(context.version, &request, &report).with_nodes(nodes)
+        }
+        Ok(report) => described(context.version, &request, &report),
+        Err(error) => {
+            let response = DescribeQuorumResponse::default().with_error_code(error.code.code());
+            if context.version >= 2 { response.with_error_message(Some(text(&error.message))) } else { response }
+        }
+    }
+}
+
+/// Asks the controller for the state of the quorum.
+pub(super) async fn current_report(context: &RequestContext) -> Result<QuorumReport, ErrorReply> {
     match context.controller().submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await {
-        Ok(IntentAnswer::Quorum(report)) => described(context.version, &request, &report),
+        Ok(IntentAnswer::Quorum(report)) => Ok(report),
         Ok(other) => {
             tracing::error!(answer = ?other, "the controller gave a wrong kind of answer to DescribeQuorum");
-            DescribeQuorumResponse::default().with_error_code(Code::UnknownServerError.code())
+            Err(ErrorReply::new(Code::UnknownServerError, "the controller's answer does not match the request"))
         }
-        Err(error) => {
-            let response = DescribeQuorumResponse::default().with_error_code(errors::submit(&error).code());
-            if context.version >= 2 { response.with_error_message(Some(text(&error.to_string()))) } else { response }
-        }
+        Err(error) => Err(ErrorReply::from(&error)),
     }
 }
 
@@ -72,12 +83,7 @@ fn described(version: i16, request: &DescribeQuorumRequest, report: &QuorumRepor
         });
         TopicData::default().with_topic_name(topic.topic_name.clone()).with_partitions(rows.collect())
     });
-    let response = DescribeQuorumResponse::default().with_topics(topics.collect());
-    if version >= 2 {
-        let nodes = report.members.iter().filter_map(node);
-        return response.with_nodes(nodes.collect());
-    }
-    response
+    DescribeQuorumResponse::default().with_topics(topics.collect())
 }
 
 fn partition(version: i16, report: &QuorumReport) -> PartitionData {
@@ -112,10 +118,17 @@ fn end_offset(index: RaftIndex) -> i64 {
     i64::try_from(index.0).map_or(i64::MAX, |index| index.saturating_add(1))
 }
 
-fn node(member: &MemberReport) -> Option<Node> {
-    let (host, port) = host_and_port(&member.address).ok()?;
-    let listener = Listener::default().with_name(text(CONTROLLER_LISTENER)).with_host(text(&host)).with_port(port);
-    Some(Node::default().with_node_id(member.node.node.0.into()).with_listeners(vec![listener]))
+/// Names each member by its address on the client's listener, because the cluster port does not speak Kafka's protocol.
+/// A node that is only a controller has no such address.
+fn nodes(report: &QuorumReport, image: &Image, listener: ListenerRef<'_>) -> Vec<Node> {
+    // Java's client demands capitals.
+    let named = Listener::default().with_name(text(&listener.listener.to_uppercase()));
+    let node = |id: BrokerId| {
+        let endpoint = image.brokers.get(&id).and_then(|broker| listener.endpoint(broker));
+        let listeners = endpoint.map(|endpoint| named.clone().with_host(text(&endpoint.host)).with_port(endpoint.port));
+        Node::default().with_node_id(id.0.into()).with_listeners(Vec::from_iter(listeners))
+    };
+    report.members.iter().map(|member| node(member.node.node)).collect()
 }
 
 /// Decodes the body of AddRaftVoter after the header, in both versions.
@@ -253,11 +266,7 @@ mod tests {
             assert_eq!((ends(&rows[0].current_voters), ends(&rows[0].observers)), (vec![42, 43], vec![-1]));
             let times: Vec<_> = rows[0].current_voters.iter().map(|s| s.last_caught_up_timestamp).collect();
             assert_eq!(times, if version >= 1 { [900, -1] } else { [-1, -1] });
-            assert_eq!(response.nodes.len(), if version >= 2 { 3 } else { 0 });
         }
-        let nodes = described(2, &ask(QUORUM_TOPIC), &report()).nodes;
-        let listener = &nodes[1].listeners[0];
-        assert_eq!((nodes[1].node_id.0, &*listener.host, listener.port), (2, "node-2", 9093));
         assert_eq!(described(0, &ask("orders"), &report()).topics[0].partitions[0].error_code, 3);
     }
 
