@@ -1,7 +1,9 @@
 //! The bodies of all requests and responses. The first two bytes are the API key and the version.
 
 use bytes::Bytes;
-use highwater::kafka::{decode_add_voter, decode_commit_v10, decode_fetch_v10, refuse_old_produce, versions};
+use highwater::kafka::{
+    decode_add_voter, decode_commit_v10, decode_fetch_v10, decode_markers_v2, refuse_old_produce, versions,
+};
 use highwater::wire::share::offsets::DescribeShareGroupOffsetsRequest;
 use highwater::wire::share::{ShareAcknowledgeRequest, ShareFetchRequest};
 use highwater::wire::streams::describe::StreamsGroupDescribeRequest;
@@ -18,6 +20,7 @@ pub fn run(input: &[u8]) {
         (versions::OFFSET_COMMIT, 10) => drop(decode_commit_v10(&body)),
         (versions::OFFSET_FETCH, 10) => drop(decode_fetch_v10(&body)),
         (versions::ADD_RAFT_VOTER, 1) => drop(decode_add_voter(version, body)),
+        (versions::WRITE_TXN_MARKERS, 2) => drop(decode_markers_v2(&body)),
         _ => decode_guarded(key, version, body),
     }
 }

@@ -34,7 +34,7 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
     let mut context = context.clone();
     (context.api_key, context.version) = (key, version);
     context.client_id = header.client_id.as_ref().map(ToString::to_string).unwrap_or_default();
-    let header = Header { client_id: None, ..*header };
+    let mut header = Header { client_id: None, ..*header };
     if matches!(key, PRODUCE | INIT_PRODUCER_ID) {
         context.is_producers.store(true, Ordering::Relaxed);
     }
@@ -203,6 +203,11 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
         DESCRIBE_QUORUM => worded!(DescribeQuorumRequest, cluster::quorum::describe),
         UPDATE_FEATURES => worded!(UpdateFeaturesRequest, cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
+        WRITE_TXN_MARKERS if version == transactions::markers_v2::VERSION => {
+            // The response is the same as in version 1.
+            header.version = 1;
+            audited_decoded!(transactions::markers_v2::decode(&body)?, transactions::markers::write)
+        }
         WRITE_TXN_MARKERS => audited!(WriteTxnMarkersRequest, transactions::markers::write),
         DESCRIBE_PRODUCERS => later!(DescribeProducersRequest, transactions::producers::describe),
         UNREGISTER_BROKER => worded!(UnregisterBrokerRequest, cluster::brokers::unregister),

@@ -52,4 +52,5 @@ pub use handlers::{
     cluster::quorum::decode_add as decode_add_voter,
     groups::offset_requests::{decode_commit_v10, decode_fetch_v10},
     produce::legacy::refuse as refuse_old_produce,
+    transactions::markers_v2::decode as decode_markers_v2,
 };

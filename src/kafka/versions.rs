@@ -135,7 +135,7 @@ pub const TABLE: &[Api] = &[
     both(ADD_PARTITIONS_TO_TXN, 0, 5),
     client(ADD_OFFSETS_TO_TXN, 0, 4),
     client(END_TXN, 0, 5),
-    both(WRITE_TXN_MARKERS, 1, 1),
+    both(WRITE_TXN_MARKERS, 1, 2),
     client(TXN_OFFSET_COMMIT, 0, 5),
     client(DESCRIBE_ACLS, 1, 3),
     client(CREATE_ACLS, 1, 3),
@@ -218,7 +218,7 @@ mod tests {
             let newest = match api.key {
                 LIST_OFFSETS => list_offsets::NEWEST_LAYOUT + 1,
                 DESCRIBE_LOG_DIRS => log_dirs::WITH_CORDONED,
-                SHARE_FETCH | SHARE_ACKNOWLEDGE => 2,
+                SHARE_FETCH | SHARE_ACKNOWLEDGE | WRITE_TXN_MARKERS => 2,
                 ADD_RAFT_VOTER => quorum::WITH_ACK,
                 DESCRIBE_SHARE_GROUP_OFFSETS => 1,
                 _ => known.max,
@@ -231,6 +231,7 @@ mod tests {
                 LIST_OFFSETS => version == list_offsets::NEWEST_LAYOUT + 1,
                 DESCRIBE_LOG_DIRS => version == log_dirs::WITH_CORDONED,
                 ADD_RAFT_VOTER => version == quorum::WITH_ACK,
+                WRITE_TXN_MARKERS => version == 2,
                 _ => false,
             };
             assert!((api.min..=api.max).all(|version| guarded.knows(version) || by_hand(version)), "key {}", api.key);

@@ -13,5 +13,6 @@ pub mod codes;
 pub mod describe;
 pub mod end;
 pub mod markers;
+pub mod markers_v2;
 mod operator_abort;
 pub mod producers;
