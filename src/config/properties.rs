@@ -37,6 +37,22 @@ pub fn decode(bytes: &[u8]) -> String {
     }
 }
 
+/// Returns the text that a user saved as UTF-8, given the text that Java read from it as ISO 8859-1: `grÃ¼n` becomes
+/// `grün`. Characters that come from `\u` escapes stay.
+pub fn undo_latin1(read: &str) -> String {
+    let mut text = String::new();
+    let is_wide = |c: char| u8::try_from(c).is_err();
+    for run in read.split_inclusive(is_wide) {
+        let bytes: Vec<u8> = run.chars().filter_map(|c| u8::try_from(c).ok()).collect();
+        for chunk in bytes.utf8_chunks() {
+            text.push_str(chunk.valid());
+            text.extend(chunk.invalid().iter().copied().map(char::from));
+        }
+        text.extend(run.matches(is_wide));
+    }
+    text
+}
+
 /// Returns the settings in the order of the text. If a key stands twice, Java takes the later value.
 pub fn parse(text: &str) -> Result<Vec<Property>, MalformedEscape> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");

@@ -17,6 +17,9 @@ use std::time::Duration;
 static MECHANISMS: &[rsasl::prelude::Mechanism] =
     &[plain::PLAIN, scram::SCRAM_SHA256, scram::SCRAM_SHA512, oauthbearer::OAUTHBEARER];
 
+const LATIN1_ADVICE: &str = ". Apache Kafka reads its server.properties as Latin-1, so for a user of that file write each \
+                             UTF-8 byte of a letter as an escape, such as \\u00c3\\u00bc for ü";
+
 /// The credentials of a client.
 #[derive(Clone)]
 pub enum Login {
@@ -75,7 +78,11 @@ async fn exchange(
         let request = SaslAuthenticateRequest::default().with_auth_bytes(std::mem::take(&mut message).into());
         let answer = connection.call(1, &request, timeout).await?;
         if answer.error_code != 0 {
-            return Err(LoginError::Refused(answer.error_message.unwrap_or_default().to_string()));
+            let mut reason = answer.error_message.unwrap_or_default().to_string();
+            if matches!(login, Login::Plain { user, password } if !user.is_ascii() || !password.is_ascii()) {
+                reason.push_str(LATIN1_ADVICE);
+            }
+            return Err(LoginError::Refused(reason));
         }
         if matches!(login, Login::Scram { .. }) && !is_acceptable_challenge(&answer.auth_bytes) {
             return Err(failed("the broker's SCRAM message is malformed, or asks for unusual iterations"));

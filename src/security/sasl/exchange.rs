@@ -6,6 +6,7 @@ use super::keys;
 use super::logins::Logins;
 use super::mechanism::Mechanism;
 use super::scram::{Challenge, ClientFirst};
+use crate::config::properties::undo_latin1;
 use crate::config::secret::Secret;
 use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
 use crate::metadata::access::principal::Principal;
@@ -108,12 +109,17 @@ async fn verify_plain(logins: &Logins, client: IpAddr, image: &Image, message: &
     logins.workers.run(client, verify).await.ok_or(Refusal::Stopping)?
 }
 
+/// A Java client reads a UTF-8 file as Latin-1, and Kafka accepts the result because it misreads its own file alike.
+/// So both readings of a name and a password count.
 fn verify_configured(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<Step, Refusal> {
     let (user, password) = parse_plain(message)?;
+    let as_saved = undo_latin1(&user);
+    let user = if users.contains_key(&as_saved) && !users.contains_key(&user) { as_saved } else { user };
     // Hashes have one length, so the comparison takes the same time for every user and password.
     let hash = |text: &str| keys::hash(ScramMechanism::Sha256, text.as_bytes());
     let expected = users.get(&user).map(Secret::text);
-    match (keys::are_equal(&hash(expected.unwrap_or_default()), &hash(&password)), expected) {
+    let is_right = |given: &str| keys::are_equal(&hash(expected.unwrap_or_default()), &hash(given));
+    match (is_right(&password) | is_right(&undo_latin1(&password)), expected) {
         (true, Some(_)) => Ok(logged_in(&user, String::new(), Basis::Configured)),
         (false, Some(_)) => Err(Refusal::WrongPassword(user)),
         (_, None) => Err(Refusal::UnknownUser(user)),
