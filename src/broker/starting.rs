@@ -194,6 +194,8 @@ impl StartedParts {
         let stop = self.ports_stop.subscribe();
         sasl::upkeep::start(&services.logins, node.quorum.clone(), channel.clone(), stop).await;
         declared_topics::start(&self.config, &node.quorum, channel, &self.health, self.ports_stop.subscribe()).await;
+        let overrides = services.state.host_overrides.clone();
+        overrides.start(node.quorum.clone(), self.config.clone(), self.ports_stop.subscribe()).await;
         for listener in self.config.kafka_listeners.clone() {
             self.serve_kafka(&services, &listener, false).await?;
         }

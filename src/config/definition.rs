@@ -112,7 +112,7 @@ impl Kind {
             Kind::Replicas if value == "*" || replicas(value).all(|item| item.is_some()) => Ok(list(value)),
             Kind::Replicas => Err("* or a comma-separated list of partition:broker, such as 0:1,0:2".to_string()),
             Kind::AddressCounts if address_counts(value).all(|item| item.is_some()) => Ok(list(value)),
-            Kind::AddressCounts => Err("IP addresses with counts, such as 10.0.0.7:200,[::1]:50".to_string()),
+            Kind::AddressCounts => Err("hosts with counts, such as 10.0.0.7:200,[::1]:50,proxy:900".to_string()),
             Kind::List => Ok(list(value)),
             Kind::Text | Kind::Secret => Ok(value.to_string()),
         }
@@ -138,12 +138,16 @@ fn replicas(list: &str) -> impl Iterator<Item = Option<(i32, i32)>> {
     })
 }
 
-/// Returns the address and count of each item; `None` for an item of another form.
-pub fn address_counts(list: &str) -> impl Iterator<Item = Option<(IpAddr, usize)>> {
+/// Returns the IP address or host name of each item, and its count; `None` for an item of another form.
+pub fn address_counts(list: &str) -> impl Iterator<Item = Option<(&str, usize)>> {
     items(list).map(|item| {
-        let (address, count) = item.rsplit_once(':')?;
-        let address: IpAddr = address.trim_matches(['[', ']', ' ']).parse().ok()?;
-        Some((address.to_canonical(), count.trim().parse().ok()?))
+        let (host, count) = item.rsplit_once(':')?;
+        let host = host.trim_matches(['[', ']', ' ']);
+        // Digits and dots alone are a mistyped address.
+        let is_name = host.len() <= 253
+            && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+            && host.bytes().any(|byte| byte.is_ascii_alphabetic());
+        (is_name || host.parse::<IpAddr>().is_ok()).then_some((host, count.trim().parse().ok()?))
     })
 }
 
@@ -174,6 +178,9 @@ const KAFKAS_LOWEST: [(&str, i64); 3] =
 pub fn check_kafkas_bounds(name: &str, value: &str) -> Result<(), ConfigError> {
     let lowest = KAFKAS_LOWEST.iter().find(|(bounded, _)| *bounded == name).map(|(_, lowest)| *lowest);
     match (lowest, value.parse::<i64>()) {
+        (_, Ok(0)) if name == "log.retention.ms" => {
+            Err(ConfigError(format!("invalid value '0' for {name}: it must be at least 1, or -1 to keep all records")))
+        }
         (Some(lowest), Ok(number)) if number < lowest => {
             Err(ConfigError(format!("invalid value '{value}' for {name}: it must be at least {lowest}")))
         }

@@ -34,7 +34,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "max.connections.per.ip.overrides",
         "",
         Kind::AddressCounts,
-        "Addresses with a limit of their own in place of max.connections.per.ip.",
+        "Addresses or host names with a limit of their own in place of max.connections.per.ip.",
     ),
     define(
         "quota.window.num",

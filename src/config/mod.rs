@@ -17,6 +17,7 @@ pub mod client_metrics;
 pub mod console;
 pub mod declared_topics;
 pub mod definition;
+mod doubtful;
 pub mod dynamic;
 mod environment;
 pub mod findings;

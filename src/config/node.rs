@@ -126,6 +126,7 @@ fn broker_configs(flat: &mut FlatKeys, findings: &mut Findings) -> BrokerConfigs
         kafka.given.extend(findings.keep(super::broker::normalise(name, &value)).map(|value| (name.into(), value)));
     }
     kafka.convert_hours();
+    super::doubtful::warn(&kafka, findings);
     findings.keep(super::acl::validate_super_users(kafka.text(super::acl::SUPER_USERS)));
     findings.keep(super::group::validate_broker(&kafka));
     findings.keep(super::broker::validate_session(&kafka));

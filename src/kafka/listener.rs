@@ -115,8 +115,10 @@ impl Acceptor {
             return Ok(None);
         }
         let configs = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-        let rules = ConnectionRules::of(peer.ip(), self.handshake.is_secured(), &configs, &image.access);
-        self.services.state.connections.admit(rules, clock::now()).map(Some)
+        let state = &self.services.state;
+        let rules =
+            ConnectionRules::of(peer.ip(), self.handshake.is_secured(), &configs, &image.access, &state.host_overrides);
+        state.connections.admit(rules, clock::now()).map(Some)
     }
 
     fn report_refusal(&self, peer: SocketAddr, reason: &Refusal) {

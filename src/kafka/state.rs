@@ -12,6 +12,7 @@ use crate::platform::clock;
 use crate::platform::log_limit::LogLimit;
 use crate::quota::clients::ClientQuotas;
 use crate::quota::connections::ConnectionQuotas;
+use crate::quota::overrides::HostOverrides;
 use crate::replica::produce::topic_rules::TopicRules;
 use crate::security::acl::authorizer::Authorizer;
 use crate::security::acl::settings::AclSettings;
@@ -40,6 +41,7 @@ pub struct KafkaState {
     pub transaction_searches: Arc<Semaphore>,
     pub quotas: ClientQuotas,
     pub connections: Arc<ConnectionQuotas>,
+    pub host_overrides: Arc<HostOverrides>,
     pub disk_reads: DiskReads,
     pub catch_up: CatchUpPace,
     pub client_sessions: Arc<SessionCache>,
@@ -67,6 +69,7 @@ impl KafkaState {
             replica_bytes: Budget::new(REQUEST_BYTES_MAX),
             transaction_searches: Arc::new(Semaphore::new(TRANSACTION_SEARCHES_MAX)),
             quotas: ClientQuotas::new(&config.kafka),
+            host_overrides: Arc::default(),
             connections: ConnectionQuotas::new(&config.kafka),
             disk_reads: DiskReads::default(),
             catch_up: CatchUpPace::new(config.kafka.int("highwater.catch.up.min.bytes.per.second"), clock::now()),

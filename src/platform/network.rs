@@ -4,7 +4,7 @@ pub use tokio::net::{TcpListener, TcpStream};
 
 use super::clock;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -17,6 +17,12 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
 /// Returns the name of this machine or container.
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Returns the addresses of a host name.
+#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
+pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
+    Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip().to_canonical()).collect())
 }
 
 /// Connects to `address` ("host:port"), resolving the name anew each time: a container's address changes at restart.

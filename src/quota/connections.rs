@@ -2,9 +2,9 @@
 
 use super::buckets::{Buckets, Limit, WAIT_MAX};
 use super::kind::QuotaKind;
+use super::overrides::HostOverrides;
 use super::{clients, counts, precedence};
 use crate::config::broker::BrokerConfigs;
-use crate::config::definition::address_counts;
 use crate::metadata::image::access::Access;
 use crate::metadata::image::config_layers::ConfigLayers;
 use parking_lot::Mutex;
@@ -40,12 +40,17 @@ pub struct ConnectionRules {
 
 impl ConnectionRules {
     /// `is_secured` tells whether the listener has TLS or SASL.
-    pub fn of(address: IpAddr, is_secured: bool, configs: &ConfigLayers<'_>, access: &Access) -> ConnectionRules {
+    pub fn of(
+        address: IpAddr,
+        is_secured: bool,
+        configs: &ConfigLayers<'_>,
+        access: &Access,
+        overrides: &HostOverrides,
+    ) -> ConnectionRules {
         // A listener on `[::]` sees an IPv4 client as `::ffff:a.b.c.d`.
         let address = address.to_canonical();
         let count = |name| usize::try_from(configs.int(name)).ok();
-        let overrides = configs.text("max.connections.per.ip.overrides");
-        let own = address_counts(&overrides).flatten().find(|(named, _)| *named == address).map(|(_, max)| max);
+        let own = overrides.connections_max(address, configs);
         // One stranger must not take all connections of a secured listener. A plaintext listener trusts its network.
         let automatic =
             count("max.connections").filter(|_| is_secured).map(|all| (all / 2).max(AUTOMATIC_CONNECTIONS_MIN));
@@ -144,7 +149,13 @@ mod tests {
     fn rules(address: &str, is_secured: bool, given: &[(&str, &str)]) -> ConnectionRules {
         let (image, file) = (Image::default(), BrokerConfigs::default().with_overrides(given.iter().copied()));
         let configs = ConfigLayers::new(&image.configs, &file, BrokerId(1));
-        ConnectionRules::of(address.parse().unwrap(), is_secured, &configs, &Access::default())
+        ConnectionRules::of(
+            address.parse().unwrap(),
+            is_secured,
+            &configs,
+            &Access::default(),
+            &HostOverrides::default(),
+        )
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! ```
 //!
 //! - `clients` holds the buckets for requests, and `connections` admits new connections.
+//! - `overrides` finds the hosts that have their own limit of connections.
 //! - `entity` checks the quotas that an operator sets, and selects those that an operator asks for.
 //!
 //! Callers pass the time in. `kafka/throttle.rs` measures requests and makes their connections wait.
@@ -15,4 +16,5 @@ pub mod connections;
 pub mod counts;
 pub mod entity;
 pub mod kind;
+pub mod overrides;
 pub mod precedence;

@@ -38,6 +38,11 @@ fn the_connections_of_an_address_count_on_all_listeners_and_before_login() {
     assert_eq!(configure(&mut admin, "max.connections.per.ip.overrides", "127.0.0.1:3"), 0);
     let _third = wait_for("the override counts", DEADLINE, || open("plain"));
     assert!(open("plain").is_none());
+
+    assert_ne!(configure(&mut admin, "max.connections.per.ip.overrides", "127.0.0.256:4"), 0);
+    assert_eq!(configure(&mut admin, "max.connections.per.ip.overrides", "localhost:4"), 0);
+    let _fourth = wait_for("the override of a host name counts", DEADLINE, || open("plain"));
+    assert!(open("plain").is_none());
 }
 
 #[test]

@@ -2,7 +2,20 @@
 
 use super::settings::{FLAG, Setting, Translation, is_safeguard};
 use crate::config::broker;
-use crate::config::definition::{Effect, items};
+use crate::config::definition::{Effect, Kind, items};
+
+/// Configs for which Kafka has no minimum, and whose lower values mean about the same as our minimum.
+const WITHOUT_MINIMUM: [&str; 9] = [
+    "connections.max.reauth.ms",
+    "group.initial.rebalance.delay.ms",
+    "group.min.session.timeout.ms",
+    "log.flush.interval.ms",
+    "log.retention.bytes",
+    "log.retention.hours",
+    "log.retention.minutes",
+    "log.retention.ms",
+    "replica.fetch.wait.max.ms",
+];
 
 pub fn write(t: &mut Translation<'_>) {
     adapt(t);
@@ -56,6 +69,14 @@ fn adapt(t: &mut Translation<'_>) {
     if let Some(idle) = t.settings.by_name.get_mut("connections.max.idle.ms").filter(|one| one.value.starts_with('-')) {
         t.findings.note(format!("{}: idle connections are closed after a year", idle.origin));
         idle.value = (365 * 86_400_000_i64).to_string();
+    }
+    for name in WITHOUT_MINIMUM {
+        if let (Some(setting), Kind::Int { min, .. }) = (t.settings.by_name.get_mut(name), broker::defined(name).kind)
+            && setting.value.parse().is_ok_and(|value: i64| value < min)
+        {
+            t.findings.note(format!("{}: {name}={} counts as {min}", setting.origin, setting.value));
+            setting.value = min.to_string();
+        }
     }
     // Highwater's own session timeout is shorter than Kafka's heartbeat interval.
     if t.settings.get("broker.heartbeat.interval.ms").is_some() {
