@@ -10,6 +10,7 @@ static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     let refused = refused::FAMILIES.iter().flat_map(|family| family.definitions(Effect::Refused));
     let mut all: Vec<Definition> = general::DEFINITIONS.iter().copied().chain(unused).chain(refused).collect();
     all.extend(super::acl::DEFINITIONS);
+    all.extend(super::assignment_interval::broker_definitions());
     all.extend(super::console::DEFINITIONS);
     all.extend(super::balance::DEFINITIONS);
     all.extend(super::mirror::DEFINITIONS);

@@ -1,6 +1,6 @@
 //! Broker configs that may be changed while brokers run.
 
-use super::{balance, broker, definition::Effect, limits, tier, topic};
+use super::{assignment_interval, balance, broker, definition::Effect, limits, tier, topic};
 
 /// The configs of Kafka listeners. As in Kafka they are set for one broker at a time, so a mistake shuts clients out of
 /// that broker only, and can be undone through another.
@@ -14,6 +14,7 @@ pub fn is_dynamic(name: &str) -> bool {
         || PER_BROKER.contains(&name)
         || balance::is_balancer_config(name)
         || limits::DYNAMIC.contains(&name)
+        || assignment_interval::broker_definitions().any(|definition| definition.name == name)
         || tier::DYNAMIC.contains(&name)
         || topic::definitions().iter().any(|definition| definition.broker_synonym == Some(name))
         || broker::find(name).is_some_and(|definition| definition.effect == Effect::None)

@@ -20,6 +20,7 @@ static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     let mut all = CONSUMER_DEFINITIONS.to_vec();
     all.extend(super::share_definitions::GROUP_DEFINITIONS);
     all.extend(streams::GROUP_DEFINITIONS);
+    all.extend(super::assignment_interval::CONFIGS.iter().map(|configs| configs.group));
     all.sort_by_key(|definition| definition.name);
     all
 });

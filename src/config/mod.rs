@@ -11,6 +11,7 @@
 
 pub mod acl;
 pub mod admin;
+pub mod assignment_interval;
 pub mod balance;
 pub mod broker;
 pub mod client_metrics;

@@ -127,12 +127,4 @@ pub(super) const GROUP_DEFINITIONS: &[Definition] = &[
         "The topic for records that a share group rejects or gives up. Empty means that they are dropped.",
     ),
     define(DEAD_LETTER_COPY, "false", Kind::Boolean, "A dead letter carries the record's key and value."),
-    Definition {
-        name: "share.assignment.interval.ms",
-        default: "1000",
-        kind: Kind::Int { min: 0, max: i32::MAX as i64 },
-        doc: "No effect: a share group computes one assignment for all changes that arrive during a commit.",
-        broker_synonym: None,
-        effect: Effect::None,
-    },
 ];

@@ -81,8 +81,4 @@ pub(super) const GROUP_DEFINITIONS: &[Definition] = &[
     of_group(INITIAL_DELAY, BROKER_INITIAL_DELAY),
     of_group(STANDBY_REPLICAS, BROKER_STANDBY_REPLICAS),
     of_group(SESSION_TIMEOUT, BROKER_SESSION_TIMEOUT),
-    Definition {
-        effect: Effect::None,
-        ..int("streams.assignment.interval.ms", "1000", 0, "No effect: a streams group assigns tasks without a pause.")
-    },
 ];

@@ -182,10 +182,7 @@ pub(super) const FAMILIES: &[Family] = &[
     Family {
         doc: "No effect: Highwater's group coordinator has fixed rules for this.",
         configs: &[
-            ("group.consumer.assignment.interval.ms", "1000", INT),
             ("group.consumer.assignors", "uniform,range", LIST),
-            ("group.consumer.max.assignment.interval.ms", "15000", INT),
-            ("group.consumer.min.assignment.interval.ms", "0", INT),
             ("group.consumer.regex.refresh.interval.ms", "600000", INT),
             ("group.coordinator.append.linger.ms", "-1", INT),
             ("group.coordinator.cached.buffer.max.bytes", "1048588", INT),
@@ -196,11 +193,8 @@ pub(super) const FAMILIES: &[Family] = &[
     Family {
         doc: "No effect: share groups have one assignor, and keep their state in the offsets topic.",
         configs: &[
-            ("group.share.assignment.interval.ms", "1000", INT),
             ("group.share.assignors", "simple", LIST),
             ("group.share.initialize.retry.interval.ms", "30000", INT),
-            ("group.share.max.assignment.interval.ms", "15000", INT),
-            ("group.share.min.assignment.interval.ms", "0", INT),
             ("group.share.persister.class.name", "org.apache.kafka.server.share.persister.DefaultStatePersister", TEXT),
             ("share.coordinator.append.linger.ms", "-1", INT),
             ("share.coordinator.cached.buffer.max.bytes", "1048588", INT),
@@ -216,14 +210,6 @@ pub(super) const FAMILIES: &[Family] = &[
             ("share.coordinator.threads", "1", INT),
             ("share.coordinator.write.timeout.ms", "5000", INT),
             ("share.fetch.purgatory.purge.interval.requests", "1000", INT),
-        ],
-    },
-    Family {
-        doc: "No effect: a streams group assigns tasks without a pause.",
-        configs: &[
-            ("group.streams.assignment.interval.ms", "1000", INT),
-            ("group.streams.max.assignment.interval.ms", "15000", INT),
-            ("group.streams.min.assignment.interval.ms", "0", INT),
         ],
     },
     Family {

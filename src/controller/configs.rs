@@ -6,7 +6,7 @@ use super::tiers::{self, TierDefaults};
 use crate::config::balance::is_balancer_config;
 use crate::config::broker::{BrokerConfigs, CLUSTER_WIDE};
 use crate::config::dynamic::PER_BROKER;
-use crate::config::{broker, dynamic, group, topic};
+use crate::config::{assignment_interval, broker, dynamic, group, topic};
 use crate::metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
 use crate::metadata::image::Image;
 use crate::metadata::intent::IntentError;
@@ -101,12 +101,22 @@ fn check(
                     return Err(IntentError::InvalidRequest(message));
                 }
             }
+            let given = &with_interval_bounds(image, given);
             let change =
                 normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
             group::PROTOCOLS.iter().try_for_each(|protocol| check_pair(image, given, &change, protocol))?;
             Ok(change)
         }
     }
+}
+
+/// Adds the bounds of assignment intervals that were set for all brokers while they ran.
+fn with_interval_bounds(image: &Image, given: &BrokerConfigs) -> BrokerConfigs {
+    let (mut configs, stored) = (given.clone(), image.configs.of(&ConfigResource::BrokerDefault));
+    configs.given.extend(assignment_interval::broker_definitions().filter_map(|definition| {
+        Some((definition.name.to_string(), definition.normalise(stored.get(definition.name)?).ok()?))
+    }));
+    configs
 }
 
 /// Checks the mechanisms, TLS versions and cipher suites that a change sets. The controller's own file stands in for

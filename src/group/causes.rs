@@ -10,17 +10,24 @@ pub struct Causes {
     pub others: i32,
     /// The explanation that the client gave for the first reason (KIP-800).
     pub client_reason: Option<String>,
+    /// A reason other than a member that came or went. Members may then hold partitions that they must not read.
+    pub is_urgent: bool,
 }
 
 impl Causes {
     /// Adds a reason to `causes`, which is `None` while there is none.
     pub fn add(causes: &mut Option<Causes>, reason: RebalanceReason, client_reason: Option<&String>) {
+        use RebalanceReason::{MemberJoined, MemberLeft, MemberTimedOut};
+        let is_urgent = !matches!(reason, MemberJoined(_) | MemberLeft(_) | MemberTimedOut(_));
         match causes {
-            Some(causes) => causes.others = causes.others.saturating_add(1),
+            Some(causes) => {
+                causes.others = causes.others.saturating_add(1);
+                causes.is_urgent |= is_urgent;
+            }
             None => {
                 let client_reason =
                     client_reason.map(|text| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_string());
-                *causes = Some(Causes { first: reason, others: 0, client_reason });
+                *causes = Some(Causes { first: reason, others: 0, client_reason, is_urgent });
             }
         }
     }

@@ -51,7 +51,7 @@ impl Coordinator {
     pub fn start(parts: CoordinatorParts) -> Coordinator {
         let updates = parts.quorum.subscribe();
         let quorum = parts.quorum;
-        let settings = Settings::of(&parts.config.kafka);
+        let settings = Settings::of(&parts.config.kafka, parts.config.node_id);
         let runtime = start_runtime(parts.config.node_id, settings, Box::new(move || quorum.image()), parts.controller);
         parts.local_partitions.add_listener(runtime.clone());
         tokio::spawn(GroupRuntime::follow_topics(Arc::downgrade(&runtime), updates));

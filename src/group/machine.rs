@@ -91,7 +91,7 @@ impl Machine {
         match self {
             Machine::Classic(_) => Vec::new(),
             Machine::Consumer(group) => group.topics_changed(now),
-            Machine::Share(group) => group.topics_changed(),
+            Machine::Share(group) => group.topics_changed(now),
             Machine::Streams(group) => group.topics_changed(now),
         }
     }

@@ -38,6 +38,7 @@
 
 mod activity;
 pub mod assigned;
+mod assignment_pace;
 pub mod assignor;
 mod causes;
 pub mod classic;

@@ -1,9 +1,11 @@
 //! The coordinator's configuration, read once from the node's, and the fixed bounds of this module.
 
+use super::assignment_pace::AssignmentIntervals;
 use super::limits::Limits;
 use crate::config::broker::BrokerConfigs;
 use crate::config::share::{MemberSessions, ShareDefaults};
 use crate::config::streams::StreamsDefaults;
+use crate::ids::BrokerId;
 use std::time::Duration;
 
 /// Bytes of the client's name that a new member id begins with.
@@ -60,6 +62,7 @@ pub struct Rules {
     pub limits: Limits,
     pub streams: StreamsDefaults,
     pub share: ShareRules,
+    pub assignment_intervals: AssignmentIntervals,
 }
 
 /// Rules of share groups (KIP-932).
@@ -140,7 +143,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of(config: &BrokerConfigs) -> Settings {
+    pub fn of(config: &BrokerConfigs, broker: BrokerId) -> Settings {
         let milliseconds = |name: &str| u64::try_from(config.int(name)).unwrap_or(0);
         let count = |name: &str| usize::try_from(config.int(name)).unwrap_or(0);
         Settings {
@@ -153,6 +156,7 @@ impl Settings {
                 consumer: ConsumerRules::of(config),
                 limits: Limits::of(config),
                 share: ShareRules::of(config),
+                assignment_intervals: AssignmentIntervals::of(config, broker),
                 streams: StreamsDefaults::of(config),
             },
             metadata_units_max: count("offset.metadata.max.bytes"),
@@ -198,6 +202,7 @@ impl Settings {
                 consumer: ConsumerRules::FOR_TESTS,
                 limits: Limits::FOR_TESTS,
                 share: ShareRules::FOR_TESTS,
+                assignment_intervals: AssignmentIntervals::FOR_TESTS,
                 streams: StreamsDefaults::FOR_TESTS,
             },
             metadata_units_max: 4_096,

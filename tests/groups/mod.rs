@@ -5,6 +5,7 @@
 //!                                                ↑ scenario: starts, stops and kills members and brokers
 //! ```
 
+mod assignment_interval;
 mod checker;
 #[cfg(test)]
 mod checker_tests;

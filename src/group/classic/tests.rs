@@ -19,6 +19,7 @@ const RULES: Rules = Rules {
     consumer: ConsumerRules::FOR_TESTS,
     limits: Limits::FOR_TESTS,
     share: crate::group::settings::ShareRules::FOR_TESTS,
+    assignment_intervals: crate::group::assignment_pace::AssignmentIntervals::FOR_TESTS,
     streams: crate::config::streams::StreamsDefaults::FOR_TESTS,
 };
 

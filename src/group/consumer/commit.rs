@@ -18,7 +18,7 @@ impl Group {
         let header = GroupHeader::Consumer {
             epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
-            topics_hash: self.partition_counts.hash(),
+            topics_hash: self.pace.hash_to_store(self.partition_counts.hash()),
             assignor: self.assignor.name().to_string(),
             is_whole: true,
         };

@@ -3,6 +3,7 @@
 use super::member::{Member, MemberBytes, Request};
 use super::requests::HeartbeatAnswer;
 use super::target::PartitionCounts;
+use crate::group::assignment_pace::AssignmentPace;
 use crate::group::assignor::Assignor;
 use crate::group::causes::Causes;
 use crate::group::draft::Draft;
@@ -50,6 +51,7 @@ pub struct Group {
     pub(super) supporters: Supporters,
     /// The reasons for a new epoch; `None` if none is needed.
     pub(super) causes: Option<Causes>,
+    pub(super) pace: AssignmentPace,
     /// The latest rebalance, until a write that holds it is known to be committed.
     pub(super) rebalance: Option<Rebalance>,
     /// The state has changes that no write holds yet.
@@ -100,6 +102,7 @@ impl Group {
             counted: MemberBytes::default(),
             supporters: Supporters::default(),
             causes: None,
+            pace: AssignmentPace::default(),
             rebalance: None,
             is_dirty: false,
             writing: None,

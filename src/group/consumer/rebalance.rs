@@ -3,6 +3,7 @@
 use super::group::Group;
 use super::member::Member;
 use super::{bound, reconcile, target};
+use crate::config::assignment_interval::Protocol;
 use crate::group::causes::Causes;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::MemberState;
@@ -18,7 +19,7 @@ impl Group {
             return;
         }
         loop {
-            if let Some(causes) = self.causes.take() {
+            if let Some(causes) = self.take_due_causes(now) {
                 self.begin_epoch(causes, now);
             }
             for id in self.parked_members.clone() {
@@ -44,6 +45,16 @@ impl Group {
         if self.writing.is_none() {
             self.answer_leavers(None);
         }
+    }
+
+    /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
+    fn take_due_causes(&mut self, now: Millis) -> Option<Causes> {
+        self.causes.take_if(|causes| {
+            let interval_ms = self.rules.assignment_intervals.in_force(Protocol::Consumer, &self.name, &self.image);
+            // A classic member learns of an assignment only by joining again.
+            let is_urgent = causes.is_urgent || (interval_ms > 0 && self.members.values().any(Member::is_classic));
+            self.pace.admits(is_urgent, self.members.len(), interval_ms, now)
+        })
     }
 
     fn begin_epoch(&mut self, causes: Causes, now: Millis) {

@@ -79,6 +79,7 @@ impl Group {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
         }
+        self.pace.tick(now);
         if self.retry_at.is_none() {
             self.process_changes(now);
         }
@@ -113,7 +114,7 @@ impl Group {
         if self.end_error.is_some() {
             return None;
         }
-        let own = [self.earliest_deadline, self.retry_at, self.empty_check];
+        let own = [self.earliest_deadline, self.retry_at, self.empty_check, self.pace.due_at];
         own.into_iter().flatten().min()
     }
 

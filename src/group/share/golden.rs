@@ -43,7 +43,7 @@ impl World {
                 self.set_topic(name, count.parse().unwrap());
                 self.group.set_image(Arc::new(self.image.clone()));
                 // No group exists before its first member.
-                if self.senders.is_empty() { Vec::new() } else { self.group.topics_changed() }
+                if self.senders.is_empty() { Vec::new() } else { self.group.topics_changed(self.now) }
             }
             ["beat", member, epoch, ref topics @ ..] => {
                 let topics = (!topics.is_empty()).then(|| topics.iter().map(ToString::to_string).collect());
@@ -74,7 +74,7 @@ impl World {
                 let mut effects = self.group.end(GroupError::NotCoordinator);
                 let (stored, image) = (self.stored.as_ref().unwrap(), Arc::new(self.image.clone()));
                 (self.group, self.writing) = (Group::restore("g", self.group.rules, stored, &image, self.now), None);
-                effects.extend(self.group.topics_changed());
+                effects.extend(self.group.topics_changed(self.now));
                 effects
             }
             ["size", count] => {

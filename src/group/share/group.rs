@@ -5,6 +5,7 @@
 //! told only what is committed.
 
 use super::requests::{Description, text_bytes};
+use crate::group::assignment_pace::AssignmentPace;
 use crate::group::causes::Causes;
 use crate::group::consumer::Phase;
 use crate::group::consumer::requests::{HeartbeatAnswer, LEAVE};
@@ -36,6 +37,7 @@ pub struct Group {
     pub(super) bytes: usize,
     /// The reasons for the next assignment; `None` if none is due.
     pub(super) causes: Option<Causes>,
+    pub(super) pace: AssignmentPace,
     /// The last rebalance, until it is committed.
     rebalance: Option<Rebalance>,
     pub(super) draft: Draft,
@@ -85,6 +87,7 @@ impl Group {
             members: BTreeMap::new(),
             bytes: 0,
             causes: None,
+            pace: AssignmentPace::default(),
             rebalance: None,
             draft: Draft::default(),
             is_dirty: true,
@@ -121,14 +124,18 @@ impl Group {
     }
 
     /// Starts the next write if one is due and none is under way. Returns the effects of the whole event.
-    pub(super) fn finish_event(&mut self) -> Vec<Effect> {
+    pub(super) fn finish_event(&mut self, now: Millis) -> Vec<Effect> {
         let is_due = self.is_dirty || self.causes.is_some();
         if is_due && self.writing.is_none() && self.retry_at.is_none() && self.end_error.is_none() {
-            if let Some(causes) = self.causes.take() {
+            if let Some(causes) = self.take_due_causes(now) {
                 self.assign();
                 self.rebalance = Some(causes.rebalance(self.epoch, self.members.len()));
+            } else if self.is_dirty {
+                self.admit_without_assignment();
+            } else {
+                return std::mem::take(&mut self.effects);
             }
-            let (epoch, tenure, topics_hash) = (self.epoch, self.tenure, self.topics_hash);
+            let (epoch, tenure, topics_hash) = (self.epoch, self.tenure, self.pace.hash_to_store(self.topics_hash));
             let header = GroupHeader::Share { epoch, tenure, topics_hash, is_whole: true };
             let stored = |id: &str| self.members.get(id).map(|member| GroupMember::Share(member.stored.clone()));
             let (attempt, write) = self.draft.write(header, self.rebalance.clone(), stored);
@@ -147,7 +154,7 @@ impl Group {
         if let Err(error) = outcome {
             self.refuse_parked(&error, now);
             (self.is_dirty, self.retry_at) = (true, Some(now + COMMIT_RETRY_MS));
-            return self.finish_event();
+            return self.finish_event(now);
         }
         self.draft.committed(attempt);
         self.rebalance = None;
@@ -162,7 +169,7 @@ impl Group {
             let left = HeartbeatAnswer { member, epoch: LEAVE, interval_ms: 0, assignment: None };
             self.effects.push(Effect::HeartbeatAnswered(ticket, Ok(left)));
         }
-        self.finish_event()
+        self.finish_event(now)
     }
 
     /// Responds to the member's parked heartbeat, and renews its session.
@@ -203,6 +210,7 @@ impl Group {
             .extend(member.parked.map(|(ticket, _)| Effect::HeartbeatAnswered(ticket, Err(GroupError::UnknownMember))));
         self.bytes -= member_bytes(id, &member.stored);
         self.draft.mark_changed(id);
+        self.is_dirty = true;
         Causes::add(&mut self.causes, reason, None);
     }
 
@@ -216,12 +224,17 @@ impl Group {
             self.earliest_deadline = earliest;
             over.iter().for_each(|id| self.remove_member(id, RebalanceReason::MemberTimedOut(id.clone())));
         }
+        self.pace.tick(now);
         self.retry_at.take_if(|at| *at <= now);
-        self.finish_event()
+        self.finish_event(now)
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        [self.earliest_deadline, self.retry_at].into_iter().flatten().min().filter(|_| self.end_error.is_none())
+        [self.earliest_deadline, self.retry_at, self.pace.due_at]
+            .into_iter()
+            .flatten()
+            .min()
+            .filter(|_| self.end_error.is_none())
     }
 
     pub fn restart_sessions(&mut self, now: Millis) {
@@ -235,7 +248,7 @@ impl Group {
         self.refuse_parked(&why, 0);
         self.is_dirty |= self.writing.take().is_some();
         self.end_error = Some(why);
-        self.finish_event()
+        std::mem::take(&mut self.effects)
     }
 
     /// Brings an empty group back after its deletion failed.

@@ -17,7 +17,7 @@ impl Group {
         if let Err(error) = self.accept(ticket, beat, now) {
             self.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
         }
-        self.finish_event()
+        self.finish_event(now)
     }
 
     fn accept(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<(), GroupError> {

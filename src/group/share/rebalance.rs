@@ -2,14 +2,24 @@
 
 use super::assignor::{self, SubscribedTopic};
 use super::group::Group;
+use crate::config::assignment_interval::Protocol;
 use crate::group::causes::Causes;
 use crate::group::effect::Effect;
+use crate::group::timers::Millis;
 use crate::ids::TopicId;
 use crate::metadata::group_change::RebalanceReason;
 use crate::metadata::raft::types::digest;
 use std::collections::BTreeMap;
 
 impl Group {
+    /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
+    pub(super) fn take_due_causes(&mut self, now: Millis) -> Option<Causes> {
+        self.causes.take_if(|causes| {
+            let interval_ms = self.rules.assignment_intervals.in_force(Protocol::Share, &self.name, &self.image);
+            self.pace.admits(causes.is_urgent, self.members.len(), interval_ms, now)
+        })
+    }
+
     /// Begins the next epoch. Members whose partitions stay keep their epochs, so that the write leaves them out.
     pub(super) fn assign(&mut self) {
         self.epoch = self.epoch.saturating_add(1);
@@ -33,6 +43,14 @@ impl Group {
         }
     }
 
+    /// Gives new members the present epoch while their assignment is postponed.
+    pub(super) fn admit_without_assignment(&mut self) {
+        for member in self.members.values_mut().filter(|member| member.confirmed_epoch == 0) {
+            member.confirmed_epoch = self.epoch;
+            (member.stored.previous_epoch, member.stored.member_epoch) = (self.epoch, self.epoch);
+        }
+    }
+
     /// Returns the subscribed topics that exist. Subscribers are numbered in the order of their ids.
     fn subscribed_topics(&self) -> BTreeMap<TopicId, SubscribedTopic> {
         let mut topics = BTreeMap::<TopicId, SubscribedTopic>::new();
@@ -53,7 +71,7 @@ impl Group {
     }
 
     /// Assigns again if subscribed topics were created or deleted, or got more partitions.
-    pub fn topics_changed(&mut self) -> Vec<Effect> {
+    pub fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         let (present, before) = (self.named(&self.subscribed_topics()), &self.assigned_topics);
         if self.causes.is_none() && !self.members.is_empty() && digest(&present) != self.topics_hash {
             let changed = present.iter().chain(before).find(|(id, _)| present.get(*id) != before.get(*id));
@@ -61,6 +79,6 @@ impl Group {
             Causes::add(&mut self.causes, RebalanceReason::PartitionsChanged(name), None);
         }
         self.assigned_topics = present;
-        self.finish_event()
+        self.finish_event(now)
     }
 }

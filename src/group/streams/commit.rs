@@ -13,7 +13,7 @@ impl Group {
         let header = GroupHeader::Streams {
             epoch: self.epoch,
             topology: self.topology_blobs.clone(),
-            targets_hash: self.targets_hash,
+            targets_hash: self.pace.hash_to_store(self.targets_hash),
             shutdown_by: self.shutdown_by.clone(),
             is_whole: true,
         };

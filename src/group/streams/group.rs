@@ -5,6 +5,7 @@ use super::member::{Member, ParkedHeartbeat};
 use super::plan::Plan;
 use super::requests::Endpoints;
 use crate::config::streams::StreamsSettings;
+use crate::group::assignment_pace::AssignmentPace;
 use crate::group::causes::Causes;
 use crate::group::draft::Draft;
 use crate::group::effect::{Attempt, Effect, Ticket};
@@ -49,6 +50,7 @@ pub struct Group {
     pub(super) draft: Draft,
     /// The reasons for a new epoch; `None` if none is needed.
     pub(super) causes: Option<Causes>,
+    pub(super) pace: AssignmentPace,
     /// The latest rebalance, until a write that holds it is known to be committed.
     pub(super) rebalance: Option<Rebalance>,
     /// The state has changes that no write holds yet.
@@ -98,6 +100,7 @@ impl Group {
             delay_until: None,
             draft: Draft::default(),
             causes: None,
+            pace: AssignmentPace::default(),
             rebalance: None,
             is_dirty: false,
             writing: None,

@@ -3,6 +3,7 @@
 use super::assignor::{self, Candidate};
 use super::group::Group;
 use super::reconcile;
+use crate::config::assignment_interval::Protocol;
 use crate::group::causes::Causes;
 use crate::group::timers::Millis;
 use crate::metadata::group_change::RebalanceReason;
@@ -19,7 +20,7 @@ impl Group {
             return;
         }
         if self.delay_until.is_none()
-            && let Some(causes) = self.causes.take()
+            && let Some(causes) = self.take_due_causes(now)
         {
             self.begin_epoch(&causes);
         }
@@ -57,6 +58,14 @@ impl Group {
     /// Hashes the assignor's input apart from the members. The result is never 0.
     fn inputs_hash(&self) -> u64 {
         digest(&(&self.plan.task_counts, self.standby_replicas)).max(1)
+    }
+
+    /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
+    fn take_due_causes(&mut self, now: Millis) -> Option<Causes> {
+        self.causes.take_if(|causes| {
+            let interval_ms = self.rules.assignment_intervals.in_force(Protocol::Streams, &self.name, &self.image);
+            self.pace.admits(causes.is_urgent, self.members.len(), interval_ms, now)
+        })
     }
 
     fn begin_epoch(&mut self, causes: &Causes) {

@@ -47,6 +47,7 @@ impl Group {
         }
         self.retry_at = self.retry_at.filter(|at| *at > now);
         self.delay_until = self.delay_until.filter(|until| *until > now);
+        self.pace.tick(now);
         if self.retry_at.is_none() {
             self.process_changes(now);
         }
@@ -80,7 +81,7 @@ impl Group {
     /// Returns when [`Group::tick`] has something to do if no other event comes before. The time may be too early, but
     /// never too late.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let deadlines = [self.earliest_deadline, self.delay_until, self.retry_at, self.empty_check];
+        let deadlines = [self.earliest_deadline, self.delay_until, self.retry_at, self.empty_check, self.pace.due_at];
         deadlines.into_iter().flatten().min().filter(|_| self.end_error.is_none())
     }
 

@@ -1,0 +1,72 @@
+//! Keeps a group's assignments apart by its assignment interval (KIP-1263). Members join and leave at once all the same.
+
+use super::timers::Millis;
+use crate::config::assignment_interval::{CONFIGS, Protocol};
+use crate::config::broker::BrokerConfigs;
+use crate::ids::BrokerId;
+use crate::metadata::command::ConfigResource;
+use crate::metadata::image::Image;
+
+/// A broker's own part of the configs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AssignmentIntervals {
+    broker: BrokerId,
+    /// The default, minimum and maximum of each protocol in the node's file.
+    file_ms: [[i64; 3]; 3],
+}
+
+impl AssignmentIntervals {
+    #[cfg(test)]
+    pub const FOR_TESTS: AssignmentIntervals =
+        AssignmentIntervals { broker: BrokerId(1), file_ms: [[0, 0, 15_000]; 3] };
+
+    pub fn of(file: &BrokerConfigs, broker: BrokerId) -> AssignmentIntervals {
+        let file_ms = CONFIGS.each_ref().map(|configs| configs.broker.map(|definition| file.int(definition.name)));
+        AssignmentIntervals { broker, file_ms }
+    }
+
+    /// Returns the group's own interval within the brokers' bounds, or else the brokers' default.
+    pub fn in_force(&self, protocol: Protocol, group: &str, image: &Image) -> Millis {
+        let (configs, file_ms) = (&CONFIGS[protocol as usize], self.file_ms[protocol as usize]);
+        let stored = |resource: ConfigResource, name: &str| {
+            image.configs.overrides.get(&resource)?.get(name)?.parse::<i64>().ok()
+        };
+        let [default, min, max] = [0, 1, 2].map(|place: usize| {
+            let layers = [ConfigResource::Broker(self.broker), ConfigResource::BrokerDefault];
+            layers.into_iter().find_map(|layer| stored(layer, configs.broker[place].name)).unwrap_or(file_ms[place])
+        });
+        let own = stored(ConfigResource::Group(group.to_string()), configs.group.name);
+        Millis::try_from(own.map_or(default, |own| own.min(max).max(min))).unwrap_or(0)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AssignmentPace {
+    /// The time of this coordinator's last assignment, if the group had members then.
+    assigned_at: Option<Millis>,
+    /// The time for a postponed assignment.
+    pub due_at: Option<Millis>,
+}
+
+impl AssignmentPace {
+    /// Tells whether a needed assignment is computed now. Otherwise it is postponed.
+    pub fn admits(&mut self, is_urgent: bool, members: usize, interval_ms: Millis, now: Millis) -> bool {
+        let may_wait = !is_urgent && members > 0 && interval_ms > 0;
+        self.due_at = self.assigned_at.map(|at| at + interval_ms).filter(|due| may_wait && *due > now);
+        if self.due_at.is_none() {
+            self.assigned_at = (members > 0).then_some(now);
+        }
+        self.due_at.is_none()
+    }
+
+    /// Drops a deadline that has passed.
+    pub fn tick(&mut self, now: Millis) {
+        self.due_at.take_if(|due| *due <= now);
+    }
+
+    /// Returns the hash of the assignor's input to store. It is wrong on purpose while an assignment is postponed, so
+    /// that a new coordinator assigns at once.
+    pub fn hash_to_store(&self, hash: u64) -> u64 {
+        if self.due_at.is_some() { !hash } else { hash }
+    }
+}
