@@ -1,5 +1,7 @@
 //! Starts nodes from Kafka's files and variables, and from the files of `highwater config init`.
 
+mod admin_client;
+
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::{Finished, HIGHWATER, LONG_SESSION_MS, have, shell, wait_for};
@@ -242,4 +244,22 @@ fn the_files_of_config_init_form_a_cluster() {
         .run(&format!("highwater --admin {} topic create orders --replication-factor 2", machine.address(12)))
         .assert_ok("creating");
     machine.produce(10, "").assert_ok("writing to both nodes");
+}
+
+#[test]
+fn values_that_only_kafka_or_only_highwater_takes_are_named_and_start() {
+    let machine = Machine::new();
+    for (setting, expected) in [
+        ("log.retention.hours=0", "log.retention.hours=0 deletes records"),
+        ("log.retention.minutes=0", "log.retention.minutes=0 deletes records"),
+        ("log.retention.ms=0", "log.retention.ms=0 deletes records"),
+        ("max.connections.per.ip=0", "shuts out all clients"),
+        ("log.cleaner.threads=0", "Kafka demands a number above 0"),
+        ("log.retention.hours=-2", "counts as -1"),
+        ("group.min.session.timeout.ms=0", "counts as 1"),
+    ] {
+        machine.write("server.properties", &format!("node.id=1\nlog.dirs=logs\n{setting}\n"));
+        let checked = machine.run("highwater config check server.properties 2>&1").assert_ok(setting).stdout();
+        assert!(checked.contains(expected), "{setting}: {checked}");
+    }
 }

@@ -16,8 +16,9 @@ import org.apache.kafka.common.utils.Utils;
 /**
  * Makes mistakes with each call of the admin client, and prints a line "case | code | message" for each.
  *
- * <p>AdminErrors CLIENT_PROPERTIES. The cluster is new, and has ACLs and one node with the id 1. The file logs in a
- * super user with PLAIN. The user "guest" has the password "guest" and no permissions. SCRAM-SHA-256 is offered too.
+ * <p>AdminErrors BOOTSTRAP CLIENT_PROPERTIES. The cluster is new, and has ACLs and one node with the id 1. The file
+ * logs in a super user with PLAIN. The user "guest" has the password "guest" and no permissions.
+ * SCRAM-SHA-256 is offered too.
  */
 public final class AdminErrors {
     private static final TopicPartition ORDERS = new TopicPartition("orders", 0);
@@ -28,7 +29,8 @@ public final class AdminErrors {
     private static Admin admin;
 
     public static void main(String[] arguments) throws Exception {
-        Properties settings = Utils.loadProps(arguments[0]);
+        Properties settings = Utils.loadProps(arguments[1]);
+        settings.put("bootstrap.servers", arguments[0]);
         admin = Admin.create(settings);
         create("orders", 2, 1).get();
         create("a.b", 1, 1).get();
