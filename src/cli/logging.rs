@@ -1,10 +1,10 @@
 //! The node's log: lines on standard error, as text or JSON, filtered by `HIGHWATER_LOG`.
 
-use crate::telemetry::escape::escaped;
+use crate::telemetry::escape::{escaped, escaped_json};
 use crate::telemetry::former_names::with_present_names;
 use crate::telemetry::log_levels::{self, LogLevels};
 use crate::telemetry::recent_log::RememberedStderr;
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
@@ -35,8 +35,14 @@ pub fn start(format: LogFormat) {
     // is reported by `eprintln!`. That panics for the same reason and ends the node.
     let lines = tracing_subscriber::fmt::layer().with_writer(|| RememberedStderr).log_internal_errors(false);
     let lines = match format {
-        LogFormat::Text => lines.fmt_fields(EscapedFields).with_ansi(std::io::stderr().is_terminal()).boxed(),
-        LogFormat::Json => lines.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed(),
+        LogFormat::Text => lines.fmt_fields(EscapedFields).with_ansi(io::stderr().is_terminal()).boxed(),
+        LogFormat::Json => lines
+            .with_writer(|| EscapedJson)
+            .json()
+            .flatten_event(true)
+            .with_current_span(false)
+            .with_span_list(false)
+            .boxed(),
     };
     let (filter, handle) = reload::Layer::new(filter);
     tracing_subscriber::registry().with(filter).with(lines).init();
@@ -58,5 +64,19 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&escaped(&text))
+    }
+}
+
+/// Escapes the characters that JSON allows in strings and that terminals obey. Each write is one line of the log.
+struct EscapedJson;
+
+impl Write for EscapedJson {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let json = escaped_json(String::from_utf8_lossy(line).into_owned());
+        RememberedStderr.write_all(json.as_bytes()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        RememberedStderr.flush()
     }
 }

@@ -3,7 +3,8 @@
 //! Every function here escapes control characters, because clients choose many of the names that commands print.
 
 use crate::platform::clock;
-use crate::telemetry::escape::{escaped, needs_escape};
+use crate::telemetry::escape::escaped;
+pub use crate::telemetry::escape::escaped_json;
 use clap::ValueEnum;
 use serde_json::Value;
 use std::io::{self, Write};
@@ -68,15 +69,6 @@ pub fn json(value: &Value) -> anyhow::Result<()> {
 /// Prints one JSON value on one line.
 pub fn json_line(value: &Value) -> anyhow::Result<()> {
     write_line(&escaped_json(value.to_string()))
-}
-
-/// Escapes the control characters that JSON allows in strings. The value stays the same.
-pub fn escaped_json(json: String) -> String {
-    let is_unsafe = |character: char| character != '\n' && needs_escape(character);
-    if !json.contains(is_unsafe) {
-        return json;
-    }
-    json.chars().map(|c| if is_unsafe(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
 }
 
 /// A table whose columns are as wide as their widest cell. Numbers are aligned to the right.

@@ -6,6 +6,7 @@ use crate::admin::access::{acl_message, quoting, sentence};
 use crate::admin::proto::*;
 use crate::security::sasl::keys;
 use crate::security::sasl::mechanism::Mechanism;
+use crate::telemetry::escape::escaped;
 
 /// Leaves time for the refusal to arrive before the console gives up on the call.
 const PROMOTION_TIMEOUT_MS: u32 = 10_000;
@@ -97,11 +98,11 @@ fn whole_link(name: String) -> ChangeMirrorRequest {
     ChangeMirrorRequest { name, topics: Vec::new() }
 }
 
-/// Returns the name of the object of a destructive action, if the visitor has typed it again.
+/// Returns the name of the object of a destructive action, if the visitor has typed it again as the page shows it.
 fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
     let name = form.required(field)?;
     match form.get("confirm") {
-        Some(typed) if typed == name => Ok(name),
+        Some(typed) if typed == name || typed == escaped(&name) => Ok(name),
         _ => Err(format!("nothing was changed; to confirm, type the name '{name}'")),
     }
 }

@@ -3,8 +3,8 @@
 use crate::admin::access::{acl_message, sentence};
 use crate::admin::proto;
 use crate::platform::clock;
-use crate::telemetry::escape::needs_escape;
-use minijinja::{Environment, Value};
+use crate::telemetry::escape::{escaped, escaped_except, escaped_json};
+use minijinja::{Environment, HtmlEscape, Value};
 use time::OffsetDateTime;
 
 const NONE: &str = "–";
@@ -17,14 +17,28 @@ pub fn register(environment: &mut Environment<'static>) {
     environment.add_filter("exact", |value: Option<i64>| value.map_or(NONE.to_string(), exact));
     environment.add_filter("utc", |at_ms: Option<i64>| at_ms.and_then(utc).unwrap_or_else(|| NONE.to_string()));
     environment.add_filter("ago", |at_ms: Option<i64>| at_ms.map_or(NONE.to_string(), ago));
-    environment.add_filter("as_text", |value: Value| as_text(value.as_bytes().unwrap_or_default()));
-    environment.add_filter("as_json", |value: Value| as_json(value.as_bytes().unwrap_or_default()));
-    environment.add_filter("as_hex", |value: Value| as_hex(value.as_bytes().unwrap_or_default()));
+    // These keep their line feeds, which the environment's formatter would escape.
+    let of_bytes = |show: fn(&[u8]) -> String| {
+        move |value: Value| Value::from_safe_string(HtmlEscape(&show(value.as_bytes().unwrap_or_default())).to_string())
+    };
+    environment.add_filter("as_text", of_bytes(as_text));
+    environment.add_filter("as_json", of_bytes(as_json));
+    environment.add_filter("as_hex", of_bytes(as_hex));
+    environment.add_filter("escaped_values", |map: Value| escaped_values(&map));
     // The built-in `tojson` marks its result as safe, and leaves quotes that would end an attribute.
-    environment.add_filter("json", |value: Value| serde_json::to_string(&value).unwrap_or_default());
+    environment.add_filter("json", |value: Value| escaped_json(serde_json::to_string(&value).unwrap_or_default()));
     environment.add_test("containing", |text: String, part: String| text.to_lowercase().contains(&part.to_lowercase()));
     environment.add_test("deletes_records", |config: String| super::actions::deletes_records(&config));
     environment.add_filter("sentence", |acl: Value| acl_sentence(&acl));
+}
+
+/// Returns the entries of a map whose texts need escapes, with those escapes. Dialogs show them in place of the texts.
+fn escaped_values(map: &Value) -> Value {
+    Value::from_pairs(map.try_iter().into_iter().flatten().filter_map(|key| {
+        let text = map.get_item(&key).ok()?.to_string();
+        let shown = escaped(&text).into_owned();
+        (shown != text).then(|| (key.to_string(), Value::from(shown)))
+    }))
 }
 
 /// Scales a number to at most three digits, and returns them with the unit that fits.
@@ -81,13 +95,7 @@ fn ago(at_ms: i64) -> String {
 fn as_text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '\n' | '\t' => text.push(letter),
-                _ if needs_escape(letter) => text.extend(letter.escape_default()),
-                _ => text.push(letter),
-            }
-        }
+        text.push_str(&escaped_except(chunk.valid(), &['\n', '\t']));
         text.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
     }
     text

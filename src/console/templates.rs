@@ -3,7 +3,9 @@
 use super::call::Reply;
 use super::{files, filters, values};
 use crate::platform::threads;
-use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value};
+use crate::telemetry::escape::escaped;
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value, escape_formatter};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
@@ -75,6 +77,11 @@ fn environment() -> Environment<'static> {
     let mut environment = Environment::new();
     environment.set_loader(|name| Ok(files::template(name)));
     environment.set_auto_escape_callback(|_| AutoEscape::Html);
+    // Every value passes here, so no template can forget the escapes. Safe values are HTML that has passed already.
+    environment.set_formatter(|out, state, value| match value.as_str().filter(|_| !value.is_safe()).map(escaped) {
+        Some(Cow::Owned(text)) => escape_formatter(out, state, &Value::from(text)),
+        _ => escape_formatter(out, state, value),
+    });
     // A misspelt field is an error. Only conditions may ask for something undefined.
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.remove_filter("safe");

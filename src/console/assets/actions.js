@@ -17,7 +17,7 @@ export function startActions() {
   document.addEventListener("click", ({ target }) => {
     const button = target instanceof Element ? target.closest("button") : null;
     if (button?.hasAttribute("data-close")) button.closest("dialog")?.close();
-    else if (button?.dataset.open) openDialog(button.dataset.open, valuesOf(button));
+    else if (button?.dataset.open) openDialog(button.dataset.open, valuesOf(button), valuesOf(button, "escaped"));
     else if (button?.dataset.action) void press(button, button.dataset.action);
   });
   document.addEventListener("submit", (event) => {
@@ -36,16 +36,17 @@ export function startActions() {
  * @param {HTMLElement} button
  * @returns {Map<string, string>}
  */
-function valuesOf(button) {
-  const values = Object.entries(JSON.parse(button.dataset.values ?? "{}"));
+function valuesOf(button, attribute = "values") {
+  const values = Object.entries(JSON.parse(button.dataset[attribute] ?? "{}"));
   return new Map(values.map(([name, value]) => [name, String(value)]));
 }
 
 /**
  * @param {string} id
  * @param {Map<string, string>} values
+ * @param {Map<string, string>} escaped the values with control characters, as people should see them
  */
-function openDialog(id, values) {
+function openDialog(id, values, escaped) {
   const dialog = document.getElementById(id);
   const form = dialog?.querySelector("form");
   if (!(dialog instanceof HTMLDialogElement) || !form) return;
@@ -56,7 +57,8 @@ function openDialog(id, values) {
     else if (field instanceof HTMLInputElement || field instanceof HTMLSelectElement) field.value = value;
   }
   for (const shown of form.querySelectorAll("[data-shows]")) {
-    shown.textContent = values.get(shown.getAttribute("data-shows") ?? "") ?? "";
+    const name = shown.getAttribute("data-shows") ?? "";
+    shown.textContent = escaped.get(name) ?? values.get(name) ?? "";
   }
   form.querySelector(".outcome")?.replaceChildren();
   showCases(form);

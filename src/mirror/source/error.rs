@@ -1,6 +1,7 @@
 //! The errors of calls to a source. None of them holds a secret.
 
 use crate::security::sasl::client::LoginError;
+use crate::telemetry::escape::escaped;
 use crate::wire::client::ClientError;
 use crate::wire::error_code::ErrorCode;
 use std::fmt::Display;
@@ -66,8 +67,7 @@ fn describe(code: i16) -> String {
     }
 }
 
-/// Shortens a text of the source, and replaces the characters that could steer a terminal or forge a log line.
+/// Shortens a text of the source, and escapes the characters that could steer a terminal or forge a log line.
 pub fn printable(text: impl Display) -> String {
-    let harmless = |letter: char| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter };
-    text.to_string().chars().take(TEXT_CHARS_MAX).map(harmless).collect()
+    escaped(&text.to_string()).chars().take(TEXT_CHARS_MAX).collect()
 }

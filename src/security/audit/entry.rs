@@ -1,7 +1,7 @@
 //! One line of the audit log. Every text that a caller chooses is cut to a bound.
 
 use crate::platform::clock;
-use crate::telemetry::escape::needs_escape;
+use crate::telemetry::escape::escaped_json;
 use serde::Serialize;
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -85,16 +85,7 @@ impl Entry {
 
     /// Returns the entry as JSON. JSON allows some raw characters that terminals obey, so these are escaped too.
     pub(super) fn line(&self) -> String {
-        let json = serde_json::to_string(self).expect("an entry has only texts and numbers");
-        let mut line = String::with_capacity(json.len());
-        for letter in json.chars() {
-            if needs_escape(letter) {
-                line += &format!("\\u{:04x}", u32::from(letter));
-            } else {
-                line.push(letter);
-            }
-        }
-        line
+        escaped_json(serde_json::to_string(self).expect("an entry has only texts and numbers"))
     }
 }
 
