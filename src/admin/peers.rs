@@ -15,6 +15,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Size limit of one answer: a group with some 50,000 partitions.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// Size limit of a response with a whole record, whose batch may have 64 MiB.
+pub const RECORD_MESSAGE_BYTES_MAX: usize = 65 << 20;
 
 /// Returns a channel that connects when it is first used.
 pub fn channel(connector: &Connector, image: &Image, broker: BrokerId) -> Option<Channel> {

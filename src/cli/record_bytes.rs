@@ -1,7 +1,8 @@
 //! Shows keys, values and headers: as text where they are text, and otherwise as hexadecimal digits.
 
+use crate::records::json::hex;
+pub use crate::records::json::{put, put_headers};
 use crate::telemetry::escape::escaped;
-use serde_json::{Value, json};
 
 /// Returns the bytes on one line. Control characters are escaped, because they could change the terminal.
 pub fn shown(bytes: Option<&[u8]>) -> String {
@@ -10,33 +11,10 @@ pub fn shown(bytes: Option<&[u8]>) -> String {
     escaped(text).into_owned()
 }
 
-/// Puts the bytes into a JSON object. If they are no text, they become hexadecimal digits under another name.
-pub fn put(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
-        None => object[name] = Value::Null,
-        Some(Ok(text)) => object[name] = json!(text),
-        Some(Err(bytes)) => object[format!("{name}_hex")] = json!(hex(bytes)),
-    }
-}
-
-/// Puts a record's headers into a JSON object. They are a list, because keys may repeat.
-pub fn put_headers<'a>(object: &mut Value, headers: impl Iterator<Item = (&'a str, Option<&'a [u8]>)>) {
-    let header = |(key, value): (&str, Option<&[u8]>)| {
-        let mut header = json!({ "key": key });
-        put(&mut header, "value", value);
-        header
-    };
-    object["headers"] = headers.map(header).collect();
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn text_stays_text_and_cannot_change_the_terminal() {

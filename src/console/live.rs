@@ -1,7 +1,7 @@
 //! Keeps an open page current with server-sent events. A part is rendered only when the connection has room, and sent
 //! only when it changed.
 
-use super::pages::{Part, RECORDS};
+use super::pages::{Part, RECORD, RECORDS};
 use super::record_tail::RecordTail;
 use super::view::View;
 use crate::platform::clock;
@@ -48,7 +48,8 @@ impl Refresher {
     async fn next_change(&mut self) -> Option<Event> {
         let shows_records = std::ptr::eq(self.part, &RECORDS);
         let is_tail = shows_records && self.view.fields.is_set("live");
-        if shows_records && !is_tail && self.sent.is_some() {
+        let stands_still = (shows_records && !is_tail) || std::ptr::eq(self.part, &RECORD);
+        if stands_still && self.sent.is_some() {
             return None;
         }
         loop {

@@ -7,6 +7,7 @@
 //!               ├─ GET live ───→ live: renders the parts again, and sends those that changed    │
 //!               ├─ POST action ─→ actions: a form as a call ─────────────────→ call             ↓
 //!               ├─ POST dev ───→ dev_nodes: runs `highwater dev kill 2`        values ─→ templates ─→ HTML
+//!               ├─ GET download ─→ download: one whole record
 //!               └─ GET assets ─→ files
 //! ```
 //!
@@ -15,6 +16,7 @@
 mod actions;
 mod call;
 mod dev_nodes;
+mod download;
 mod fields;
 mod files;
 mod filters;

@@ -28,6 +28,7 @@ pub fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
         "configs" => &[&CONFIGS],
         "records" if query.is_set("topic") => &[&RECORDS],
         "records" => &[&TOPICS],
+        "record" => &[&RECORD],
         "groups" => &[&GROUPS],
         "group" => &[&GROUP],
         "clients" => &[&CLIENTS],
@@ -123,6 +124,23 @@ pub static RECORDS: Part = part("records", 1_000, |query| {
     };
     Ok(vec![Call::new("list", "Records/List", &request)])
 });
+
+/// This part is read once, because a record never changes.
+pub static RECORD: Part =
+    part("record", 1_000, |query| Ok(vec![Call::new("list", "Records/List", &one_record(query)?)]));
+
+/// Returns the request for the record that the query names. If that record is gone, the response has the next one.
+pub fn one_record(query: &Fields) -> Result<ListRecordsRequest, String> {
+    Ok(ListRecordsRequest {
+        topic: query.required("topic")?,
+        partition: Some(query.required_number("partition")?),
+        offset: Some(query.required_number("offset")?),
+        forward: true,
+        limit: 1,
+        field_bytes_max: u32::MAX,
+        ..Default::default()
+    })
+}
 
 static GROUPS: Part = part("groups", 2_000, |query| {
     let (filter, skip) = (query.text("filter"), query.number("skip")?.unwrap_or(0));

@@ -41,7 +41,7 @@ impl RecordTail {
     }
 }
 
-async fn list(view: &View, call: &Call, is_refresh: bool) -> Result<ListRecordsResponse, Status> {
+pub async fn list(view: &View, call: &Call, is_refresh: bool) -> Result<ListRecordsResponse, Status> {
     ListRecordsResponse::decode(view.read(call, is_refresh).await.response?).map_err(undecodable)
 }
 

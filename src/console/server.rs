@@ -5,7 +5,7 @@ use super::fields::Fields;
 use super::guard::{self, Guard};
 use super::templates::{self, Templates};
 use super::view::View;
-use super::{actions, files, live, pages, session};
+use super::{actions, download, files, live, pages, session};
 use crate::admin::gate::role::Role;
 use crate::admin::gate::visitor::Visitor;
 use crate::admin::server::Website;
@@ -42,6 +42,7 @@ struct Console {
     templates: Templates,
     dev_nodes: Option<DevNodes>,
     live_pages: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
     requests: Semaphore,
     stop: watch::Receiver<bool>,
 }
@@ -56,6 +57,7 @@ pub fn website(config: &NodeConfig, stop: watch::Receiver<bool>) -> Option<Websi
         templates: Templates::new(),
         dev_nodes: dev_dir.map(|dir| DevNodes::new(dir.into(), config.node_id.0)),
         live_pages: Arc::new(Semaphore::new(LIVE_PAGES_MAX)),
+        downloads: Arc::new(Semaphore::new(download::DOWNLOADS_MAX)),
         requests: Semaphore::new(REQUESTS_MAX),
         stop,
     });
@@ -65,6 +67,7 @@ pub fn website(config: &NodeConfig, stop: watch::Receiver<bool>) -> Option<Websi
         .route("/console", get(Redirect::to("console/cluster")))
         .route("/console/", get(Redirect::to("cluster")))
         .route("/console/{page}", get(page))
+        .route("/console/download", get(download_record))
         .route("/console/live/{page}", get(live_page))
         .route("/console/assets/{name}", get(asset))
         .route("/console/actions/sign-in", post(sign_in).layer(DefaultBodyLimit::max(SIGN_IN_BYTES_MAX)))
@@ -139,6 +142,15 @@ async fn live_page(
         stopped(&mut stop).await;
     });
     Ok(Sse::new(events.map(Ok::<_, Infallible>)).into_response())
+}
+
+async fn download_record(
+    State(console): Shared,
+    Extension(visitor): Extension<Visitor>,
+    Query(query): Query<Fields>,
+) -> Response {
+    let view = console.view(visitor, "download".into(), query);
+    download::respond(&view, console.downloads.clone()).await.unwrap_or_else(|status| refusal(&status))
 }
 
 async fn asset(Path(name): Path<String>) -> Response {

@@ -31,6 +31,7 @@ mod decoder;
 mod encoder;
 pub mod error;
 pub mod inspect;
+pub mod json;
 mod lz4_frame;
 pub mod partitioner;
 pub mod recode;

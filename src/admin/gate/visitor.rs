@@ -7,6 +7,7 @@ use super::console_call::ConsoleCall;
 use super::methods;
 use super::role::Role;
 use super::service::Gate;
+use crate::admin::peers::RECORD_MESSAGE_BYTES_MAX;
 use crate::security::audit::entry::{Class, Entry};
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -15,8 +16,6 @@ use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::http::{HeaderValue, Request, header};
-
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The sender of an HTTP request on the admin port. Cheap to clone.
 #[derive(Clone)]
@@ -70,7 +69,7 @@ impl Visitor {
             }
             futures::FutureExt::boxed(self.gate.clone().serve(request))
         });
-        let mut client = Grpc::new(gate).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let mut client = Grpc::new(gate).max_decoding_message_size(RECORD_MESSAGE_BYTES_MAX);
         Ok(client.unary(tonic::Request::new(message), path, RawCodec).await?.into_inner())
     }
 

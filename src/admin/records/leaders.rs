@@ -1,6 +1,6 @@
 //! Calls the service on the leaders of partitions, over connections that later calls use again.
 
-use crate::admin::peers::{self, MESSAGE_BYTES_MAX};
+use crate::admin::peers::{self, RECORD_MESSAGE_BYTES_MAX};
 use crate::admin::proto::records_client::RecordsClient;
 use crate::config::admin::ANONYMOUS_RECORDS;
 use crate::ids::{BrokerEpoch, BrokerId};
@@ -32,7 +32,7 @@ impl Leaders {
             .or_else(|| epoch_of(&broker).zip(peers::channel(&self.connector, image, broker)))
             .ok_or_else(|| Status::unavailable(format!("broker {broker} has no valid admin address")))?;
         channels.insert(broker, (epoch, channel.clone()));
-        Ok(RecordsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        Ok(RecordsClient::new(channel).max_decoding_message_size(RECORD_MESSAGE_BYTES_MAX))
     }
 }
 

@@ -17,7 +17,8 @@ const LOG_END: i64 = (1 << 53) - 1;
 pub struct Query {
     pub forward: bool,
     pub limit: usize,
-    pub field_bytes_max: usize,
+    /// `None` for a whole record.
+    pub field_bytes_max: Option<usize>,
     search: Option<Regex>,
     cursors: BTreeMap<i32, i64>,
     /// The start of partitions without a cursor.
@@ -38,11 +39,15 @@ impl Query {
         if offsets.chain(request.offset).chain(request.time_ms).any(|number| number < 0) {
             return Err(Status::invalid_argument("an offset or a time cannot be negative"));
         }
+        if request.whole && (request.partition.is_none() || request.local_partitions.len() > 1) {
+            return Err(Status::invalid_argument("a whole record can be listed only from one partition"));
+        }
         let bounded = |given: u32, default, max| (if given == 0 { default } else { given.min(max) }) as usize;
         Ok(Query {
             forward: request.forward,
-            limit: bounded(request.limit, LIMIT_DEFAULT, LIMIT_MAX),
-            field_bytes_max: bounded(request.field_bytes_max, FIELD_BYTES_DEFAULT, FIELD_BYTES_MAX),
+            limit: if request.whole { 1 } else { bounded(request.limit, LIMIT_DEFAULT, LIMIT_MAX) },
+            field_bytes_max: (!request.whole)
+                .then(|| bounded(request.field_bytes_max, FIELD_BYTES_DEFAULT, FIELD_BYTES_MAX)),
             search: (!request.search.is_empty()).then(|| pattern(&request.search)).transpose()?,
             cursors: request.cursors.iter().map(|cursor| (cursor.partition, cursor.offset)).collect(),
             start: match (request.offset, request.time_ms) {

@@ -29,6 +29,9 @@ use tonic::{Request, Response, Status};
 const CALLS_MAX: usize = 32;
 /// How long a page waits for one leader, which may have to wait for a thread and for its disk.
 const LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The most calls for a whole record on one node, and their wait for the leader.
+const WHOLE_CALLS_MAX: usize = 4;
+const WHOLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longer than the leader's own waits.
 const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -40,6 +43,7 @@ pub struct RecordsService {
     topic_rules: TopicRules,
     workers: Workers,
     calls: Semaphore,
+    whole_calls: Semaphore,
 }
 
 impl Records for RecordsService {
@@ -47,10 +51,13 @@ impl Records for RecordsService {
         let (_call, request, image) = (self.admit()?, request.into_inner(), self.quorum.image());
         let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
         let query = Arc::new(Query::of(&request)?);
+        let busy = |_| Status::resource_exhausted(format!("{WHOLE_CALLS_MAX} whole records are being read; try again"));
+        let _whole_call = request.whole.then(|| self.whole_calls.try_acquire()).transpose().map_err(busy)?;
+        let wait = if request.whole { WHOLE_TIMEOUT } else { LIST_TIMEOUT };
         let by_leader = self.partitions_by_leader(topic, &request)?;
         let pages = by_leader.iter().map(|(leader, partitions)| async {
             let Some(leader) = *leader else { return Page::unread(&query, partitions, "there is no leader") };
-            match timeout(LIST_TIMEOUT, self.page_of(&image, leader, topic.id, partitions, &request, &query)).await {
+            match timeout(wait, self.page_of(&image, leader, topic.id, partitions, &request, &query)).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(status)) => Page::unread(&query, partitions, status.message()),
                 Err(_) => Page::unread(&query, partitions, &format!("broker {leader} did not respond in time")),
@@ -102,6 +109,7 @@ impl RecordsService {
             topic_rules: TopicRules::default(),
             workers: Workers::default(),
             calls: Semaphore::new(CALLS_MAX),
+            whole_calls: Semaphore::new(WHOLE_CALLS_MAX),
         }
     }
 
