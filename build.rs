@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "highwater/admin/v1/configs.proto",
     "highwater/admin/v1/doctor.proto",
     "highwater/admin/v1/mirrors.proto",
+    "highwater/admin/v1/moves.proto",
     "highwater/admin/v1/records.proto",
     "highwater/admin/v1/tier.proto",
     "highwater/admin/v1/traffic.proto",

@@ -6,6 +6,7 @@
 //!             the console  └────→ router ───┬→ cluster, topics, brokers, quorum, reassignments, access
 //!                                           │    reads ───→ the image, and the states of replicas
 //!                                           │    changes ─→ intents ─→ controller ─→ errors: refusals as statuses
+//!                                           ├→ moves: plans for a topic, and the steps of a broker's removal
 //!                                           ├→ groups: the group's coordinator, here or on another node
 //!                                           ├→ records: the leaders of partitions, here or on other nodes
 //!                                           ├→ transactions: all coordinators, and the leaders of partitions
@@ -42,6 +43,7 @@ mod intents;
 mod log_folders;
 mod metrics;
 mod mirrors;
+pub mod moves;
 mod nodes;
 mod partition_map;
 pub mod parts;

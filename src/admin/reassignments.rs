@@ -76,7 +76,7 @@ type Moving<'a> = (&'a str, TopicPartition, &'a Partition);
 type StatesByReplica = BTreeMap<(BrokerId, TopicPartition), ReplicaState>;
 
 /// Returns the partitions that are being moved, sorted by name and number.
-fn moving<'a>(image: &'a Image, wanted: &ListReassignmentsRequest) -> Vec<Moving<'a>> {
+pub(super) fn moving<'a>(image: &'a Image, wanted: &ListReassignmentsRequest) -> Vec<Moving<'a>> {
     let concerns = |partition: &Partition| {
         let broker = wanted.broker.map(BrokerId);
         broker.is_none_or(|b| partition.adding().contains(&b) || partition.removing().contains(&b))

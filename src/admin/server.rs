@@ -22,6 +22,7 @@ use super::in_sync::Probes;
 use super::log_folders;
 use super::metrics::Metrics;
 use super::mirrors::service::MirrorsService;
+use super::moves::service::MovesService;
 use super::nodes::Nodes;
 use super::parts::AdminParts;
 use super::proto::DESCRIPTORS;
@@ -36,6 +37,7 @@ use super::proto::doctor_server::DoctorServer;
 use super::proto::events_server::EventsServer;
 use super::proto::groups_server::GroupsServer;
 use super::proto::mirrors_server::MirrorsServer;
+use super::proto::moves_server::MovesServer;
 use super::proto::quorum_server::QuorumServer;
 use super::proto::quotas_server::QuotasServer;
 use super::proto::reassignments_server::ReassignmentsServer;
@@ -196,6 +198,7 @@ async fn services(
     let client_metrics = ClientMetricsService::new(&parts, nodes.clone());
     let queues = Queues { config: parts.config.clone(), nodes: nodes.clone(), shares: parts.shares.clone() };
     let tier = TierService::new(&parts, nodes.clone());
+    let moves = MovesService::new(&parts, nodes.clone(), brokers.clone(), tier.clone());
     let configs = ConfigsService::new(&parts, nodes.clone());
     let quotas = QuotasService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
     let groups = GroupsService {
@@ -239,6 +242,7 @@ async fn services(
         .with(ClientMetricsServer::new(client_metrics))
         .with(BalanceServer::new(balance))
         .with(MirrorsServer::new(mirrors))
+        .with(MovesServer::new(moves))
         .with(ReassignmentsServer::new(reassignments))
         .with(GroupsServer::new(groups))
         .with(RecordsServer::new(records))

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 mod config;
 mod elect;
 mod list;
+mod move_plan;
 mod purge;
 mod reassign;
 
@@ -76,11 +77,12 @@ Examples:
         #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(1..))]
         partitions: i32,
     },
-    /// Move partitions to other brokers, show the progress of moves, or cancel them
+    /// Move partitions to other brokers or change their number of replicas; show or cancel such moves
     #[command(after_help = "\
 Examples:
   highwater topic reassign orders --partition 2 --replicas 1,2,4
   highwater topic reassign orders --replicas 2,3,4
+  highwater topic reassign orders --replication-factor 3 --dry-run
   highwater topic reassign orders --status
   highwater topic reassign orders --cancel")]
     Reassign(reassign::Reassign),

@@ -55,6 +55,7 @@ pub mod placement;
 pub mod plan;
 pub mod producer_ids;
 pub mod releases;
+pub mod replica_count;
 pub mod replica_states;
 mod tiers;
 pub mod topic_names;

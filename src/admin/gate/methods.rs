@@ -21,8 +21,8 @@ const OPEN_PATHS: [&str; 9] = [
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
 ];
-/// Reads that need the role admin, and that a node forwards after it has checked the first caller.
-const FORWARDED_FOR_ADMINS: [&str; 2] = ["Audit/List", "Doctor/ListBundleFiles"];
+/// Calls that need the role admin, and that a node forwards after it has checked the first caller.
+const FORWARDED_FOR_ADMINS: [&str; 3] = ["Audit/List", "Brokers/Stop", "Doctor/ListBundleFiles"];
 /// The most items of a list that an audit line shows.
 const ITEMS_MAX: usize = 100;
 
@@ -166,11 +166,19 @@ fn listed(path: &str) -> Option<Method> {
         }
         "Mirrors/Delete" => change(Operator, fields!(DeleteMirrorRequest: name, topics, delete_copies, accept_loss)),
         "Mirrors/CopyOffsets" => change(Operator, fields!(CopyMirrorOffsetsRequest: name)),
+        "Moves/DescribeTopicPlan" => read(Operator, fields!(MoveTopicRequest: topic)),
+        "Moves/DescribeRemoval" => read(Operator, fields!(RemovalRequest: broker)),
+        "Moves/MoveTopic" => {
+            change(Operator, fields!(MoveTopicRequest: topic, partition, replication_factor, replicas))
+        }
+        "Moves/Cancel" => change(Operator, fields!(CancelMovesRequest: topic, broker)),
+        "Moves/BeginRemoval" => change(Operator, fields!(RemovalRequest: broker)),
         "Reassignments/Alter" => change(Operator, Some(reassignments)),
 
         // These decide which nodes and clients are trusted, so an operator could raise its own rights with them.
         "Brokers/Unregister" => change(Admin, fields!(UnregisterBrokerRequest: broker, force)),
         "Brokers/Stop" => change(Admin, fields!(StopBrokerRequest: broker)),
+        "Moves/StopBroker" | "Moves/FinishRemoval" => change(Admin, fields!(RemovalRequest: broker)),
         "Quorum/Add" => change(Admin, fields!(AddVoterRequest: node)),
         "Quorum/Remove" => change(Admin, fields!(RemoveVoterRequest: node, force)),
         "Quorum/ReplaceLost" => change(Admin, fields!(ReplaceLostRequest: node, force)),

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 /// Syncs, checks and restores that run on one node at a time. Each holds objects in memory.
 const LONG_CALLS_MAX: usize = 4;
 
+#[derive(Clone)]
 pub struct TierService {
     cluster: TierCluster,
     long_calls: Arc<Semaphore>,

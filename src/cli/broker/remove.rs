@@ -1,6 +1,7 @@
 //! `highwater broker remove`: empties a broker, and takes it out of the cluster. Every step may be repeated.
 
 use super::{stop, vote};
+use crate::admin::moves::vote::VoteOutcome;
 use crate::admin::proto::{
     BrokerSummary, ListBrokersRequest, ListReassignmentsRequest, Liveness, MoveAwayRequest, Reassignment,
     SetDrainingRequest, UnregisterBrokerRequest,
@@ -54,7 +55,7 @@ pub async fn run(remove: Remove, access: &ClusterAccess, format: Format) -> anyh
             Format::Table => output::line(format!("broker {broker} is empty; stop it, then remove it")),
         };
     }
-    let vote::VoteOutcome { successor, warning } = vote::hand_over(access, broker).await.with_context(|| {
+    let VoteOutcome { successor, warning, .. } = vote::hand_over(access, broker).await.with_context(|| {
         format!("broker {broker} is unregistered, but still a member of the quorum; run the command again")
     })?;
     if let Some(warning) = &warning {

@@ -1,13 +1,11 @@
-//! `highwater topic reassign`: moves the partitions of a topic to other brokers.
+//! `highwater topic reassign`: moves the partitions of a topic to other brokers, or changes their number of replicas.
 
-use crate::admin::proto::{
-    DescribeTopicRequest, ListReassignmentsRequest, Partition, Reassignment, ReassignmentChange,
-};
+use super::move_plan;
+use crate::admin::proto::{DescribeTopicRequest, ListReassignmentsRequest, MoveTopicRequest, Partition, Reassignment};
 use crate::cli::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
 use crate::cli::output::{self, Format, Table, list, or_dash};
 use crate::cli::progress::MoveProgress;
 use crate::cli::reassignments::{alter, change};
-use crate::cli::tier::disks;
 use clap::Args;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -28,10 +26,16 @@ pub struct Reassign {
         short = 'r',
         value_name = "ID,…",
         value_delimiter = ',',
-        required_unless_present_any = ["status", "cancel"],
-        conflicts_with_all = ["status", "cancel"]
+        required_unless_present_any = ["status", "cancel", "replication_factor"],
+        conflicts_with_all = ["status", "cancel", "replication_factor"]
     )]
     replicas: Vec<i32>,
+    /// Add or drop replicas until each partition has this many, evenly over racks and brokers
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with_all = ["status", "cancel"])]
+    replication_factor: Option<u32>,
+    /// Show the plan, and move nothing
+    #[arg(long, conflicts_with_all = ["status", "cancel", "no_wait"])]
+    dry_run: bool,
     /// Show the progress of the present moves
     #[arg(long, conflicts_with = "cancel")]
     status: bool,
@@ -43,16 +47,8 @@ pub struct Reassign {
     no_wait: bool,
 }
 
-/// Returns the replicas of a partition: partition n prefers the n-th broker, and the others follow in turn.
-fn rotated_replicas(replicas: &[i32], partition: i32) -> Vec<i32> {
-    let mut turned = replicas.to_vec();
-    let by = usize::try_from(partition).unwrap_or(0) % turned.len().max(1);
-    turned.rotate_left(by);
-    turned
-}
-
 pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let Reassign { name, partition, replicas, status, cancel, no_wait } = reassign;
+    let Reassign { name, partition, replicas, replication_factor, dry_run, status, cancel, no_wait } = reassign;
     let mut client = access.reassignments().await?;
     let partitions = partitions(access, &name).await?;
     if let Some(number) = partition.filter(|number| partitions.iter().all(|known| known.partition != *number)) {
@@ -75,19 +71,12 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
             Format::Table => output::line(format!("cancelled {} moves of topic {name}", moving.len())),
         };
     }
-    let changes: Vec<_> = match partition {
-        Some(partition) => vec![change(&name, partition, replicas)],
-        None => {
-            let numbers = partitions.iter().map(|p| p.partition);
-            numbers.map(|number| change(&name, number, rotated_replicas(&replicas, number))).collect()
-        }
-    };
-    disks::check_leaving(access, &name, &changes, format).await?;
-    let count = changes.len();
-    let refusal = "some moves were refused; any others have begun, see --status";
-    alter(&mut client, changes.clone())
-        .await
-        .map_err(|error| if count > 1 { error.context(refusal) } else { error })?;
+    let request = MoveTopicRequest { topic: name.clone(), partition, replication_factor, replicas, plan_id: None };
+    if dry_run {
+        return move_plan::show(access, request, format).await;
+    }
+    let numbers = partition.map_or_else(|| partitions.iter().map(|p| p.partition).collect(), |only| vec![only]);
+    let count = move_plan::begin(access, &request, &numbers, format).await?;
     if no_wait {
         return match format {
             Format::Json => output::json(&json!({"topic": name, "moving": count})),
@@ -95,7 +84,7 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
         };
     }
     wait(&mut client, &name, partition, format).await?;
-    check_arrival(access, &name, &changes).await?;
+    check_arrival(access, &request, &numbers).await?;
     match format {
         Format::Json => output::json_line(&json!({"topic": name, "partitions_left": 0})),
         Format::Table => output::line(format!("all moves of topic {name} are complete")),
@@ -108,15 +97,18 @@ async fn partitions(access: &ClusterAccess, name: &str) -> anyhow::Result<Vec<Pa
 }
 
 /// Fails unless the partitions are on the wanted brokers. A move also ends when somebody cancels or replaces it.
-async fn check_arrival(access: &ClusterAccess, name: &str, changes: &[ReassignmentChange]) -> anyhow::Result<()> {
+async fn check_arrival(access: &ClusterAccess, request: &MoveTopicRequest, numbers: &[i32]) -> anyhow::Result<()> {
+    let name = &request.topic;
     let present = partitions(access, name).await?;
-    let has_arrived = |change: &ReassignmentChange| {
-        let found = usize::try_from(change.partition).ok().and_then(|index| present.get(index));
-        // The balancer may choose another preferred leader at any time.
-        found.is_some_and(|found| BTreeSet::from_iter(&found.replicas) == BTreeSet::from_iter(&change.replicas))
+    let has_arrived = |number: i32| {
+        let found = usize::try_from(number).ok().and_then(|index| present.get(index));
+        found.is_some_and(|found| match request.replication_factor {
+            Some(factor) => found.replicas.len() == factor as usize + found.removing.len(),
+            // The balancer may choose another preferred leader at any time.
+            None => BTreeSet::from_iter(&found.replicas) == BTreeSet::from_iter(&request.replicas),
+        })
     };
-    let astray: Vec<i32> =
-        changes.iter().filter(|change| !has_arrived(change)).map(|change| change.partition).collect();
+    let astray: Vec<i32> = numbers.iter().copied().filter(|number| !has_arrived(*number)).collect();
     anyhow::ensure!(
         astray.is_empty(),
         "partitions {} of topic {name} are not on the wanted brokers: their moves were cancelled or replaced; see \
@@ -181,16 +173,4 @@ fn to_json(r: &Reassignment) -> Value {
         "adding": r.adding, "removing": r.removing, "isr": r.isr, "bytes_total": r.bytes_total,
         "bytes_left": r.bytes_left, "records_left": r.records_left,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partitions_prefer_the_brokers_in_turn() {
-        assert_eq!(rotated_replicas(&[1, 2, 4], 0), [1, 2, 4]);
-        assert_eq!(rotated_replicas(&[1, 2, 4], 1), [2, 4, 1]);
-        assert_eq!(rotated_replicas(&[1, 2, 4], 5), [4, 1, 2]);
-    }
 }

@@ -1,0 +1,112 @@
+//! The steps of a broker's removal. They keep no state: the image shows which step is next.
+
+use super::survey::{Survey, Targets};
+use super::vote;
+use crate::admin::brokers::BrokersService;
+use crate::admin::cluster::ClusterService;
+use crate::admin::errors;
+use crate::admin::nodes::{Nodes, failure_of};
+use crate::admin::proto::brokers_client::BrokersClient;
+use crate::admin::proto::brokers_server::Brokers;
+use crate::admin::proto::cluster_server::Cluster;
+use crate::admin::proto::quorum_server::Quorum;
+use crate::admin::proto::*;
+use crate::admin::quorum::QuorumService;
+use crate::controller::replica_states::ReplicaStates;
+use crate::controller::{moves, placement};
+use crate::ids::BrokerId;
+use crate::metadata::command::Command;
+use crate::metadata::image::Image;
+use crate::platform::threads;
+use std::time::Duration;
+use tonic::{Request, Status};
+
+const STOP_WAIT: Duration = Duration::from_secs(20);
+
+pub struct Removal {
+    pub brokers: BrokersService,
+    pub cluster: ClusterService,
+    pub voters: QuorumService,
+    pub nodes: Nodes,
+}
+
+impl Removal {
+    pub async fn plan(&self, image: &Image, replicas: &dyn ReplicaStates, broker: i32) -> Result<MovePlan, Status> {
+        let targets = threads::blocking(|| targets(image, BrokerId(broker)))?;
+        let partitions: Vec<_> = targets.iter().map(|(id, _)| *id).collect();
+        let survey = Survey::take(image, replicas, &partitions).await;
+        let mut plan = threads::blocking(|| survey.plan(image, &placement::count_loads(image), &targets));
+        plan.remarks.extend(vote::forecast(&self.report().await?, &self.all_nodes().await?, broker));
+        Ok(plan)
+    }
+
+    /// Moves replicas first, so that a broker that cannot be removed is not drained for nothing.
+    pub async fn begin(&self, broker: i32) -> Result<(), Status> {
+        self.brokers.move_away(Request::new(MoveAwayRequest { broker })).await?;
+        self.set_draining(broker, true).await?;
+        // This moves the partitions that changed or were created between the two calls.
+        self.brokers.move_away(Request::new(MoveAwayRequest { broker })).await.map(drop)
+    }
+
+    pub async fn set_draining(&self, broker: i32, draining: bool) -> Result<(), Status> {
+        self.brokers.set_draining(Request::new(SetDrainingRequest { broker, draining })).await.map(drop)
+    }
+
+    pub async fn stop(&self, broker: i32) -> Result<StopBrokerResponse, Status> {
+        // A broker of release 0.4 does not check this itself.
+        let asked = CanStopRequest { node: broker, allow_downtime: false };
+        let verdict = self.brokers.can_stop(Request::new(asked)).await?.into_inner();
+        if !verdict.can_stop {
+            let reasons = verdict.reasons.join("; ");
+            return Err(Status::failed_precondition(format!("broker {broker} cannot stop: {reasons}")));
+        }
+        let (node, request) = (BrokerId(broker), StopBrokerRequest { broker });
+        if node == self.nodes.me {
+            return Ok(self.brokers.stop(Request::new(request)).await?.into_inner());
+        }
+        let call = |channel| async move { BrokersClient::new(channel).stop(request).await };
+        self.nodes.call(node, STOP_WAIT, call).await.map_err(|status| failure_of(node, &status))
+    }
+
+    pub async fn finish(&self, broker: i32) -> Result<FinishRemovalResponse, Status> {
+        self.brokers.unregister(Request::new(UnregisterBrokerRequest { broker, force: false })).await?;
+        self.hand_vote_over(broker).await.map_err(|status| {
+            let left = format!("broker {broker} is unregistered, but still a member of the quorum");
+            Status::new(status.code(), format!("{left} ({}); run `highwater broker remove {broker}`", status.message()))
+        })
+    }
+
+    async fn hand_vote_over(&self, node: i32) -> Result<FinishRemovalResponse, Status> {
+        let report = vote::wait_until_silent(node, || self.report()).await?;
+        let outcome = vote::decide(&report, &self.all_nodes().await?, node);
+        if let Some(node) = outcome.successor {
+            self.voters.add(Request::new(AddVoterRequest { node, ..Default::default() })).await?;
+        }
+        for _ in 0..outcome.removals {
+            self.voters.remove(Request::new(RemoveVoterRequest { node, ..Default::default() })).await?;
+        }
+        Ok(FinishRemovalResponse { vote_to: outcome.successor, warning: outcome.warning })
+    }
+
+    async fn report(&self) -> Result<DescribeQuorumResponse, Status> {
+        Ok(self.voters.describe(Request::new(DescribeQuorumRequest {})).await?.into_inner())
+    }
+
+    async fn all_nodes(&self) -> Result<Vec<Node>, Status> {
+        Ok(self.cluster.describe(Request::new(DescribeClusterRequest::default())).await?.into_inner().nodes)
+    }
+}
+
+/// Returns the moves away from a broker: those under way, and those that the controller would begin.
+fn targets(image: &Image, broker: BrokerId) -> Result<Targets, Status> {
+    let plan =
+        moves::away(image, &mut placement::count_loads(image), broker).map_err(|error| errors::of_intent(&error))?;
+    let present = image.partitions_on(broker).filter_map(|id| Some((id, image.partition(id)?.target())));
+    let mut targets: Targets = present.filter(|(_, target)| !target.contains(&broker)).collect();
+    for command in plan.commands {
+        if let Command::AlterReassignments { changes } = command {
+            targets.extend(changes.into_iter().filter_map(|change| Some((change.partition, change.replicas?))));
+        }
+    }
+    Ok(targets)
+}

@@ -1,0 +1,78 @@
+//! Asks brokers about the replicas that a plan concerns, and sums the plan up for people.
+
+use crate::admin::proto::{BrokerReplicas, MovePlan, ReplicaMove};
+use crate::controller::placement::Load;
+use crate::controller::replica_states::ReplicaStates;
+use crate::ids::{BrokerId, TopicPartition};
+use crate::metadata::image::Image;
+use futures::future::join_all;
+use prost::Message;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
+
+/// Partitions with their wanted replicas.
+pub type Targets = Vec<(TopicPartition, Vec<BrokerId>)>;
+
+#[derive(Default)]
+pub struct Survey {
+    /// The bytes of the in-sync replicas that have just responded.
+    pub sizes: BTreeMap<(TopicPartition, BrokerId), u64>,
+    /// Brokers that are not fenced, but do not respond or have no space.
+    pub unfit: BTreeSet<BrokerId>,
+}
+
+impl Survey {
+    pub async fn take(image: &Image, replicas: &dyn ReplicaStates, partitions: &[TopicPartition]) -> Survey {
+        let mut calls = Vec::new();
+        for (&broker, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
+            let is_in_sync = |id: &TopicPartition| image.partition(*id).is_some_and(|it| it.isr.contains(&broker));
+            let asked = partitions.iter().copied().filter(is_in_sync).collect();
+            calls.push(async move { (broker, tokio::join!(replicas.ask(broker, asked), replicas.folders(broker))) });
+        }
+        let mut survey = Survey::default();
+        for (broker, (states, folders)) in join_all(calls).await {
+            if states.is_err() || folders.is_ok_and(|folders| folders.iter().all(|folder| folder.is_full)) {
+                survey.unfit.insert(broker);
+            }
+            let online = states.into_iter().flatten().filter(|state| !state.is_offline());
+            survey.sizes.extend(online.map(|state| ((state.partition, broker), state.size_bytes)));
+        }
+        survey
+    }
+
+    /// Describes the moves to `targets`. `loads` counts the replicas that the brokers have now.
+    pub fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+        let mut plan = MovePlan { bytes: Some(0), ..MovePlan::default() };
+        let (mut gains, mut hasher, mut leaderless) = (BTreeMap::<BrokerId, i64>::new(), DefaultHasher::new(), 0);
+        for (id, to) in targets {
+            let found = image.topic(id.topic).zip(image.partition(*id));
+            let Some((topic, partition)) = found.filter(|(_, partition)| partition.replicas != *to) else { continue };
+            partition.replicas.iter().for_each(|broker| *gains.entry(*broker).or_default() -= 1);
+            to.iter().for_each(|broker| *gains.entry(*broker).or_default() += 1);
+            let size = partition.leader.and_then(|leader| self.sizes.get(&(*id, leader)));
+            for _ in to.iter().filter(|broker| !partition.original().contains(broker)) {
+                plan.bytes = plan.bytes.zip(size).map(|(sum, size)| sum.saturating_add(*size));
+            }
+            leaderless += usize::from(partition.leader.is_none());
+            let from = ids(partition.original());
+            let one = ReplicaMove { topic: topic.name.clone(), partition: id.partition, from, to: ids(to) };
+            hasher.write(&one.encode_to_vec());
+            plan.moves.push(one);
+        }
+        plan.id = hasher.finish() as u32;
+        if leaderless > 0 {
+            plan.remarks
+                .push(format!("{leaderless} of the partitions have no leader. Their moves wait until they have one."));
+        }
+        for (id, broker) in &image.brokers {
+            let (now, gain) = (loads.get(id).map_or(0, |load| load.replicas), gains.get(id).copied().unwrap_or(0));
+            if gain > 0 && (broker.fenced || self.unfit.contains(id)) {
+                plan.remarks.push(format!("Broker {id} is down or full. The moves to it wait until it takes records."));
+            }
+            let rack = broker.registration.rack.clone();
+            plan.brokers.push(BrokerReplicas { broker: id.0, rack, now, planned: now.saturating_add_signed(gain) });
+        }
+        plan
+    }
+}

@@ -1,0 +1,133 @@
+//! Turns a request to move a topic into the wanted replicas of its partitions. Pure.
+
+use super::survey::{Survey, Targets};
+use crate::admin::errors;
+use crate::admin::proto::{MovePlan, MoveTopicRequest};
+use crate::controller::moves;
+use crate::controller::placement::{add_replicas, count_loads};
+use crate::controller::plan::Item;
+use crate::controller::replica_count::{self, BrokerFacts, PartitionFacts};
+use crate::ids::{BrokerId, TopicPartition};
+use crate::metadata::image::Image;
+use crate::metadata::image::topics::Topic;
+use crate::metadata::intent::ReassignmentWish;
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::Status;
+
+/// Bounds a list of brokers, which is copied for each partition.
+const REPLICAS_MAX: usize = 1_000;
+
+/// Returns the partitions that the request names.
+pub(super) fn selected(image: &Image, request: &MoveTopicRequest) -> Result<Vec<TopicPartition>, Status> {
+    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+    let count = topic.partitions.len();
+    let numbers = (0..).take(count).filter(|number| request.partition.is_none_or(|only| only == *number));
+    let selected: Vec<_> = numbers.map(|number| TopicPartition::new(topic.id, number)).collect();
+    let missing = || format!("topic '{}' has no partition {}; it has {count}", topic.name, request.partition());
+    if selected.is_empty() { Err(Status::not_found(missing())) } else { Ok(selected) }
+}
+
+/// Returns the plan for people, and the wishes for the controller. Fails if the controller would refuse any of them.
+pub(super) fn plan(
+    image: &Image,
+    survey: &Survey,
+    request: &MoveTopicRequest,
+) -> Result<(MovePlan, Vec<ReassignmentWish>), Status> {
+    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+    let named = |id: TopicPartition| (id, named_replicas(request, id.partition).into_iter().map(BrokerId).collect());
+    let targets: Targets = match (request.replication_factor, request.replicas.len()) {
+        (Some(factor @ 1..), 0) => with_factor(image, survey, topic, request.partition, factor as usize)?,
+        (None, 1..=REPLICAS_MAX) => selected(image, request)?.into_iter().map(named).collect(),
+        _ => {
+            return Err(Status::invalid_argument(format!(
+                "give either a replication factor of at least 1, or 1 to {REPLICAS_MAX} brokers"
+            )));
+        }
+    };
+    let wishes = targets.iter().map(|(id, to)| ReassignmentWish { partition: *id, replicas: Some(to.clone()) });
+    let wishes: Vec<_> = wishes.collect();
+    for (item, (id, _)) in moves::alter(image, wishes.clone(), false).items.iter().zip(&targets) {
+        if let Item::Decided(Err(error)) = item {
+            return Err(Status::failed_precondition(format!("{}-{}: {error}", topic.name, id.partition)));
+        }
+    }
+    let mut loads = BTreeMap::new();
+    topic.partitions.iter().for_each(|partition| add_replicas(&mut loads, &partition.replicas));
+    let mut plan = survey.plan(image, &loads, &targets);
+    let counts: BTreeSet<_> = plan.moves.iter().map(|one| (one.from.len(), one.to.len())).collect();
+    let remarks: BTreeSet<_> =
+        counts.into_iter().filter_map(|(from, to)| remark(image, &topic.name, from, to)).collect();
+    plan.remarks.extend(remarks);
+    Ok((plan, wishes))
+}
+
+fn with_factor(
+    image: &Image,
+    survey: &Survey,
+    topic: &Topic,
+    only: Option<i32>,
+    factor: usize,
+) -> Result<Targets, Status> {
+    let loads = count_loads(image);
+    let brokers = image.brokers.iter().map(|(id, broker)| {
+        let takes_replicas = broker.takes_replicas() && !survey.unfit.contains(id);
+        let replicas = loads.get(id).map_or(0, |load| load.replicas);
+        (*id, BrokerFacts { rack: broker.registration.rack.clone(), takes_replicas, replicas })
+    });
+    let mut partitions = Vec::new();
+    for (number, partition) in (0..).zip(&topic.partitions) {
+        let (id, replicas) = (TopicPartition::new(topic.id, number), partition.target());
+        let wanted = if only.is_none_or(|only| only == number) { factor } else { replicas.len() };
+        if partition.reassignment.is_some() && wanted != replicas.len() {
+            let name = &topic.name;
+            return Err(Status::failed_precondition(format!(
+                "{name}-{number} is being moved; wait for that, or cancel it"
+            )));
+        }
+        let whole = replicas.iter().copied().filter(|broker| survey.sizes.contains_key(&(id, *broker))).collect();
+        partitions.push(PartitionFacts { replicas, whole, wanted });
+    }
+    let changed = replica_count::change(&brokers.collect(), &partitions);
+    let changed = changed.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    let targets = (0..).zip(changed).zip(&partitions).filter(|((_, to), facts)| *to != facts.replicas);
+    Ok(targets.map(|((number, to), _)| (TopicPartition::new(topic.id, number), to)).collect())
+}
+
+/// Says what another number of replicas means for the safety of writes.
+fn remark(image: &Image, topic: &str, from: usize, to: usize) -> Option<String> {
+    let (before, after) = (image.effective_min_isr(topic, from), image.effective_min_isr(topic, to));
+    match to {
+        _ if from == to => None,
+        1 => {
+            Some("With one replica, a stopped broker stops its partitions, and a lost disk loses their records.".into())
+        }
+        _ if after == to => Some(format!("Writes with acks=all will need all {to} replicas; see min.insync.replicas.")),
+        _ if after != before => Some(format!("The minimum of in-sync replicas changes from {before} to {after}.")),
+        _ => None,
+    }
+}
+
+/// Returns the replicas that a request with a list of brokers gives a partition.
+pub fn named_replicas(request: &MoveTopicRequest, partition: i32) -> Vec<i32> {
+    rotated_replicas(&request.replicas, if request.partition.is_some() { 0 } else { partition })
+}
+
+/// Returns the replicas of a partition: partition n prefers the n-th broker, and the others follow in turn.
+fn rotated_replicas(replicas: &[i32], partition: i32) -> Vec<i32> {
+    let mut turned = replicas.to_vec();
+    let by = usize::try_from(partition).unwrap_or(0) % turned.len().max(1);
+    turned.rotate_left(by);
+    turned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_prefer_the_brokers_in_turn() {
+        assert_eq!(rotated_replicas(&[1, 2, 4], 0), [1, 2, 4]);
+        assert_eq!(rotated_replicas(&[1, 2, 4], 1), [2, 4, 1]);
+        assert_eq!(rotated_replicas(&[1, 2, 4], 5), [4, 1, 2]);
+    }
+}

@@ -1,0 +1,96 @@
+//! Lets a node plan the moves of `topic reassign`, and shows the plan or begins it.
+
+use crate::admin::moves::topic::named_replicas;
+use crate::admin::proto::moves_client::MovesClient;
+use crate::admin::proto::{MovePlan, MoveTopicRequest};
+use crate::cli::amounts;
+use crate::cli::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::cli::output::{self, Format, Table, list, or_dash};
+use crate::cli::progress::StepProgress;
+use crate::cli::reassignments::{alter, change};
+use anyhow::Context;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+pub async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: Format) -> anyhow::Result<()> {
+    let topic = request.topic.clone();
+    let plan = client(access).await?.describe_topic_plan(request).await.map_err(failure)?.into_inner();
+    if format == Format::Json {
+        let moves = plan.moves.iter().map(|one| json!({"partition": one.partition, "from": one.from, "to": one.to}));
+        let brokers =
+            plan.brokers.iter().map(|one| json!({"broker": one.broker, "now": one.now, "planned": one.planned}));
+        return output::json(&json!({
+            "topic": topic, "moves": Value::from_iter(moves), "brokers": Value::from_iter(brokers),
+            "bytes": plan.bytes, "remarks": plan.remarks,
+        }));
+    }
+    if !plan.moves.is_empty() {
+        let mut table = Table::new(&["partition", "from", "to"]);
+        plan.moves.iter().for_each(|one| table.row(vec![one.partition.to_string(), list(&one.from), list(&one.to)]));
+        table.print()?;
+        output::line("")?;
+    }
+    print_totals(&plan)?;
+    plan.remarks.iter().try_for_each(output::line)
+}
+
+/// Begins the moves of the partitions `numbers`, and returns how many were asked for.
+pub async fn begin(
+    access: &ClusterAccess,
+    request: &MoveTopicRequest,
+    numbers: &[i32],
+    format: Format,
+) -> anyhow::Result<usize> {
+    let names_brokers = request.replication_factor.is_none();
+    let mut stream = match client(access).await?.move_topic(request.clone()).await {
+        // A node before 0.5.0 lacks the method, and refuses unknown methods to all but admins.
+        Err(status) if names_brokers && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            let changes =
+                numbers.iter().map(|number| change(&request.topic, *number, named_replicas(request, *number)));
+            let altered = alter(&mut access.reassignments().await?, changes.collect()).await;
+            return altered.map(|()| numbers.len()).context("moves were refused; --status shows any that have begun");
+        }
+        response => response.map_err(failure)?.into_inner(),
+    };
+    let mut progress = StepProgress::new(format);
+    let plan = loop {
+        let report =
+            stream.message().await.map_err(call_error)?.context("the node ended the call early; run it again")?;
+        match report.plan {
+            Some(plan) => break plan,
+            None => progress.show("segments checked", report.segments, report.segments_total.max(report.segments), ""),
+        }
+    };
+    drop(progress);
+    if format == Format::Table && !names_brokers {
+        print_totals(&plan)?;
+    }
+    plan.remarks.iter().for_each(|remark| output::note(remark));
+    Ok(if names_brokers { numbers.len() } else { plan.moves.len() })
+}
+
+fn print_totals(plan: &MovePlan) -> anyhow::Result<()> {
+    let mut table = Table::new(&["broker", "rack", "replicas now", "planned"]);
+    for one in &plan.brokers {
+        table.row(vec![
+            one.broker.to_string(),
+            or_dash(one.rack.as_ref()),
+            one.now.to_string(),
+            one.planned.to_string(),
+        ]);
+    }
+    table.print()?;
+    let bytes = plan.bytes.map_or("an unknown amount".into(), |bytes| amounts::bytes(bytes as f64));
+    output::line(format!("the plan changes {} partitions, and copies {bytes}", plan.moves.len()))
+}
+
+async fn client(access: &ClusterAccess) -> anyhow::Result<MovesClient<AdminChannel>> {
+    Ok(MovesClient::new(access.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+fn failure(status: Status) -> anyhow::Error {
+    match status.code() {
+        Code::Unimplemented => anyhow::anyhow!("the node is too old to plan moves; name an upgraded one with --admin"),
+        _ => call_error(status),
+    }
+}
