@@ -46,6 +46,19 @@ pub fn call(action: &str, form: &Fields) -> Result<Call, String> {
             let request = SetDrainingRequest { broker: form.required_number("broker")?, draining: action == "drain" };
             to("Brokers/SetDraining", &request)
         }
+        "plan-reassign" => to("Moves/DescribeTopicPlan", &topic_move(form.required("topic")?, None, form)?),
+        "reassign-topic" => {
+            let topic = confirmed(form, "topic")?;
+            let plan_id = form.number("plan")?.ok_or("nothing was moved, because there is no plan yet")?;
+            to("Moves/MoveTopic", &topic_move(topic, Some(plan_id), form)?)
+        }
+        "cancel-moves" => {
+            to("Moves/Cancel", &CancelMovesRequest { topic: form.optional("topic"), broker: form.number("broker")? })
+        }
+        "plan-removal" => to("Moves/DescribeRemoval", &removal(form)?),
+        "remove-broker" => to("Moves/BeginRemoval", &removal(form)?),
+        "stop-broker" => to("Moves/StopBroker", &confirmed(form, "broker").and_then(|_| removal(form))?),
+        "finish-removal" => to("Moves/FinishRemoval", &confirmed(form, "broker").and_then(|_| removal(form))?),
         "plan-balance" => to("Balance/Describe", &DescribeBalanceRequest { plan: true, ..Default::default() }),
         "apply-balance" => to("Balance/Apply", &ApplyBalanceRequest::default()),
         "set-balancer" => to("Balance/SetEnabled", &SetBalancerEnabledRequest { enabled: form.is_set("enabled") }),
@@ -92,6 +105,17 @@ pub fn call(action: &str, form: &Fields) -> Result<Call, String> {
 
 fn to(method: &'static str, request: &impl prost::Message) -> Call {
     Call::new("result", method, request)
+}
+
+fn removal(form: &Fields) -> Result<RemovalRequest, String> {
+    Ok(RemovalRequest { broker: form.required_number("broker")? })
+}
+
+fn topic_move(topic: String, plan_id: Option<u32>, form: &Fields) -> Result<MoveTopicRequest, String> {
+    let ids = form.get("brokers").unwrap_or_default().split([',', ' ']).filter(|id| !id.is_empty());
+    let ids = ids.map(|id| id.parse().map_err(|_| format!("'{id}' is not the id of a broker; write them as 1,2,3")));
+    let (partition, replication_factor) = (form.number("partition")?, form.number("factor")?);
+    Ok(MoveTopicRequest { topic, partition, replication_factor, replicas: ids.collect::<Result<_, _>>()?, plan_id })
 }
 
 fn whole_link(name: String) -> ChangeMirrorRequest {

@@ -24,7 +24,7 @@ pub fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
     let own: &[&'static Part] = match page {
         "cluster" => &[&MAP, &THROUGHPUT, &ELECTIONS, &FINDINGS],
         "topics" => &[&TOPICS],
-        "topic" => &[&TOPIC, &PARTITIONS, &READERS, &TOPIC_CLIENTS],
+        "topic" => &[&TOPIC, &TOPIC_MOVES, &PARTITIONS, &READERS, &TOPIC_CLIENTS],
         "configs" => &[&CONFIGS],
         "records" if query.is_set("topic") => &[&RECORDS],
         "records" => &[&TOPICS],
@@ -34,7 +34,7 @@ pub fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
         "clients" => &[&CLIENTS],
         "instances" => &[&INSTANCES, &SUBSCRIPTIONS],
         "instance" => &[&INSTANCE],
-        "brokers" => &[&BROKERS, &MOVES, &VOTERS],
+        "brokers" => &[&BROKERS, &REMOVALS, &MOVES, &VOTERS],
         "mirrors" => &[&MIRRORS],
         "transactions" => &[&TRANSACTIONS],
         "users" => &[&USERS],
@@ -83,6 +83,18 @@ static TOPICS: Part = part("topics", 2_000, |query| {
 static TOPIC: Part = part("topic", 2_000, |query| {
     let request = ListTopicTrafficRequest { name: query.required("topic")?, ..Default::default() };
     Ok(vec![Call::new("list", "Traffic/ListTopics", &request)])
+});
+
+static TOPIC_MOVES: Part = part("topic_moves", 1_000, |query| {
+    let request = ListReassignmentsRequest { topic: Some(query.required("topic")?), broker: None };
+    Ok(vec![Call::new("list", "Reassignments/List", &request)])
+});
+
+static REMOVALS: Part = part("removals", 1_000, |_| {
+    Ok(vec![
+        Call::new("list", "Brokers/List", &ListBrokersRequest {}),
+        Call::new("moves", "Reassignments/List", &ListReassignmentsRequest::default()),
+    ])
 });
 
 static PARTITIONS: Part = part("partitions", 1_000, |query| {

@@ -57,7 +57,8 @@ impl Visitor {
         if methods::needs_records(&path) { caller.require_records() } else { Ok(()) }
     }
 
-    /// Calls a method such as `Topics/List` with an encoded request, and returns the encoded response.
+    /// Calls a method such as `Topics/List` with an encoded request, and returns the encoded response. Of a stream it
+    /// returns the last message.
     pub async fn call(&self, method: &str, message: Bytes, is_refresh: bool) -> Result<Bytes, Status> {
         let path =
             PathAndQuery::try_from(methods::path(method)).map_err(|error| Status::internal(error.to_string()))?;
@@ -70,7 +71,12 @@ impl Visitor {
             futures::FutureExt::boxed(self.gate.clone().serve(request))
         });
         let mut client = Grpc::new(gate).max_decoding_message_size(RECORD_MESSAGE_BYTES_MAX);
-        Ok(client.unary(tonic::Request::new(message), path, RawCodec).await?.into_inner())
+        let mut stream = client.server_streaming(tonic::Request::new(message), path, RawCodec).await?.into_inner();
+        let mut last = None;
+        while let Some(message) = stream.message().await? {
+            last = Some(message);
+        }
+        last.ok_or_else(|| Status::unavailable("the node is stopping"))
     }
 
     /// Checks and audits something that only the console offers, such as a sign-in.

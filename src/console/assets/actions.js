@@ -60,7 +60,7 @@ function openDialog(id, values, escaped) {
     const name = shown.getAttribute("data-shows") ?? "";
     shown.textContent = escaped.get(name) ?? values.get(name) ?? "";
   }
-  form.querySelector(".outcome")?.replaceChildren();
+  form.querySelectorAll(".outcome, .preview").forEach((old) => old.replaceChildren());
   showCases(form);
   dialog.showModal();
   void preview(form, 0);
@@ -78,7 +78,8 @@ async function preview(form, delayMs) {
   place.setAttribute("aria-busy", "true");
   await new Promise((resolve) => setTimeout(resolve, delayMs));
   if (turn !== previews) return;
-  const { content } = await send(place.getAttribute("data-preview") ?? "", fieldsOf(form));
+  const isFilled = [...form.querySelectorAll("input")].every((field) => field.name === "confirm" || !field.validity.valueMissing);
+  const content = isFilled ? (await send(place.getAttribute("data-preview") ?? "", fieldsOf(form))).content : "";
   if (turn !== previews) return;
   place.replaceChildren(content);
   place.removeAttribute("aria-busy");
@@ -93,6 +94,8 @@ async function submit(form, action) {
   if (!outcome) return;
   if (!outcome.ok || outcome.content.querySelector("[data-stay]")) {
     form.querySelector(".outcome")?.replaceChildren(outcome.content);
+    // The refusal may come from a change in the cluster.
+    if (!outcome.ok) void preview(form, 0);
     return;
   }
   form.closest("dialog")?.close();
