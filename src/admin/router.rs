@@ -46,6 +46,10 @@ impl AdminRouter {
         AdminRouter { stale_ms: Arc::new(age), ..self }
     }
 
+    pub fn is_stale(&self) -> bool {
+        (self.stale_ms)().is_some()
+    }
+
     /// Sets the checks behind the pages below `/readyz/`, which fail until then.
     pub fn with_probes(self, probes: Probes) -> AdminRouter {
         AdminRouter { probes: Some(Arc::new(probes)), ..self }

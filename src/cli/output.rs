@@ -10,6 +10,8 @@ use serde_json::Value;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+const UNKNOWN: &str = "unknown";
+
 static OUTLASTS_READER: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -103,7 +105,7 @@ impl Table {
             .clone()
             .map(|c| self.rows.iter().map(|row| width(&row[c])).chain([width(self.head[c])]).max().unwrap_or(0))
             .collect();
-        let is_number = |text: &str| text == "-" || text.parse::<f64>().is_ok();
+        let is_number = |text: &str| text == "-" || text == UNKNOWN || text.parse::<f64>().is_ok();
         let has_numbers = |c: usize| !self.rows.is_empty() && self.rows.iter().all(|row| is_number(&row[c]));
         let right: Vec<bool> = columns.map(|c| self.right.contains(&self.head[c]) || has_numbers(c)).collect();
         let render = |cells: Vec<&str>| {
@@ -130,6 +132,11 @@ impl Table {
 /// Returns the value as text, or "-" if there is none.
 pub fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_string(), |value| value.to_string())
+}
+
+/// Returns the value as text, or "unknown" if no node could tell it.
+pub fn or_unknown<T: ToString>(value: Option<T>) -> String {
+    value.map_or_else(|| UNKNOWN.to_string(), |value| value.to_string())
 }
 
 /// Returns numbers as "1,2,3", or "-" if there are none.

@@ -26,6 +26,10 @@ impl Staleness {
         }
     }
 
+    pub fn is_stale(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     pub fn take(&self) -> Option<String> {
         self.0.lock().take()
     }

@@ -2,7 +2,7 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::options::name_and_value;
-use super::output::{self, Format, Table, list, or_dash};
+use super::output::{self, Format, Table, list, or_dash, or_unknown};
 use super::{mirror, waiting_letters};
 use crate::admin::proto::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
@@ -143,8 +143,8 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
             let request = DescribeTopicRequest { name, local_only: false };
             let topic = topics.describe(request).await.map_err(call_error)?.into_inner();
             match format {
-                Format::Json => output::json(&to_json(&topic)),
-                Format::Table => print(&topic),
+                Format::Json => output::json(&to_json(&topic, access.staleness.is_stale())),
+                Format::Table => print(&topic, access.staleness.is_stale()),
             }
         }
         Command::Grow { name, partitions } => {
@@ -170,7 +170,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
     }
 }
 
-fn print(topic: &DescribeTopicResponse) -> anyhow::Result<()> {
+fn print(topic: &DescribeTopicResponse, is_stale: bool) -> anyhow::Result<()> {
     output::line(format!("topic    {} ({})", topic.name, topic.id))?;
     let configs: BTreeMap<_, _> = topic.configs.iter().collect();
     let configs: Vec<String> = configs.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -191,19 +191,21 @@ fn print(topic: &DescribeTopicResponse) -> anyhow::Result<()> {
     let is_tiered = topic.partitions.iter().any(|partition| partition.remote_bytes.is_some());
     head.extend(is_tiered.then_some("remote bytes"));
     let mut table = Table::new(&head);
+    let last_known = |text: String| if is_stale { format!("unknown (was {text})") } else { text };
     for partition in &topic.partitions {
-        let offsets = partition.offsets.as_ref();
+        // A follower, or a leader that may have been deposed, can be behind by any amount.
+        let offsets = partition.offsets.as_ref().filter(|offsets| offsets.told_by_leader && !is_stale);
         let cells = [
             partition.partition.to_string(),
-            or_dash(partition.leader),
+            last_known(or_dash(partition.leader)),
             partition.leader_epoch.to_string(),
             replicas(partition),
-            list(&partition.isr),
-            list(&partition.elr),
-            or_dash(offsets.map(|offsets| offsets.log_start)),
-            or_dash(offsets.map(|offsets| offsets.high_watermark)),
-            or_dash(offsets.map(|offsets| offsets.log_end)),
-            or_dash(offsets.map(|offsets| offsets.size_bytes)),
+            last_known(list(&partition.isr)),
+            last_known(list(&partition.elr)),
+            or_unknown(offsets.map(|offsets| offsets.log_start)),
+            or_unknown(offsets.map(|offsets| offsets.high_watermark)),
+            or_unknown(offsets.map(|offsets| offsets.log_end)),
+            or_unknown(offsets.map(|offsets| offsets.size_bytes)),
         ];
         table.row(cells.into_iter().chain(is_tiered.then(|| or_dash(partition.remote_bytes))).collect());
     }
@@ -218,7 +220,7 @@ fn replicas(partition: &Partition) -> String {
     if moves.is_empty() { all } else { format!("{all} ({})", moves.join(" ")) }
 }
 
-fn to_json(topic: &DescribeTopicResponse) -> Value {
+fn to_json(topic: &DescribeTopicResponse, is_stale: bool) -> Value {
     let partitions: Vec<Value> = topic
         .partitions
         .iter()
@@ -241,7 +243,7 @@ fn to_json(topic: &DescribeTopicResponse) -> Value {
         .collect();
     json!({
         "name": topic.name, "id": topic.id, "internal": topic.internal, "configs": topic.configs,
-        "partitions": partitions,
+        "partitions": partitions, "stale": is_stale,
     })
 }
 

@@ -74,6 +74,7 @@ impl View {
             ("visitor", visitor_facts),
             ("may", Value::from_function(move |method: String| visitor.check(&method).is_ok())),
             ("dev", Value::from(self.is_dev && caller.role == Some(Role::Admin))),
+            ("stale", Value::from(self.visitor.is_stale())),
             ("now_ms", Value::from(clock::wall_ms())),
             ("rows", Value::from(pages::ROWS)),
             ("version", Value::from(env!("CARGO_PKG_VERSION"))),

@@ -101,6 +101,11 @@ impl Visitor {
         verdict
     }
 
+    /// Tells whether responses come from old metadata, because the node has no quorum.
+    pub fn is_stale(&self) -> bool {
+        self.gate.router.is_stale()
+    }
+
     /// Tells whether the port has a file of tokens.
     pub fn takes_tokens(&self) -> bool {
         self.gate.protection.callers.takes_tokens()

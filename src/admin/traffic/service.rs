@@ -12,6 +12,7 @@ use crate::admin::parts::AdminParts;
 use crate::admin::proto::traffic_server::Traffic;
 use crate::admin::proto::*;
 use crate::ids::BrokerId;
+use crate::metadata::group_partition::OFFSETS_TOPIC;
 use crate::platform::stop::stopped;
 use crate::platform::{clock, threads};
 use std::sync::Arc;
@@ -119,8 +120,10 @@ impl Traffic for TrafficService {
         };
         let fresh = FRESH + FRESH_PER_TOPIC * u32::try_from(image.topics.len()).unwrap_or(u32::MAX);
         let figures = self.topics.get((), fresh, ask).await?;
+        let is_stale = self.local.quorum.stale_ms().is_some();
         let page = threads::spawn_blocking(move || {
-            let (total, topics) = topics::page(&image, &figures.0, &request, key);
+            let (total, mut topics) = topics::page(&image, &figures.0, &figures.1, &request, key);
+            topics.iter_mut().for_each(|topic| topic.incomplete |= is_stale);
             ListTopicTrafficResponse { topics, total, silent_nodes: figures.1.clone() }
         });
         page.await.map(Response::new).map_err(|_| stopping())
@@ -143,10 +146,13 @@ impl Traffic for TrafficService {
         let reports = self.list(NodeReportRequest { lags: Some(request.clone()), ..Default::default() }).await?;
         let mut groups: Vec<_> = reports.by_node.values().flat_map(|report| report.groups.iter().cloned()).collect();
         let mut total = reports.by_node.values().map(|report| report.groups_total).fold(0, u32::saturating_add);
-        // The metadata knows the groups of silent coordinators, but not their lag.
-        if request.topic.is_empty() && !reports.silent.is_empty() {
+        let image = self.local.quorum.image();
+        let incomplete = self.local.quorum.stale_ms().is_some()
+            || image.topic_by_name(OFFSETS_TOPIC).is_some_and(|topic| topics::lacks_a_leader(topic, &reports.silent));
+        // The metadata knows the groups of missing and silent coordinators, but not their lag.
+        if request.topic.is_empty() && incomplete {
             let mut stored = Vec::new();
-            views::add_unanswered(&mut stored, &self.local.quorum.image());
+            views::add_unanswered(&mut stored, &image);
             for group in stored.into_iter().filter(|group| lags::is_named(&request, &group.name)) {
                 if group.coordinator.is_none_or(|node| !reports.by_node.contains_key(&BrokerId(node))) {
                     groups.push(GroupTrend { group: Some(group), ..GroupTrend::default() });
@@ -155,7 +161,7 @@ impl Traffic for TrafficService {
             }
         }
         let groups = lags::page(groups, &request);
-        Ok(Response::new(ListLagsResponse { groups, total, silent_nodes: reports.silent.clone() }))
+        Ok(Response::new(ListLagsResponse { groups, total, incomplete, silent_nodes: reports.silent.clone() }))
     }
 
     async fn list_elections(

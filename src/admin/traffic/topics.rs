@@ -81,6 +81,7 @@ pub fn sort_key(sort: &str) -> Result<Option<SortKey>, Status> {
 pub fn page(
     image: &Image,
     shares: &Shares,
+    silent: &[i32],
     request: &ListTopicTrafficRequest,
     key: Option<SortKey>,
 ) -> (u32, Vec<TopicTraffic>) {
@@ -105,8 +106,14 @@ pub fn page(
         records: share.records,
         rates: Some(share.rates.unwrap_or_default()),
         last_write_ms: share.last_write_ms,
+        incomplete: lacks_a_leader(topic, silent),
     });
     (u32::try_from(rows.len()).unwrap_or(u32::MAX), page.collect())
+}
+
+/// Tells whether some partition has no leader, or a silent one.
+pub fn lacks_a_leader(topic: &Topic, silent: &[i32]) -> bool {
+    topic.partitions.iter().any(|partition| partition.leader.is_none_or(|leader| silent.contains(&leader.0)))
 }
 
 #[cfg(test)]
@@ -123,7 +130,7 @@ mod tests {
         for (name, size_bytes) in [("Orders", 4), ("audit", 6), ("Orders", 4), ("orders.old", 6), ("deleted", 99)] {
             add(&mut shares, TopicShare { name: name.into(), size_bytes, ..TopicShare::default() });
         }
-        let (total, topics) = page(&image, &shares, &request, sort_key(&request.sort).unwrap());
+        let (total, topics) = page(&image, &shares, &[], &request, sort_key(&request.sort).unwrap());
         (total, topics.into_iter().map(|topic| topic.topic.unwrap().name).collect())
     }
 

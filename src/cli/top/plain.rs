@@ -42,13 +42,22 @@ pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
     let silent = [&traffic.silent_nodes, &topics.silent_nodes, &groups.silent_nodes, &clients.silent_nodes];
     let silent: BTreeSet<i32> = silent.into_iter().flatten().copied().collect();
     let traffic = convert("DescribeTrafficResponse", traffic.encode_to_vec())?;
+    let mut rows = convert("ListTopicTrafficResponse", topics.encode_to_vec())?["topics"].take();
+    for (row, _) in rows.as_array_mut().into_iter().flatten().zip(&topics.topics).filter(|(_, one)| !one.is_complete())
+    {
+        for figure in ["size_bytes", "records", "rates", "last_write_ms"] {
+            row[figure] = Value::Null;
+        }
+    }
     output::json(&json!({
         "answered_by": cluster.answered_by,
         "silent_nodes": silent,
-        "now": traffic["now"],
+        "stale": cluster.stale_ms.is_some(),
+        "now": snapshot.knows_load().then_some(&traffic["now"]),
         "history": traffic["history"],
         "nodes": traffic["nodes"],
-        "topics": convert("ListTopicTrafficResponse", topics.encode_to_vec())?["topics"],
+        "topics": rows,
+        "groups_incomplete": groups.incomplete,
         "groups": convert("ListLagsResponse", groups.encode_to_vec())?["groups"],
         "clients": convert("ListClientsResponse", clients.encode_to_vec())?["clients"],
         "elections": convert("ListElectionsResponse", elections.encode_to_vec())?["elections"],

@@ -22,6 +22,13 @@ pub struct Snapshot {
     pub elections: ListElectionsResponse,
 }
 
+impl Snapshot {
+    /// Tells whether the present load covers all brokers.
+    pub fn knows_load(&self) -> bool {
+        self.cluster.stale_ms.is_none() && self.traffic.silent_nodes.is_empty()
+    }
+}
+
 pub struct Source {
     /// Its admin addresses are tried in order: the given ones, and then those that the cluster advertises.
     access: ClusterAccess,

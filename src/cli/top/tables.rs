@@ -5,7 +5,7 @@ use super::state::{CLIENT_SORTS, GROUP_SORTS, NODE_SORTS, Query, TOPIC_SORTS, Vi
 use crate::admin::proto::*;
 use crate::cli::amounts::{bytes, count, millis, rate};
 use crate::cli::cluster::status;
-use crate::cli::output::{Table, list, or_dash};
+use crate::cli::output::{Table, list, or_dash, or_unknown};
 use crate::cli::times;
 
 /// The samples in the trend of a group's lag.
@@ -40,15 +40,23 @@ impl Listing {
         };
         Listing { view, title, head: lines.next().unwrap_or_default(), rows: lines.zip(flags).collect(), if_empty }
     }
+
+    /// Marks a list that may lack rows, because nodes that could have some are silent.
+    fn incomplete_if(self, is_incomplete: bool, if_empty: &'static str) -> Listing {
+        if is_incomplete { Listing { title: format!("{} (incomplete)", self.title), if_empty, ..self } } else { self }
+    }
 }
 
 pub fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
+    let is_stale = snapshot.cluster.stale_ms.is_some();
+    let lacks_groups = snapshot.groups.incomplete || !snapshot.groups.silent_nodes.is_empty();
+    let lacks_clients = is_stale || !snapshot.clients.silent_nodes.is_empty();
     [
         nodes(snapshot, query),
-        topics(&snapshot.topics, query, now_ms),
-        groups(&snapshot.groups, query),
-        clients(&snapshot.clients, query),
-        elections(&snapshot.elections, now_ms),
+        topics(&snapshot.topics, query, now_ms).incomplete_if(is_stale, "The topics are unknown."),
+        groups(&snapshot.groups, query).incomplete_if(lacks_groups, "The groups are unknown."),
+        clients(&snapshot.clients, query).incomplete_if(lacks_clients, "The clients are unknown."),
+        elections(&snapshot.elections, now_ms).incomplete_if(is_stale, "The elections are unknown."),
     ]
 }
 
@@ -56,10 +64,15 @@ pub fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
 pub fn health(snapshot: &Snapshot) -> (String, bool) {
     let (cluster, partitions) = (&snapshot.cluster, snapshot.cluster.partitions.unwrap_or_default());
     let brokers = cluster.nodes.iter().filter(|node| node.broker).count();
+    if cluster.stale_ms.is_some() {
+        return (
+            format!("NO QUORUM, the state of {brokers} brokers and {} partitions is unknown", partitions.total),
+            true,
+        );
+    }
     let alive = cluster.nodes.iter().filter(|node| node.liveness() == Liveness::Alive).count();
     let silent = &snapshot.traffic.silent_nodes;
     let troubles = [
-        cluster.stale_ms.map(|_| "NO QUORUM".to_string()),
         (partitions.without_leader > 0).then(|| format!("{} without leader", partitions.without_leader)),
         (partitions.under_replicated > 0).then(|| format!("{} under-replicated", partitions.under_replicated)),
         (!silent.is_empty()).then(|| format!("no figures from node {}", list(silent))),
@@ -76,6 +89,9 @@ pub fn health(snapshot: &Snapshot) -> (String, bool) {
 
 /// Returns the present input, output and latency.
 pub fn load(snapshot: &Snapshot) -> [String; 3] {
+    if !snapshot.knows_load() {
+        return ["in", "out", "produce p99"].map(|figure| format!("{figure} unknown"));
+    }
     let now = snapshot.traffic.now.unwrap_or_default();
     let rates = now.rates.unwrap_or_default();
     [
@@ -109,18 +125,19 @@ fn nodes(snapshot: &Snapshot, query: &Query) -> Listing {
         let load = load_of(node);
         let folders = load.map_or(&[][..], |load| &load.folders[..]);
         let now = load.and_then(|load| load.now);
+        let figure = if node.broker && load.is_none() { or_unknown::<String> } else { or_dash::<String> };
         let cells = vec![
             format!("{}{}", node.id, if status::controller(cluster) == Some(node.id) { "*" } else { "" }),
             if node.broker { status::state(cluster, node) } else { "no broker" }.to_string(),
-            node.leaders.to_string(),
-            or_dash(load.map(|load| bytes(rates_of(load).bytes_in))),
-            or_dash(load.map(|load| bytes(rates_of(load).bytes_out))),
-            or_dash(now.map(|now| rate(now.requests))),
-            or_dash(now.and_then(|now| now.produce_p99_ms).map(millis)),
-            or_dash(load.map(|load| bytes(load.size_bytes as f64))),
-            fullest_disk(folders),
-            or_dash(load.map(|load| load.connections)),
-            or_dash(now.map(|now| rate(now.errors))),
+            or_unknown(cluster.stale_ms.is_none().then_some(node.leaders)),
+            figure(load.map(|load| bytes(rates_of(load).bytes_in))),
+            figure(load.map(|load| bytes(rates_of(load).bytes_out))),
+            figure(now.map(|now| rate(now.requests))),
+            figure(now.and_then(|now| now.produce_p99_ms).map(millis)),
+            figure(load.map(|load| bytes(load.size_bytes as f64))),
+            figure(load.map(|_| fullest_disk(folders))),
+            figure(load.map(|load| load.connections.to_string())),
+            figure(now.map(|now| rate(now.errors))),
             node.replicas.to_string(),
         ];
         let has_bad_disk = folders.iter().any(|folder| folder.state() != LogFolderState::Online);
@@ -156,17 +173,18 @@ fn fullest_disk(folders: &[LogFolder]) -> String {
 fn topics(listed: &ListTopicTrafficResponse, query: &Query, now_ms: i64) -> Listing {
     let row = |traffic: &TopicTraffic| {
         let (topic, rates) = (traffic.topic.clone().unwrap_or_default(), traffic.rates.unwrap_or_default());
+        let figure = |text: String| or_unknown(traffic.is_complete().then_some(text));
         let cells = vec![
             shortened(&topic.name),
-            bytes(rates.bytes_in),
-            bytes(rates.bytes_out),
-            rate(rates.records_in),
-            bytes(traffic.size_bytes as f64),
-            count(traffic.records as f64),
-            or_dash(traffic.last_write_ms.map(|at_ms| ago(at_ms, now_ms))),
+            figure(bytes(rates.bytes_in)),
+            figure(bytes(rates.bytes_out)),
+            figure(rate(rates.records_in)),
+            figure(bytes(traffic.size_bytes as f64)),
+            figure(count(traffic.records as f64)),
+            figure(or_dash(traffic.last_write_ms.map(|at_ms| ago(at_ms, now_ms)))),
             topic.partitions.to_string(),
         ];
-        (cells, topic.without_leader > 0)
+        (cells, !traffic.is_complete())
     };
     let head = ["topic", ">in/s", ">out/s", ">rec in/s", ">size", ">records", ">last write", ">partitions"];
     let title = title("Topics", listed.topics.len(), listed.total, TOPIC_SORTS[query.topic_sort]);
@@ -191,8 +209,8 @@ fn groups(listed: &ListLagsResponse, query: &Query) -> Listing {
             or_dash(has_trend.then(|| format!("{}{}", if trend.growth > 0.0 { "+" } else { "" }, rate(trend.growth)))),
             or_dash(has_trend.then(|| rate(trend.consumed))),
             bars(&trend.history[trend.history.len().saturating_sub(TREND_SAMPLES)..]),
-            group.members.to_string(),
-            or_dash(Some(&group.state).filter(|state| !state.is_empty())),
+            or_unknown((!group.state.is_empty()).then_some(group.members)),
+            or_unknown(Some(&group.state).filter(|state| !state.is_empty())),
         ];
         (cells, has_trend && trend.growth > 0.0 && trend.consumed == 0.0)
     };

@@ -4,7 +4,7 @@ use crate::admin::proto::traffic_client::TrafficClient;
 use crate::admin::proto::{ListTopicTrafficRequest, ListTopicsRequest, TopicSummary, TopicTraffic};
 use crate::cli::amounts;
 use crate::cli::cluster_access::{ClusterAccess, MESSAGE_BYTES_MAX, TopicsClient, call_error};
-use crate::cli::output::{self, Format, Table, or_dash};
+use crate::cli::output::{self, Format, Table, or_dash, or_unknown};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -12,17 +12,18 @@ pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format)
     let channel = access.admin().await?;
     let mut topics = TopicsClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let found = topics.list(ListTopicsRequest { include_internal }).await.map_err(call_error)?.into_inner().topics;
+    let is_current = !access.staleness.is_stale();
     let mut traffic = TrafficClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     // A node of an older release knows no sizes, and the list is of use without them.
     let measured = traffic.list_topics(ListTopicTrafficRequest { include_internal, ..Default::default() }).await;
     let measured = measured.map(tonic::Response::into_inner).unwrap_or_default();
     let sizes: BTreeMap<&str, &TopicTraffic> =
         measured.topics.iter().filter_map(|size| Some((size.topic.as_ref()?.id.as_str(), size))).collect();
-    // Only leaders report sizes, so the sum of a topic with a leaderless partition would be too low.
-    let size_of = |topic: &TopicSummary| sizes.get(topic.id.as_str()).copied().filter(|_| topic.without_leader == 0);
+    let size_of =
+        |topic: &TopicSummary| sizes.get(topic.id.as_str()).copied().filter(|size| is_current && size.is_complete());
     let rows = found.iter().map(|topic| (topic, size_of(topic)));
     if format == Format::Json {
-        let topics: Vec<Value> = rows.map(|(topic, size)| to_json(topic, size)).collect();
+        let topics: Vec<Value> = rows.map(|(topic, size)| to_json(topic, size, is_current)).collect();
         return output::json(&json!({ "topics": topics, "silent_brokers": measured.silent_nodes }));
     }
     let head = ["topic", "partitions", "replicas", "without leader", "under-replicated", "records", "size"];
@@ -35,25 +36,28 @@ pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format)
             topic.name.clone(),
             topic.partitions.to_string(),
             topic.replication_factor.to_string(),
-            topic.without_leader.to_string(),
-            topic.under_replicated.to_string(),
-            or_dash(size.map(|size| size.records)),
-            or_dash(size.map(|size| amounts::bytes(size.size_bytes as f64))),
+            or_unknown(is_current.then_some(topic.without_leader)),
+            or_unknown(is_current.then_some(topic.under_replicated)),
+            or_unknown(size.map(|size| size.records)),
+            or_unknown(size.map(|size| amounts::bytes(size.size_bytes as f64))),
         ];
         table.row(cells.into_iter().chain(remote).collect());
     }
     table.print()?;
     for broker in &measured.silent_nodes {
-        output::note(&format!("broker {broker} does not answer or is not upgraded; the sizes lack its partitions"));
+        output::note(&format!(
+            "broker {broker} does not answer or is not upgraded; the sizes of its partitions are unknown"
+        ));
     }
     Ok(())
 }
 
-fn to_json(topic: &TopicSummary, size: Option<&TopicTraffic>) -> Value {
+fn to_json(topic: &TopicSummary, size: Option<&TopicTraffic>, is_current: bool) -> Value {
     json!({
         "name": topic.name, "id": topic.id, "internal": topic.internal,
         "partitions": topic.partitions, "replication_factor": topic.replication_factor,
-        "without_leader": topic.without_leader, "under_replicated": topic.under_replicated,
+        "without_leader": is_current.then_some(topic.without_leader),
+        "under_replicated": is_current.then_some(topic.under_replicated),
         "records": size.map(|size| size.records), "size_bytes": size.map(|size| size.size_bytes),
         "last_write_ms": size.and_then(|size| size.last_write_ms), "remote_bytes": topic.remote_bytes,
     })
