@@ -1,7 +1,7 @@
 //! Uses the web console in Chromium, and sends it the requests that other web sites could make a browser send.
 
 use crate::support::process::Process;
-use crate::support::{Cluster, HIGHWATER, have, programs, run, wait_for};
+use crate::support::{Cluster, HIGHWATER, have, programs, run, shell, wait_for};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -59,6 +59,86 @@ fn every_page_works_and_shows_html_in_names_and_records_as_text() {
     offsets.add_partition_offset("orders", 0, Offset::Offset(20)).unwrap();
     wait_for("the group commits", DEADLINE, || consumer.commit(&offsets, CommitMode::Sync).ok());
     play("names.js", &[&format!("http://{}", cluster.admin(1)), HTML]);
+}
+
+/// Runs shell commands in which `highwater` acts on the cluster, and returns their output with single blanks.
+fn commands(cluster: &Cluster, script: &str) -> String {
+    let prelude = r#"set -e; export PATH="${1%/*}:$PATH" HIGHWATER_ADMIN=$2 HIGHWATER_BOOTSTRAP=$3"#;
+    let finished = shell(&format!("{prelude}; {script}"), &[HIGHWATER, &cluster.admin(1), &cluster.bootstrap()]);
+    finished.assert_ok(script).stdout().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_visitor_reassigns_a_topic_and_removes_a_broker() {
+    let _network = hold_network_still();
+    let cluster = Cluster::start("console-moves", 4, &["highwater.balance.enable=false"]);
+    cluster.create_topic("orders", 4, 1, &[]);
+    play("moves.js", &[&format!("http://{}", cluster.admin(1))]);
+}
+
+#[test]
+fn a_large_record_opens_and_downloads_whole() {
+    let _network = hold_network_still();
+    let cluster = Cluster::start("console-record", 2, &[]);
+    // One partition is led by the other node.
+    cluster.create_topic("large", 2, 1, &["max.message.bytes=30000000"]);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap()).set("message.max.bytes", "30000000");
+    let producer: BaseProducer = config.create().unwrap();
+    for (partition, bytes) in [(0, 100_000), (0, 17_000_000), (1, 100_000), (1, 17_000_000)] {
+        let value = [&vec![b'x'; bytes][..], b"\xff\0", HTML.as_bytes()].concat();
+        let headers = OwnedHeaders::new().insert(Header { key: "h", value: Some("1") });
+        producer.send(BaseRecord::to("large").partition(partition).key("k").payload(&value).headers(headers)).unwrap();
+        producer.flush(DEADLINE).unwrap();
+    }
+    play("record.js", &[&format!("http://{}", cluster.admin(1)), HTML]);
+}
+
+#[test]
+fn control_characters_in_names_are_escaped_on_pages_and_in_logs() {
+    const NAME: &str = "a\u{1b}[2J\u{202e}z";
+    let _network = hold_network_still();
+    let cluster = Cluster::start("console-escapes", 1, &[]);
+    cluster.create_topic("orders", 1, 1, &[]);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap()).set("client.id", NAME);
+    let producer: BaseProducer = config.create().unwrap();
+    producer.send(BaseRecord::to("orders").key(NAME).payload(NAME)).unwrap();
+    producer.flush(DEADLINE).unwrap();
+    commands(&cluster, &format!("highwater consume orders -b -e --group '{NAME}'"));
+    play("escapes.js", &[&format!("http://{}", cluster.admin(1)), NAME]);
+
+    cluster.dev(&["stop"]).assert_ok("stop");
+    // The node logs that it cannot create a directory below a file.
+    let config = cluster.node_dir(1).join("highwater.toml").display().to_string();
+    let directory = format!("data_dir={config}/{NAME}");
+    let log = run(HIGHWATER, &["serve", "--log-format", "json", "--config", &config, "--set", &directory]).stderr();
+    assert!(log.contains("[2J") && !log.contains(['\u{1b}', '\u{202e}']), "{log}");
+}
+
+#[test]
+fn figures_of_dead_nodes_are_unknown_and_not_zero() {
+    let _network = hold_network_still();
+    let cluster = Cluster::start("console-unknown", 3, &["offsets.topic.replication.factor=1"]);
+    cluster.create_topic("orders", 1, 1, &[]);
+    commands(&cluster, "highwater topic reassign orders --replicas 3; seq 9 | highwater produce orders");
+    commands(&cluster, "highwater consume orders -b -e --group shop");
+    let shows = |command: &str, words: &str| {
+        wait_for(&format!("`{command}` shows '{words}'"), DEADLINE, || {
+            commands(&cluster, &format!("highwater {command} || true")).find(words)
+        });
+    };
+    cluster.kill(3);
+    shows("top --once", "orders unknown unknown unknown unknown unknown unknown 1");
+    shows("top --once -o json", r#""records": null"#);
+    shows("topic list", "unknown unknown");
+    shows("topic describe orders", "unknown unknown unknown unknown");
+    play("unknown.js", &[&format!("http://{}", cluster.admin(1))]);
+    // The story kills node 2 as well, unless there is no browser.
+    cluster.dev(&["kill", "2"]);
+    shows("top --once", "partitions is unknown in unknown; out unknown");
+    shows("topic list", "orders 1 1 unknown unknown unknown unknown");
+    shows("topic describe orders", "unknown (was 3)");
 }
 
 #[test]

@@ -39,6 +39,7 @@ mod quorum;
 mod racks;
 mod records;
 mod released;
+mod replication_factor;
 mod security;
 mod service;
 mod share;

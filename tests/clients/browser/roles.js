@@ -32,5 +32,7 @@ play(async (ui, viewer, operator) => {
   await ui.open("records", { topic: "orders" });
   await ui.sees(".failure.denied", "records");
   assert.equal(await ui.post("send-record", { topic: "orders", value: "x" }), 403);
+  assert.equal(await ui.page.evaluate(async () => (await fetch("download?topic=orders&partition=0&offset=0&part=value")).status), 403);
+  for (const action of ["stop-broker", "finish-removal"]) assert.equal(await ui.post(action, { broker: "1", confirm: "1" }), 403);
   assert.equal(await ui.post("create-topic", { topic: "made" }), 200);
 });
