@@ -85,9 +85,9 @@ def wait_for_evictable(expected, among=range(3)):
 
 def wait_for_guard(words):
     """Waits until the guard's last decision has these words."""
-    def decisions():
-        return [line for line in KUBELET.named("highwater-guard")[-1].log().splitlines() if " is in the " not in line]
-    wait_for(f"the guard says: {words}", lambda: words in "".join(decisions()[-1:]))
+    def decision():
+        return KUBELET.named("highwater-guard")[-1].log().strip().split("\n")[-1].split(". ")[0]
+    wait_for(f"the guard says: {words}", lambda: words in decision())
 
 
 def assert_refused(values, advice):
@@ -263,6 +263,15 @@ def failures():
     wait_for_guard("no node can tell")
     assert not any(it.is_deleted for it in second)
     type_in("repair")
+
+    step("a rollback replaces only the pod that a wrong value broke")
+    third = [pod(number) for number in range(3)]
+    KUBELET.broken = {"highwater-2"}
+    sh(f"{UPGRADE} --set podLabels.round=wrong")
+    wait_for("the first pod is replaced", lambda: pod(2) is not third[2])
+    KUBELET.broken = set()
+    sh("helm rollback highwater --wait")
+    assert pod(2).is_ready and not third[0].is_deleted and not third[1].is_deleted
     load.check(inside)
 
 

@@ -5,7 +5,7 @@
 //! ```
 
 use super::api;
-use super::plan::{Release, Step};
+use super::plan::{Release, Step, obstacle};
 use super::release::{self, BUDGET_LABEL, SHARED_BUDGET};
 use crate::cli::output;
 use crate::platform::{clock, threads};
@@ -33,12 +33,12 @@ pub fn run(ready_address: SocketAddr, checksum: &str, stateful_sets: &[String]) 
                 ready_port = None;
             }
             release::add_verdicts(&mut release.pods);
-            assign_budgets(&namespace, &release)?;
+            let evictions = assign_budget(&namespace, &release)?;
             let step = release.next_step(clock::now().saturating_duration_since(changed_at));
             if matches!(step, Step::Done) && ready_port.is_none() {
                 ready_port = Some(listen(ready_address)?);
             }
-            perform(&namespace, step)
+            Ok(format!("{}. {evictions}", perform(&namespace, step)?))
         });
         let news = round.unwrap_or_else(|error| format!("waiting: {error:#}"));
         if news != told {
@@ -59,20 +59,29 @@ fn listen(address: SocketAddr) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
-fn assign_budgets(namespace: &str, release: &Release) -> anyhow::Result<()> {
-    // Hold pods first, so that no moment allows more evictions than the states before and after it.
-    for (is_shared, budget) in [(false, "held"), (true, SHARED_BUDGET)] {
-        let elsewhere = release.pods.iter().filter(|pod| !pod.is_terminating && pod.is_in_shared_budget != is_shared);
-        for pod in elsewhere.filter(|pod| release.belongs_in_shared_budget(pod) == is_shared) {
-            let patch = json!({"metadata": {"uid": pod.uid, "labels": {BUDGET_LABEL: budget}}});
-            api::call("PATCH", &format!("api/v1/namespaces/{namespace}/pods/{}", pod.name), Some(&patch))?;
-            log(&format!("pod {} is in the {budget} disruption budget", pod.name));
+/// Returns a sentence for the log.
+fn assign_budget(namespace: &str, release: &Release) -> anyhow::Result<String> {
+    let endangered = release.endangered_pod();
+    let is_shared = endangered.is_none();
+    let budget = if is_shared { SHARED_BUDGET } else { "held" };
+    let mut failure = None;
+    for pod in release.pods.iter().filter(|pod| !pod.is_terminating && pod.is_in_shared_budget != is_shared) {
+        let patch = json!({"metadata": {"uid": pod.uid, "labels": {BUDGET_LABEL: budget}}});
+        if let Err(error) =
+            api::call("PATCH", &format!("api/v1/namespaces/{namespace}/pods/{}", pod.name), Some(&patch))
+        {
+            // The other pods need their label all the same.
+            failure = Some(error);
         }
     }
-    Ok(())
+    match (failure, endangered) {
+        (Some(error), _) => Err(error),
+        (None, Some(pod)) => Ok(format!("Evictions are refused: {}.", obstacle(pod))),
+        (None, None) => Ok("The budget allows one unavailable pod.".to_string()),
+    }
 }
 
-/// Returns a line for the log.
+/// Returns a sentence for the log.
 fn perform(namespace: &str, step: Step<'_>) -> anyhow::Result<String> {
     let (pod, is_eviction) = match step {
         Step::Done => return Ok("all pods are up to date and ready".to_string()),

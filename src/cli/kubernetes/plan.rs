@@ -1,4 +1,4 @@
-//! The guard's decisions: the disruption budget of each pod, and the next step of an update.
+//! The guard's decisions: whether pods may be evicted, and the next step of an update.
 
 use crate::admin::can_stop::decision::StopVerdict;
 use std::time::Duration;
@@ -50,12 +50,16 @@ pub enum Step<'a> {
 }
 
 impl Release {
-    pub fn belongs_in_shared_budget(&self, pod: &Pod) -> bool {
-        let Some(verdict) = pod.verdict else { return false };
-        // While another pod is unready, the shared budget protects the ready ones. They must stay in it, because
-        // Kubernetes evicts the unready pod only if it counts all others as healthy.
-        let is_protected = pod.is_ready && self.pods.iter().any(|other| !other.is_ready);
-        StopVerdict { must_wait: verdict.must_wait && !is_protected, ..verdict }.can_stop(self.policy.allow_downtime)
+    /// Returns a pod that must not stop, and that the shared budget would not protect. All pods are held then, because
+    /// Kubernetes does not count a budget's pods again when one of them leaves it.
+    pub fn endangered_pod(&self) -> Option<&Pod> {
+        // While a pod is unready, the shared budget protects the ready ones, and lets the unready one go.
+        let has_unready = self.pods.iter().any(|pod| !pod.is_ready);
+        self.pods.iter().find(|pod| {
+            let Some(mut verdict) = pod.verdict else { return true };
+            verdict.must_wait &= !(pod.is_ready && has_unready);
+            !verdict.can_stop(self.policy.allow_downtime)
+        })
     }
 
     /// `unchanged_for` is the time since a pod last came, went, or changed its readiness.
@@ -89,10 +93,11 @@ impl Release {
     }
 }
 
-fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
+/// Says why the pod cannot stop.
+pub fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
     let details = format!("`highwater broker can-stop {node}` says why");
     match verdict {
-        None => format!("no node can tell whether pod {name} can stop; updates.force replaces unready pods anyway"),
+        None => format!("no node can tell whether pod {name} can stop"),
         Some(verdict) if verdict.must_wait => format!("pod {name} cannot stop now; {details}"),
         Some(_) => format!("pod {name} can stop only with updates.allowDowntime; {details}"),
     }
@@ -147,13 +152,16 @@ mod tests {
     }
 
     #[test]
-    fn a_needed_pod_is_held_unless_the_shared_budget_protects_it() {
-        for (pods, expected) in
-            [("r rw rd", [true, false, false]), ("- rw rwd", [true, true, false]), ("w r r?", [false, true, false])]
-        {
-            let release = release(pods, false);
-            let shared: Vec<bool> = release.pods.iter().map(|pod| release.belongs_in_shared_budget(pod)).collect();
-            assert_eq!(shared, expected, "{pods}");
+    fn a_needed_pod_is_endangered_unless_the_shared_budget_protects_it() {
+        for (pods, expected) in [
+            ("r r r", None),
+            ("r rw r", Some(1)),
+            ("- rw rw", None),
+            ("- rw rwd", Some(2)),
+            ("w r r", Some(0)),
+            ("r? r? ?", Some(0)),
+        ] {
+            assert_eq!(release(pods, false).endangered_pod().map(|pod| pod.node), expected, "{pods}");
         }
     }
 }

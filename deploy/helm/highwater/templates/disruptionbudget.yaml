@@ -1,6 +1,6 @@
 {{- /*
 Each pod is in one of two budgets. It is held until the guard gives it the label of the shared one. Kubernetes expects
-all replicas of a StatefulSet in each budget, so a held pod counts as unavailable in the shared one.
+all replicas of a StatefulSet in each budget, so a new pod counts as unavailable in the shared one.
 */ -}}
 {{- if .Values.disruptionBudget.enabled }}
 {{- range $isShared := list false true }}
