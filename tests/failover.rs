@@ -163,12 +163,6 @@ fn a_clean_restart_of_all_keeps_topics_and_records() {
     assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", PARTITIONS));
 }
 
-/// Returns whether a process has ended. It may still be a zombie, until its new parent has reaped it.
-fn has_ended(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z'))
-}
-
 #[test]
 fn a_rolling_restart_under_load_shows_a_default_client_no_error() {
     let cluster = Cluster::start_for_failover("rolling", 3, &[]);
@@ -177,9 +171,7 @@ fn a_rolling_restart_under_load_shows_a_default_client_no_error() {
     let mut load = Load::start_with_defaults(&cluster.bootstrap(), "t", PARTITIONS);
     load.wait_acked(500, DEADLINE);
     for node in 1..=3 {
-        let pid = cluster.pid(node).expect("the node runs");
-        crate::support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
-        wait_for("the node stops", DEADLINE, || has_ended(pid).then_some(()));
+        cluster.stop(node);
         load.wait_acked(200, DEADLINE);
         cluster.start_node(node);
         wait_in_sync(&cluster, "t");
@@ -200,9 +192,7 @@ fn a_node_that_nobody_answers_stops_all_the_same() {
     // No other node can take over now, and connections to the paused nodes stay open.
     cluster.dev(&["pause", "2"]).assert_ok("pause");
     cluster.dev(&["pause", "3"]).assert_ok("pause");
-    let pid = cluster.pid(1).expect("the node runs");
-    crate::support::run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
-    wait_for("the node stops by itself", DEADLINE, || has_ended(pid).then_some(()));
+    cluster.stop(1);
     cluster.dev(&["resume", "2"]).assert_ok("resume");
     cluster.dev(&["resume", "3"]).assert_ok("resume");
     cluster.start_node(1);

@@ -5,26 +5,25 @@ use crate::support::load::Load;
 use crate::support::metrics::scrape;
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::views::{NO_VERDICT, Views, console_part};
-use crate::support::{Cluster, HIGHWATER, wait_for};
+use crate::support::{Cluster, HIGHWATER, leaders, wait_for};
 use powercut::Fault;
 use std::time::Duration;
 
 #[test]
 fn load_and_a_rolling_restart_raise_nothing_critical() {
-    let mut powered = PowerCutCluster::new("rolling-health", 3);
-    powered.start_all(Under::Nothing);
-    powered.create_topic("t", 6);
-    let load = Load::start_slow(&powered.cluster.bootstrap(), "t", 6, Duration::from_millis(5));
+    let cluster = Cluster::start("rolling-health", 3, &[]);
+    cluster.create_topic("t", 6, 3, &[]);
+    let load = Load::start_slow(&cluster.bootstrap(), "t", 6, Duration::from_millis(20));
     load.wait_acked_in(6, DEADLINE);
-    wait_for_verdict(&powered.cluster, "healthy", "");
-    let (alerts, admins) = (Alerts::of(&powered.cluster), [1, 2, 3].map(|node| powered.cluster.admin(node)));
+    wait_for_verdict(&cluster, "healthy", "");
+    let (alerts, admins) = (Alerts::of(&cluster), [1, 2, 3].map(|node| cluster.admin(node)));
     std::thread::scope(|scope| {
         let rolling = scope.spawn(|| {
             for node in 1..=3 {
-                powered.stop(node);
+                cluster.stop(node);
                 alerts.wait_for("HighwaterNodeDown", false);
-                powered.start(node, Under::Nothing);
-                powered.wait_in_sync("t");
+                cluster.start_node(node);
+                leaders::wait_in_sync(&cluster, "t");
             }
         });
         for admin in admins.iter().cycle().take_while(|_| !rolling.is_finished()) {
@@ -34,8 +33,8 @@ fn load_and_a_rolling_restart_raise_nothing_critical() {
             assert!(!views.verdicts[from..].contains(&"critical".to_string()), "{admin}: {views:?}");
         }
     });
-    wait_for_verdict(&powered.cluster, "healthy", "");
-    assert_eq!(scrape(&powered.cluster, 1).unwrap()["highwater_recent_crashes"], 0.0);
+    wait_for_verdict(&cluster, "healthy", "");
+    assert_eq!(scrape(&cluster, 1).unwrap()["highwater_recent_crashes"], 0.0);
 }
 
 #[test]

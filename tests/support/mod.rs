@@ -121,6 +121,16 @@ impl Cluster {
         self.dev(&["kill", &node.to_string()]).assert_ok("dev kill");
     }
 
+    /// Sends SIGTERM, and waits until the process has ended. Nobody may have reaped it by then.
+    pub fn stop(&self, node: u16) {
+        let pid = self.pid(node).expect("the node runs");
+        run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
+        wait_for("the node stops", Duration::from_secs(90), || {
+            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z')).then_some(())
+        });
+    }
+
     pub fn start_node(&self, node: u16) {
         self.dev(&["start", &node.to_string()]).assert_ok("dev start");
     }

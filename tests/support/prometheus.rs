@@ -33,7 +33,7 @@ impl Prometheus {
         let targets: Vec<String> = (1..=cluster.nodes).map(|node| cluster.admin(node)).collect();
         std::fs::write(dir.join("targets.json"), serde_json::json!([{"targets": targets}]).to_string()).unwrap();
         let config = serde_json::json!({
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "global": {"scrape_interval": "2s", "evaluation_interval": "2s"},
             "rule_files": ["alerts.yml"],
             "scrape_configs": [{"job_name": "kafka", "file_sd_configs": [{"files": ["targets.json"]}]}],
         });

@@ -18,7 +18,9 @@ pub struct Views {
     pub verdicts: [String; 5],
     /// The checks in which the doctor has found more than a note.
     pub checks: BTreeSet<String>,
-    /// The sentences of those findings.
+    /// The same by the metrics, from which the alerts follow.
+    checks_in_metrics: BTreeSet<String>,
+    /// The sentences of the doctor's findings.
     pub problems: String,
 }
 
@@ -35,24 +37,29 @@ impl Views {
                 scope.spawn(|| text(&json(&["cluster", "status"])["health"])),
                 scope.spawn(|| badge(admin)),
                 scope.spawn(|| probe(admin)),
-                scope.spawn(|| metric(admin)),
             ];
+            let metrics = scope.spawn(|| Vec::from_iter(get(admin, "/metrics").into_iter().flatten()));
             let report = json(&["doctor"]);
-            let [status, badge, probe, metric] = others.map(|thread| thread.join().expect("no panic"));
+            let metrics = metrics.join().expect("no panic");
+            let metric = labels(&metrics, "highwater_health{", 1).pop_first();
+            let [status, badge, probe] = others.map(|thread| thread.join().expect("no panic"));
             let findings =
                 || report["findings"].as_array().into_iter().flatten().filter(|one| one["severity"] != "note");
             Views {
                 verdicts: [text(&report["health"]), status, badge, probe, metric]
                     .map(|one| one.unwrap_or(NO_VERDICT.into())),
                 checks: findings().filter_map(|one| text(&one["check"])).collect(),
+                checks_in_metrics: labels(&metrics, "highwater_health_check_severity{", 2),
                 problems: Vec::from_iter(findings().filter_map(|one| text(&one["problem"]))).join(" "),
             }
         })
     }
 
-    /// Returns the verdict, if all views have the same.
+    /// Returns the verdict, if all views have the same for the same reasons. Only the doctor dials addresses.
     pub fn agreed(&self) -> Option<&str> {
-        self.verdicts.iter().all(|verdict| *verdict == self.verdicts[0]).then_some(&self.verdicts[0])
+        let have_same_reasons = (&self.checks ^ &self.checks_in_metrics).iter().all(|check| check == "addresses");
+        (have_same_reasons && self.verdicts.iter().all(|verdict| *verdict == self.verdicts[0]))
+            .then_some(&self.verdicts[0])
     }
 }
 
@@ -74,9 +81,13 @@ fn probe(admin: &str) -> Option<String> {
     head.contains(if matches!(&*verdict, "healthy" | "degraded") { " 200 " } else { " 503 " }).then_some(verdict)
 }
 
-fn metric(admin: &str) -> Option<String> {
-    get(admin, "/metrics")?
-        .find_map(|line| Some(line.strip_prefix("highwater_health{verdict=\"")?.strip_suffix("\"} 1")?.into()))
+/// Returns the label of each of a metric's lines whose value is at least `least`.
+fn labels(lines: &[String], prefix: &str, least: u8) -> BTreeSet<String> {
+    let samples = lines.iter().filter_map(|line| line.strip_prefix(prefix)?.split_once('"')?.1.split_once("\"} "));
+    samples
+        .filter(|(_, value)| value.parse().is_ok_and(|value: u8| value >= least))
+        .map(|(label, _)| label.into())
+        .collect()
 }
 
 /// Returns the lines of the response. HTTP/1.0 has no chunks.
