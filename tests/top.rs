@@ -77,7 +77,7 @@ fn traffic_and_elections_are_shown_by_any_node_and_outlive_a_killed_one() {
     assert!(duration_ms > 0.0 && duration_ms < before_kill.elapsed().as_secs_f64() * 1_000.0 + 1_000.0);
     assert_eq!(top(&cluster, 2, &[], "the history", |snapshot| Some(records_in_history(snapshot))), counted);
     let text = cluster.cli(2, &["top"]).assert_ok("top into a pipe").stdout();
-    assert!(text.contains("2 of 3 brokers alive") && text.contains("stuck") && !text.contains('\x1b'), "{text}");
+    assert!(text.contains(": 2 of 3 brokers alive") && text.contains("stuck") && !text.contains('\x1b'), "{text}");
     assert!(cluster.cli(2, &["top", "--topic", "missing"]).stderr().contains("missing"));
 
     cluster.start_node(3);

@@ -167,7 +167,9 @@ async fn services(
     let (reporter, health) = tonic_health::server::health_reporter();
     let broken = |error: tonic_reflection::server::Error| io::Error::other(format!("descriptors: {error}"));
     let folders = parts.local_partitions.folders().clone();
-    let stop_check = StopCheck::new(parts.quorum.clone(), parts.controller.clone());
+    let nodes = Nodes::new(&parts);
+    let examiner = Examiner::start(&parts, nodes.clone(), ready.clone(), stop.clone());
+    let stop_check = StopCheck::new(parts.quorum.clone(), parts.controller.clone(), examiner.clone());
     let brokers = BrokersService {
         stop_check: stop_check.clone(),
         node,
@@ -190,8 +192,6 @@ async fn services(
     let traffic = TrafficService::start(&parts, stop.clone());
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
-    let nodes = Nodes::new(&parts);
-    let examiner = Examiner::start(&parts, nodes.clone(), ready.clone(), stop.clone());
     let metrics = Arc::new(Metrics::new(&parts, counts, examiner.clone()));
     let doctor = DoctorService { config: parts.config.clone(), metrics: metrics.clone(), examiner: examiner.clone() };
     let (audit, purger) = (AuditService::new(&parts, nodes.clone()), Purger::new(&parts, nodes.clone()));

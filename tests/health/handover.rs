@@ -49,6 +49,14 @@ fn an_idle_cluster_with_all_disks_full_is_critical() {
     wait_for_verdict(&cluster, "critical", "of node 3 is full");
     alerts.wait_for("HighwaterCritical", true);
     (1..=3).for_each(|broker| wait_until_leading(&cluster, broker, 2));
+    assert!(cluster.cli(1, &["top", "--once"]).stdout().starts_with("critical: 3 of 3 brokers alive"));
+
+    // All replicas are in sync, because nobody writes.
+    set_full(&cluster, "1", false);
+    set_full(&cluster, "2", false);
+    wait_for_verdict(&cluster, "degraded", "of node 3 is full");
+    assert!(cluster.cli(1, &["broker", "can-stop", "2"]).stderr().contains("would be below min.insync.replicas"));
+    cluster.cli(1, &["broker", "can-stop", "3", "--wait", "1m"]).assert_ok("the full broker can stop");
 }
 
 /// The free space does not show an exhausted quota, and no client writes.

@@ -2,6 +2,7 @@
 
 use super::decision::{LedPartition, StopDecision};
 use super::roll_call;
+use crate::admin::doctor::examiner::Examiner;
 use crate::admin::proto::DescribeQuorumResponse;
 use crate::admin::quorum::describe;
 use crate::ids::RaftIndex;
@@ -24,14 +25,15 @@ type Outcome = Result<Arc<StopDecision>, Status>;
 pub struct StopCheck {
     quorum: Quorum,
     controller: Arc<dyn ControllerChannel>,
+    examiner: Arc<Examiner>,
     /// The newest outcome, with the time at which its roll call began. Callers queue here and share the next outcome,
     /// because the probe is open to everybody, and each decision visits all partitions.
     newest: Arc<Mutex<Option<(Instant, Outcome)>>>,
 }
 
 impl StopCheck {
-    pub fn new(quorum: Quorum, controller: Arc<dyn ControllerChannel>) -> StopCheck {
-        StopCheck { quorum, controller, newest: Arc::default() }
+    pub fn new(quorum: Quorum, controller: Arc<dyn ControllerChannel>, examiner: Arc<Examiner>) -> StopCheck {
+        StopCheck { quorum, controller, examiner, newest: Arc::default() }
     }
 
     /// Returns a decision from facts that are newer than this call. UNAVAILABLE if the node cannot get such facts.
@@ -51,11 +53,12 @@ impl StopCheck {
     }
 
     async fn gather(&self) -> Outcome {
+        let health = self.examiner.examine(false).await.ok_or_else(|| Status::unavailable("the node is stopping"))?;
         let report = roll_call::take(|| self.report()).await?;
         if !self.quorum.await_applied(RaftIndex(report.committed_index), STEP_TIMEOUT).await {
             return Err(Status::unavailable("this node's metadata is behind the controller's"));
         }
-        Ok(Arc::new(threads::blocking(|| decision(&report, &self.quorum.image()))))
+        Ok(Arc::new(threads::blocking(|| decision(&report, &self.quorum.image(), health.refusing_brokers))))
     }
 
     async fn report(&self) -> Option<DescribeQuorumResponse> {
@@ -66,9 +69,10 @@ impl StopCheck {
     }
 }
 
-fn decision(report: &DescribeQuorumResponse, image: &Image) -> StopDecision {
+fn decision(report: &DescribeQuorumResponse, image: &Image, refusing_brokers: Vec<i32>) -> StopDecision {
     let brokers = image.brokers.iter().map(|(id, broker)| (id.0, broker.is_active())).collect();
     let mut decision = StopDecision::new(report, &brokers);
+    decision.refusing_brokers = refusing_brokers;
     for topic in image.topics.values() {
         for (number, partition) in (0..).zip(topic.partitions.iter()).filter(|(_, state)| state.leader.is_some()) {
             let replicas = partition.counted_replicas();

@@ -43,6 +43,8 @@ pub struct LedPartition<'a> {
 
 /// The obstacles to the stop of each node. Complete once all partitions are added.
 pub struct StopDecision {
+    /// Brokers whose replicas would leave the ISR with the next record. Set this before partitions are added.
+    pub refusing_brokers: Vec<i32>,
     live_nodes: BTreeSet<i32>,
     nodes: BTreeMap<i32, Obstacles>,
 }
@@ -78,12 +80,19 @@ impl StopDecision {
             nodes.entry(voter.node).or_default().quorum =
                 StopVerdict::of(voters.len(), voters.len() / 2 + 1, remaining);
         }
-        StopDecision { live_nodes: live.iter().map(|member| member.node).collect(), nodes }
+        StopDecision {
+            live_nodes: live.iter().map(|member| member.node).collect(),
+            nodes,
+            refusing_brokers: Vec::new(),
+        }
     }
 
     pub fn add(&mut self, partition: &LedPartition<'_>) {
         for broker in partition.isr {
             let others = partition.isr.iter().filter(|other| *other != broker && self.live_nodes.contains(&other.0));
+            // A broker that refuses records may stop beside others that do, because its repair may need a restart.
+            let refuses = |id: &BrokerId| self.refusing_brokers.contains(&id.0);
+            let others = others.filter(|other| refuses(broker) || !refuses(other));
             let verdict = StopVerdict::of(partition.replicas, partition.min_isr, others.count());
             if verdict.must_wait {
                 self.nodes.entry(broker.0).or_default().degraded.add(partition);
@@ -106,7 +115,7 @@ impl StopDecision {
         let reasons = [
             quorum.must_wait.then(|| no_majority("because other voters are down or behind")),
             quorum.causes_downtime.then(|| no_majority("because there are fewer than three voters")),
-            degraded.reason("because other replicas are down or out of sync"),
+            degraded.reason("because other replicas are down or out of sync, or have a bad disk"),
             without_spare.reason("because the replication factor leaves no replica to spare"),
         ];
         let verdict = obstacles.verdict();

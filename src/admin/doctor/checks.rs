@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, NodeState};
 use super::finding;
-use crate::admin::proto::{FindProblemsResponse, Finding, Severity};
+use crate::admin::proto::{FindProblemsResponse, Finding, LogFolderState, Severity};
 
 mod addresses;
 mod balance;
@@ -57,9 +57,13 @@ const FINDINGS_MAX: usize = 10;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
     let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. }));
+    let refusing = facts.of_nodes().filter(|node| {
+        node.directories.iter().any(|one| one.refuses_records() && one.state() != LogFolderState::Offline)
+    });
     let mut response = FindProblemsResponse {
         checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
         cluster_id: facts.image.cluster_id.to_string(),
+        refusing_brokers: refusing.map(|node| node.node).collect(),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()
     };

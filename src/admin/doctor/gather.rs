@@ -11,6 +11,7 @@ use crate::metadata::command::{ElectionReason, FenceReason};
 use crate::metadata::event::Event;
 use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
 use crate::metadata::quorum::Quorum;
+use crate::metadata::raft::contacts::CUT_OFF_AFTER;
 use crate::metadata::voters::report::QuorumReport;
 use crate::platform::clock;
 use crate::telemetry::health::HealthState;
@@ -49,7 +50,8 @@ impl Gatherer {
             me: self.nodes.me.0,
             now_ms: clock::wall_ms(),
             image: self.quorum.image(),
-            stale_ms: self.quorum.stale_ms(),
+            // A controller that has just stepped down follows nobody for a moment.
+            stale_ms: self.quorum.stale_ms().filter(|ms| Duration::from_millis(*ms) >= CUT_OFF_AFTER),
             members: self.quorum.status().members,
             report,
             unsettled: unsettled.or_else(|| self.unsettled()),

@@ -70,7 +70,8 @@ impl LocalNode {
         });
         let (hanging_count, hanging) = self.hanging(thorough).await;
         let facts = reading.await.ok()?;
-        let (tier_problem, has_tier_damage) = (self.tier.failure().unwrap_or_default(), self.tier.has_recent_damage());
+        let (tier_problem, has_tier_damage) =
+            (self.tier.failure().unwrap_or_else(|| facts.tier_problem.clone()), self.tier.has_recent_damage());
         Some(NodeFacts { hanging_count, hanging, tier_problem, has_tier_damage, now_ms: clock::wall_ms(), ..facts })
     }
 
@@ -91,6 +92,11 @@ impl LocalNode {
             is_reload_failing: port.is_reload_failing(),
         });
         let (image, canary) = (self.quorum.image(), self.local_partitions.canary().report());
+        let partitions = self.local_partitions.all();
+        let failing_upload = partitions
+            .iter()
+            .filter_map(|one| one.tier_failure().map(|why| format!("{}-{}: {why}", one.topic, one.id.partition)))
+            .min();
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
         NodeFacts {
@@ -101,9 +107,10 @@ impl LocalNode {
             directories: self.directories(&image, &canary),
             open_files_max: process::open_files_limit(),
             open_files: process::count_open_files().ok(),
-            replica_bytes: self.local_partitions.all().iter().map(|partition| partition.status().size_bytes).sum(),
+            replica_bytes: partitions.iter().map(|partition| partition.status().size_bytes).sum(),
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
+            tier_problem: failing_upload.unwrap_or_default(),
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),
             recent_crashes: u32::try_from(count_recent(&canary.crashes_ms, clock::wall_ms())).unwrap_or(u32::MAX),

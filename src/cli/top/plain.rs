@@ -30,7 +30,7 @@ pub fn print_text(snapshot: &Snapshot, query: &Query) -> anyhow::Result<()> {
 
 /// Prints the messages of the admin API with the names of their fields.
 pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
-    let Snapshot { cluster, traffic, topics, groups, clients, elections } = snapshot;
+    let Snapshot { health, cluster, traffic, topics, groups, clients, elections } = snapshot;
     let pool = DescriptorPool::decode(DESCRIPTORS)?;
     let options =
         SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false).skip_default_fields(false);
@@ -51,6 +51,7 @@ pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
     }
     output::json(&json!({
         "answered_by": cluster.answered_by,
+        "health": health.verdict().name(),
         "silent_nodes": silent,
         "stale": cluster.stale_ms.is_some(),
         "now": snapshot.knows_load().then_some(&traffic["now"]),

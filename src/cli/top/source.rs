@@ -4,16 +4,18 @@ use super::state::{CLIENT_SORTS, Query, TOPIC_SORTS};
 use crate::admin::proto::traffic_client::TrafficClient;
 use crate::admin::proto::*;
 use crate::cli::cluster_access::{AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, call_error};
+use crate::cli::doctor;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// A node answers within a second even if others are silent, so one that takes this long is paused or cut off.
-const READ_TIMEOUT: Duration = Duration::from_secs(4);
+/// A node answers within three seconds even if others are silent, so one that takes this long is paused or cut off.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const MINUTES_MS: u64 = 300_000;
 const HOUR_MS: u64 = 3_600_000;
 
 #[derive(Default)]
 pub struct Snapshot {
+    pub health: FindProblemsResponse,
     pub cluster: DescribeClusterResponse,
     pub traffic: DescribeTrafficResponse,
     pub topics: ListTopicTrafficResponse,
@@ -84,7 +86,8 @@ async fn ask(channel: AdminChannel, query: &Query) -> Result<Snapshot, Status> {
         ListTopicTrafficRequest { filter: filter.clone(), name: topic.clone(), sort, limit, ..Default::default() };
     let groups = ListLagsRequest { filter, topic: topic.clone(), limit, ..Default::default() };
     let clients = ListClientsRequest { topic, sort: CLIENT_SORTS[query.client_sort].to_string(), limit };
-    let (cluster, traffic, topics, groups, clients, elections) = tokio::try_join!(
+    let (health, cluster, traffic, topics, groups, clients, elections) = tokio::try_join!(
+        async { Ok(doctor::health(channel.clone()).await) },
         async { ClusterClient::new(channel.clone()).describe(DescribeClusterRequest::default()).await },
         async { client().describe(history).await },
         async { client().list_topics(topics).await },
@@ -93,6 +96,7 @@ async fn ask(channel: AdminChannel, query: &Query) -> Result<Snapshot, Status> {
         async { client().list_elections(ListElectionsRequest { limit }).await },
     )?;
     Ok(Snapshot {
+        health,
         cluster: cluster.into_inner(),
         traffic: traffic.into_inner(),
         topics: topics.into_inner(),

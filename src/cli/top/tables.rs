@@ -7,6 +7,7 @@ use crate::cli::amounts::{bytes, count, millis, rate};
 use crate::cli::cluster::status;
 use crate::cli::output::{Table, list, or_dash, or_unknown};
 use crate::cli::times;
+use crate::telemetry::escape::escaped;
 
 /// The samples in the trend of a group's lag.
 const TREND_SAMPLES: usize = 12;
@@ -60,15 +61,18 @@ pub fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
     ]
 }
 
-/// Returns the state of the cluster in one line, and whether it needs attention.
+/// Returns the verdict with the state of the cluster in one line, and whether it needs attention.
 pub fn health(snapshot: &Snapshot) -> (String, bool) {
+    let verdict = snapshot.health.verdict();
+    let reason = snapshot.health.reason().map(|reason| format!(". {}", escaped(reason))).unwrap_or_default();
+    (format!("{}: {}{reason}", verdict.name(), counts(snapshot)), verdict != Verdict::Healthy)
+}
+
+fn counts(snapshot: &Snapshot) -> String {
     let (cluster, partitions) = (&snapshot.cluster, snapshot.cluster.partitions.unwrap_or_default());
     let brokers = cluster.nodes.iter().filter(|node| node.broker).count();
     if cluster.stale_ms.is_some() {
-        return (
-            format!("NO QUORUM, the state of {brokers} brokers and {} partitions is unknown", partitions.total),
-            true,
-        );
+        return format!("NO QUORUM, the state of {brokers} brokers and {} partitions is unknown", partitions.total);
     }
     let alive = cluster.nodes.iter().filter(|node| node.liveness() == Liveness::Alive).count();
     let silent = &snapshot.traffic.silent_nodes;
@@ -82,9 +86,8 @@ pub fn health(snapshot: &Snapshot) -> (String, bool) {
         format!("controller {}", or_dash(status::controller(cluster))),
         format!("{} partitions", partitions.total),
     ];
-    let needs_attention = alive < brokers || troubles.iter().any(Option::is_some);
     parts.extend(troubles.into_iter().flatten());
-    (parts.join(", "), needs_attention)
+    parts.join(", ")
 }
 
 /// Returns the present input, output and latency.

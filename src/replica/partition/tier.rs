@@ -52,6 +52,13 @@ impl Partition {
         Some(TierStatus { pending_bytes: reader.bytes_from(covered_end).unwrap_or(0), ..status })
     }
 
+    /// Returns the error of a leader's last step. Unlike [`Partition::tier_status`], this never reads the disk.
+    pub fn tier_failure(&self) -> Option<String> {
+        let state = self.state.lock();
+        let tier = state.tier.as_ref().filter(|_| matches!(state.role, Role::Leader(_)))?;
+        tier.problem.clone().or_else(|| tier.copy_problem.clone())
+    }
+
     /// Takes over the entry that this leader has just committed, so that its next step need not wait for the image.
     pub(in crate::replica) fn show_tier(&self, image: &Image) {
         self.update(|state, actions| state.show_tier(image, self.id, actions));
