@@ -267,21 +267,28 @@ fn write_lags(page: &Page, lags: &Lags, lines_max: usize, now_ms: i64) {
     for (group, lag) in listed {
         let partition = lag.partition.partition.to_string();
         let labels = [&**group, &*lag.topic, &*partition];
-        page.set_with_labels(&names::GROUP_LAG_RECORDS, labels, lag.records());
+        if let Some(records) = lag.records {
+            page.set_with_labels(&names::GROUP_LAG_RECORDS, labels, records);
+        }
         // The age is not known yet. A missing line is better than a wrong one.
         if let Some(age_ms) = lag.age_ms(now_ms) {
             page.set_with_labels(&names::GROUP_LAG_SECONDS, labels, age_ms / 1_000);
         }
     }
-    page.set(&names::GROUP_LAG_UNLISTED_PARTITIONS, left.partitions as u64);
+    page.set(&names::GROUP_LAG_UNLISTED_PARTITIONS, left.count as u64);
     page.set(&names::GROUP_LAG_UNLISTED_RECORDS, left.records);
     let (listed, left) = lags.furthest_groups(lines_max, now_ms);
     for (group, total) in listed {
-        page.set_with_labels(&names::GROUP_TOTAL_LAG_RECORDS, [&**group], total.records);
-        page.set_with_labels(&names::GROUP_MAX_LAG_SECONDS, [&**group], total.age_ms / 1_000);
+        page.set_with_labels(&names::GROUP_LAG_UNKNOWN_PARTITIONS, [&**group], total.unknown_partitions as u64);
+        if let Some(records) = total.records {
+            page.set_with_labels(&names::GROUP_TOTAL_LAG_RECORDS, [&**group], records);
+        }
+        if let Some(age_ms) = total.age_ms {
+            page.set_with_labels(&names::GROUP_MAX_LAG_SECONDS, [&**group], age_ms / 1_000);
+        }
     }
-    page.set(&names::GROUP_LAG_UNLISTED_GROUPS, left.partitions as u64);
-    page.set(&names::GROUP_LAG_UNMEASURED_OFFSETS, lags.unmeasured as u64);
+    page.set(&names::GROUP_LAG_UNLISTED_GROUPS, left.count as u64);
+    page.set(&names::GROUP_LAG_UNMEASURED_OFFSETS, lags.unmeasured.values().sum::<usize>() as u64);
 }
 
 fn write_transactions(page: &Page, parts: Option<&TransactionParts>) {

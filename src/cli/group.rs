@@ -1,8 +1,8 @@
 //! `highwater group`: list, describe, config, reset-offsets, redrive, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::group_lag;
 use super::output::{self, Format, Table, or_dash};
-use super::times;
 use crate::admin::proto::{GroupSummary, ListGroupsRequest};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -109,14 +109,15 @@ fn table(groups: Vec<GroupSummary>) -> Table {
     let mut table =
         Table::new(&["group", "state", "type", "protocol", "members", "lag records", "oldest waits", "coordinator"]);
     for group in groups {
+        let [records, age] = group_lag::cells(&group, |records| records.to_string());
         table.row(vec![
             group.name,
             or_dash(Some(group.state).filter(|state| !state.is_empty())),
             group.r#type,
             or_dash(Some(group.protocol_type).filter(|kind| !kind.is_empty())),
             group.members.to_string(),
-            or_dash(group.lag.as_ref().map(|lag| lag.records)),
-            or_dash(group.lag.as_ref().map(|lag| times::age(lag.age_ms))),
+            records,
+            age,
             or_dash(group.coordinator),
         ]);
     }
@@ -128,6 +129,7 @@ fn to_json(group: &GroupSummary) -> Value {
         "name": group.name, "protocol_type": group.protocol_type, "generation": group.generation,
         "members": group.members, "state": group.state, "type": group.r#type, "coordinator": group.coordinator,
         "lag": group.lag.as_ref().map(describe::lag_to_json), "queue": group.queue.as_ref().map(queue::counts_to_json),
+        "lag_unknown_partitions": group.lag_unknown_partitions,
     })
 }
 
@@ -146,7 +148,8 @@ mod tests {
             state: "Stable".into(),
             r#type: "classic".into(),
             coordinator: Some(1),
-            lag: Some(GroupLag { partitions: 6, records: 1_500, age_ms: 65_000 }),
+            lag: Some(GroupLag { partitions: 6, records: 1_500, age_ms: 65_000, age_unknown: false }),
+            lag_unknown_partitions: 0,
             queue: None,
         };
         let silent = GroupSummary { name: "x".into(), r#type: "classic".into(), ..GroupSummary::default() };

@@ -37,6 +37,7 @@ mod doctor;
 mod dynamic_configs;
 pub mod events;
 mod group;
+mod group_lag;
 mod interrupt;
 mod kafka_tools;
 mod kubernetes;

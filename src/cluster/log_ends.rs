@@ -16,6 +16,8 @@ const QUESTIONS_MAX: usize = 1_000;
 const LOOKUPS_MAX: usize = 10_000;
 /// Time for one call. It may have to read some thousand headers from a disk.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Stands for the time of a record that has none.
+const NO_TIMESTAMP: i64 = -2;
 
 impl LocalReplicas {
     /// Reads the ends on a thread that may block.
@@ -68,7 +70,7 @@ fn encode_ends(ends: &LogEnds) -> proto::LogEnds {
         partition: Some(id_of(ends.partition)),
         log_start: ends.log_start.0,
         log_end: ends.log_end.0,
-        times: ends.times.iter().map(|time| time.unwrap_or(-1)).collect(),
+        times: ends.times.iter().map(|time| time.map_or(-1, |ms| if ms < 0 { NO_TIMESTAMP } else { ms })).collect(),
         offsets: ends.offsets.iter().map(|offset| offset.map_or(-1, |offset| offset.0)).collect(),
     }
 }
@@ -80,7 +82,7 @@ fn decode_ends(ends: proto::LogEnds) -> Result<LogEnds, Status> {
         partition: partition_of(&partition)?,
         log_start: Offset(ends.log_start),
         log_end: Offset(ends.log_end),
-        times: ends.times.into_iter().map(some).collect(),
+        times: ends.times.into_iter().map(|ms| (ms != -1).then_some(ms)).collect(),
         offsets: ends.offsets.into_iter().map(|offset| some(offset).map(Offset)).collect(),
     })
 }
@@ -156,7 +158,7 @@ mod tests {
             partition: id(),
             log_start: Offset(1),
             log_end: Offset(9),
-            times: vec![Some(0), None],
+            times: vec![Some(0), None, Some(NO_TIMESTAMP)],
             offsets: vec![None, Some(Offset(0))],
         };
         assert_eq!(decode_ends(encode_ends(&ends)).unwrap(), ends);

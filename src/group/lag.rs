@@ -6,16 +6,18 @@
 //! former lags ─────────→ lags ─→ by group │ the largest, for /metrics
 //! ```
 //!
+//! Every view takes its numbers from here. A lag that cannot be known is `None`, and a total counts such partitions.
+//!
 //! The timestamp of a record never changes, so it is asked for again only after a commit or a change of the log.
 
 use super::log_ends::{LogEnds, Question};
 use crate::ids::*;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// Stands for the offset of a partition that a member owns, in a topic for which the group has committed nothing. All
-/// records of the partition count as lag.
+/// Stands for the offset of a partition in which the group has committed nothing. All its records count as lag.
 pub const NOT_COMMITTED: Offset = Offset(-1);
 
 /// A committed offset, with the id of its topic.
@@ -26,7 +28,7 @@ pub struct CommittedPosition {
     pub partition: TopicPartition,
     pub committed: Offset,
     /// Records above `committed` that a share group has finished.
-    pub finished: u64,
+    pub finished: Vec<Range<Offset>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,11 +36,10 @@ pub struct Lag {
     pub topic: Arc<str>,
     pub partition: TopicPartition,
     pub committed: Offset,
-    /// Records above `committed` that a share group has finished.
-    pub finished: u64,
-    /// Consumers can read the records from `log_start` up to `log_end`.
-    pub log_start: Offset,
-    pub log_end: Offset,
+    /// The offsets that consumers can read; `None` if the leader did not answer.
+    pub log: Option<Range<Offset>>,
+    /// The number of records not consumed; `None` if it is unknown.
+    pub records: Option<u64>,
     oldest: OldestRecord,
     /// The leader gave `oldest` for this commit and this range of the log.
     is_current: bool,
@@ -55,44 +56,69 @@ enum OldestRecord {
     },
 }
 
+/// Counts the records of `log` from `committed` on, without the `finished` ones. A commit beyond the log's end gives
+/// `None`: the consumer will reset its position, and only it knows whereto.
+pub fn unconsumed(committed: Offset, finished: &[Range<Offset>], log: &Range<Offset>) -> Option<u64> {
+    let next = committed.max(log.start);
+    let count = |range: &Range<Offset>| {
+        u64::try_from(range.end.min(log.end).0.saturating_sub(range.start.max(next).0)).unwrap_or(0)
+    };
+    (committed <= log.end).then(|| count(log).saturating_sub(finished.iter().map(count).sum()))
+}
+
 impl Lag {
-    /// Returns the next offset to consume. Records that retention deleted do not count.
-    fn next(&self) -> Offset {
-        self.committed.max(self.log_start)
-    }
-
-    /// Returns the number of records not consumed. A commit beyond the log end counts as no lag; it is left from a
-    /// former topic or from lost records.
-    pub fn records(&self) -> u64 {
-        u64::try_from(self.log_end.0.saturating_sub(self.next().0)).unwrap_or(0).saturating_sub(self.finished)
-    }
-
-    /// Returns how long ago the first record not consumed was written.
+    /// Returns how long ago the first record not consumed was written; `None` if that is unknown.
     pub fn age_ms(&self, now_ms: i64) -> Option<u64> {
         match self.oldest {
-            _ if self.records() == 0 => Some(0),
             OldestRecord::Unknown => None,
             OldestRecord::Absent => Some(0),
             OldestRecord::WrittenAt { ms } => Some(u64::try_from(now_ms.saturating_sub(ms)).unwrap_or(0)),
         }
     }
+
+    /// Tells whether the lag is known and holds more than markers and aborted records. The age does not tell that,
+    /// because a timestamp may lie in the future.
+    pub fn has_waiting_records(&self) -> bool {
+        self.records.is_some() && self.oldest != OldestRecord::Absent
+    }
 }
 
-/// The lag of one group, over all partitions whose leaders answered.
+/// The lag of several partitions. If a part is unknown, the numbers are lower bounds, and a bound of 0 is `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LagTotal {
+    /// The partitions whose lag is known.
     pub partitions: usize,
-    pub records: u64,
+    pub unknown_partitions: usize,
+    pub records: Option<u64>,
     /// The age of the oldest record that is not consumed.
-    pub age_ms: u64,
+    pub age_ms: Option<u64>,
+}
+
+impl LagTotal {
+    fn of<'a>(lags: impl Iterator<Item = &'a Lag> + Clone, unmeasured: usize, now_ms: i64) -> LagTotal {
+        let known = lags.clone().filter_map(|lag| lag.records);
+        let (partitions, records) = (known.clone().count(), known.fold(0, u64::saturating_add));
+        let unknown_partitions = lags.clone().count() - partitions + unmeasured;
+        let is_whole = partitions > 0 && unknown_partitions == 0;
+        let mut ages = lags.map(|lag| lag.age_ms(now_ms));
+        let age_ms = ages.clone().flatten().max().filter(|age| *age > 0 || (is_whole && ages.all(|age| age.is_some())));
+        LagTotal { partitions, unknown_partitions, records: (records > 0 || is_whole).then_some(records), age_ms }
+    }
+}
+
+/// The partitions or groups that a list of the largest lags leaves out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unlisted {
+    pub count: usize,
+    pub records: u64,
 }
 
 /// The lags of many groups at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lags {
     by_group: BTreeMap<Arc<str>, Vec<Lag>>,
-    /// Number of committed offsets that were not measured, because there are too many.
-    pub unmeasured: usize,
+    /// The number of each group's partitions that were not measured, because there are too many.
+    pub unmeasured: BTreeMap<Arc<str>, usize>,
 }
 
 impl Lags {
@@ -100,9 +126,18 @@ impl Lags {
         self.by_group.get(group).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns a group's total lag; `None` if nothing is known of the group.
-    pub fn total(&self, group: &str, now_ms: i64) -> Option<LagTotal> {
-        self.by_group.get(group).map(|lags| total(lags, now_ms))
+    pub fn total(&self, group: &str, now_ms: i64) -> LagTotal {
+        LagTotal::of(self.of(group).iter(), self.unmeasured_of(group), now_ms)
+    }
+
+    /// Returns a group's lag in one topic; `None` if the group is not known to read it.
+    pub fn total_in(&self, group: &str, topic: &str, now_ms: i64) -> Option<LagTotal> {
+        let lags = self.of(group).iter().filter(|lag| *lag.topic == *topic);
+        lags.clone().next().map(|_| LagTotal::of(lags, self.unmeasured_of(group), now_ms))
+    }
+
+    fn unmeasured_of(&self, group: &str) -> usize {
+        self.unmeasured.get(group).copied().unwrap_or(0)
     }
 
     fn find(&self, position: &CommittedPosition) -> Option<&Lag> {
@@ -142,8 +177,7 @@ impl Lags {
         }
     }
 
-    /// Computes the next lags. Where a leader did not answer, the former values stay for as long as the group has an
-    /// offset.
+    /// Computes the next lags. Where a leader did not answer, the lag is unknown.
     pub fn updated(
         &self,
         positions: &[CommittedPosition],
@@ -154,87 +188,66 @@ impl Lags {
             questions.iter().map(|question| (question.partition, question)).collect();
         let mut by_group: BTreeMap<Arc<str>, Vec<Lag>> = BTreeMap::new();
         for position in positions {
-            let former = self.find(position);
-            let lag = match ends.get(&position.partition) {
-                Some(ends) => {
-                    let told = asked.get(&position.partition).and_then(|question| {
-                        let index = question.times_of.iter().position(|offset| *offset == position.committed)?;
-                        let time = ends.times.get(index)?.filter(|ms| *ms >= 0);
-                        Some(time.map_or(OldestRecord::Absent, |ms| OldestRecord::WrittenAt { ms }))
-                    });
-                    // Until this commit's own timestamp is known, keep that of an older commit. The record is no older
-                    // than that.
-                    let known = former.map(|lag| lag.oldest).filter(|oldest| *oldest != OldestRecord::Absent);
-                    // Retention may have deleted the record, or its transaction may have been aborted.
-                    let same = former.filter(|lag| {
-                        (lag.committed, lag.log_start, lag.log_end)
-                            == (position.committed, ends.log_start, ends.log_end)
-                    });
-                    Some(Lag {
-                        topic: position.topic.clone(),
-                        partition: position.partition,
-                        committed: position.committed,
-                        finished: position.finished,
-                        log_start: ends.log_start,
-                        log_end: ends.log_end,
-                        oldest: told.or(same.map(|lag| lag.oldest)).or(known).unwrap_or(OldestRecord::Unknown),
-                        is_current: told.is_some() || same.is_some_and(|lag| lag.is_current),
-                    })
-                }
-                None => former.map(|lag| Lag {
-                    committed: position.committed,
-                    finished: position.finished,
-                    is_current: false,
-                    ..lag.clone()
-                }),
+            let (former, ends) = (self.find(position), ends.get(&position.partition));
+            let told = ends.zip(asked.get(&position.partition)).and_then(|(ends, question)| {
+                let index = question.times_of.iter().position(|offset| *offset == position.committed)?;
+                Some(match *ends.times.get(index)? {
+                    None => OldestRecord::Absent,
+                    Some(ms @ 0..) => OldestRecord::WrittenAt { ms },
+                    // The record has no timestamp.
+                    Some(_) => OldestRecord::Unknown,
+                })
+            });
+            let log = ends.map(|ends| ends.log_start..ends.log_end);
+            let records = log.as_ref().and_then(|log| unconsumed(position.committed, &position.finished, log));
+            // Until this commit's own timestamp is known, keep that of a lower commit. The record is no older than that.
+            let lower = former.filter(|lag| lag.committed <= position.committed && lag.has_waiting_records());
+            // Retention may have deleted the record, or its transaction may have been aborted.
+            let same = former.filter(|lag| lag.committed == position.committed && lag.log == log);
+            let oldest = match records {
+                None => OldestRecord::Unknown,
+                Some(0) => OldestRecord::Absent,
+                Some(_) => told.or(same.or(lower).map(|lag| lag.oldest)).unwrap_or(OldestRecord::Unknown),
             };
-            if let Some(mut lag) = lag {
-                if lag.records() == 0 {
-                    lag.oldest = OldestRecord::Absent;
-                }
-                by_group.entry(position.group.clone()).or_default().push(lag);
-            }
+            by_group.entry(position.group.clone()).or_default().push(Lag {
+                topic: position.topic.clone(),
+                partition: position.partition,
+                committed: position.committed,
+                log,
+                records,
+                oldest,
+                is_current: told.is_some() || same.is_some_and(|lag| lag.is_current),
+            });
         }
         by_group.values_mut().for_each(|lags| lags.sort_by_key(|lag| lag.partition));
-        Lags { by_group, unmeasured: 0 }
+        Lags { by_group, unmeasured: BTreeMap::new() }
     }
 
-    /// Returns the `most` partitions that are furthest behind, furthest first, and the total of the others.
-    pub fn furthest(&self, most: usize) -> (Vec<(&Arc<str>, &Lag)>, LagTotal) {
+    /// Returns the `most` partitions with the largest known lags, the largest first.
+    pub fn furthest(&self, most: usize) -> (Vec<(&Arc<str>, &Lag)>, Unlisted) {
         let all = self.by_group.iter().flat_map(|(group, lags)| lags.iter().map(move |lag| (group, lag)));
-        furthest(all.collect(), most, |(_, lag)| lag.records(), |(group, lag)| ((*group).clone(), lag.partition))
+        let known = all.filter(|(_, lag)| lag.records.is_some());
+        furthest(known.collect(), most, |(_, lag)| lag.records, |(group, lag)| ((*group).clone(), lag.partition))
     }
 
-    /// Returns the `most` groups that are furthest behind, furthest first, and the total of the others.
-    pub fn furthest_groups(&self, most: usize, now_ms: i64) -> (Vec<(&Arc<str>, LagTotal)>, LagTotal) {
-        let all = self.by_group.iter().map(|(group, lags)| (group, total(lags, now_ms)));
+    /// Returns the `most` groups that are furthest behind, furthest first.
+    pub fn furthest_groups(&self, most: usize, now_ms: i64) -> (Vec<(&Arc<str>, LagTotal)>, Unlisted) {
+        let left_out = self.unmeasured.keys().filter(|group| !self.by_group.contains_key(*group));
+        let all = self.by_group.keys().chain(left_out).map(|group| (group, self.total(group, now_ms)));
         furthest(all.collect(), most, |(_, total)| total.records, |(group, _)| (*group).clone())
     }
-}
-
-fn total(lags: &[Lag], now_ms: i64) -> LagTotal {
-    lags.iter().fold(LagTotal::default(), |total, lag| LagTotal {
-        partitions: total.partitions + 1,
-        records: total.records.saturating_add(lag.records()),
-        age_ms: total.age_ms.max(lag.age_ms(now_ms).unwrap_or(0)),
-    })
 }
 
 fn furthest<T, K: Ord>(
     mut all: Vec<T>,
     most: usize,
-    records: impl Fn(&T) -> u64,
+    records: impl Fn(&T) -> Option<u64>,
     name: impl Fn(&T) -> K,
-) -> (Vec<T>, LagTotal) {
-    // Order equal lags by name, so that a page shows the same lines each time.
-    all.sort_by_cached_key(|item| (Reverse(records(item)), name(item)));
+) -> (Vec<T>, Unlisted) {
+    // An unknown lag comes before none. Order equal lags by name, so that a page shows the same lines each time.
+    all.sort_by_cached_key(|item| (Reverse(records(item).unwrap_or(1)), name(item)));
     let rest = all.split_off(most.min(all.len()));
-    let left = rest.iter().fold(LagTotal::default(), |left, item| LagTotal {
-        partitions: left.partitions + 1,
-        records: left.records.saturating_add(records(item)),
-        age_ms: 0,
-    });
-    (all, left)
+    (all, Unlisted { count: rest.len(), records: rest.iter().filter_map(records).fold(0, u64::saturating_add) })
 }
 
 #[cfg(test)]
@@ -252,7 +265,7 @@ mod tests {
             topic: "t".into(),
             partition: id(partition),
             committed: Offset(committed),
-            finished: 0,
+            finished: Vec::new(),
         }
     }
 
@@ -272,7 +285,7 @@ mod tests {
     }
 
     fn records(lags: &Lags, group: &str) -> Vec<(u64, Option<u64>)> {
-        lags.of(group).iter().map(|lag| (lag.records(), lag.age_ms(10_000))).collect()
+        lags.of(group).iter().filter_map(|lag| Some((lag.records?, lag.age_ms(10_000)))).collect()
     }
 
     #[test]
@@ -285,10 +298,13 @@ mod tests {
             told(3, (0, 100), &[None]),
         ];
         let lags = look(&Lags::default(), &positions, ends);
-        let expected = [(60, Some(3_000)), (0, Some(0)), (10, Some(9_000)), (0, Some(0))];
-        assert_eq!(records(&lags, "g"), expected, "deleted records, and offsets beyond the log end, do not count");
-        assert_eq!(lags.total("g", 10_000), Some(LagTotal { partitions: 4, records: 70, age_ms: 9_000 }));
-        assert_eq!(lags.total("h", 10_000), None);
+        let expected = [(60, Some(3_000)), (0, Some(0)), (10, Some(9_000))];
+        assert_eq!(records(&lags, "g"), expected, "deleted records do not count");
+        assert_eq!(
+            lags.total("g", 10_000),
+            LagTotal { partitions: 3, unknown_partitions: 1, records: Some(70), age_ms: Some(9_000) }
+        );
+        assert_eq!(lags.total("h", 10_000), LagTotal::default());
     }
 
     #[test]
@@ -328,13 +344,27 @@ mod tests {
     }
 
     #[test]
-    fn lag_stays_while_a_leader_is_silent_and_goes_with_the_commit() {
-        let positions = [at("g", 0, 40)];
-        let lags = look(&Lags::default(), &positions, vec![told(0, (0, 100), &[Some(7_000)])]);
-        let later = look(&lags, &[at("g", 0, 90)], Vec::new());
-        assert_eq!(records(&later, "g"), [(10, Some(3_000))]);
+    fn a_silent_leader_makes_the_lag_unknown() {
+        let positions = [at("g", 0, 100), at("g", 1, 100)];
+        let lags = look(&Lags::default(), &positions, vec![told(0, (0, 100), &[None]), told(1, (0, 100), &[None])]);
+        assert_eq!(lags.total("g", 0).records, Some(0));
+        let later = look(&lags, &positions, vec![told(0, (0, 100), &[None])]);
+        assert_eq!(later.total("g", 0), LagTotal { partitions: 1, unknown_partitions: 1, records: None, age_ms: None });
         assert_eq!(look(&lags, &[], Vec::new()), Lags::default());
-        assert_eq!(look(&Lags::default(), &positions, Vec::new()), Lags::default(), "no answer, no lag");
+    }
+
+    #[test]
+    fn records_wait_whatever_their_timestamps_say() {
+        let ends = vec![told(0, (0, 5), &[Some(-1)]), told(1, (0, 5), &[Some(i64::MAX)])];
+        let lags = look(&Lags::default(), &[at("g", 0, 0), at("g", 1, 0)], ends);
+        assert!(lags.of("g").iter().all(Lag::has_waiting_records));
+        assert_eq!(lags.total("g", 10_000).age_ms, None);
+    }
+
+    #[test]
+    fn finished_records_that_were_deleted_hide_no_waiting_ones() {
+        let finished = [Offset(1)..Offset(50), Offset(58)..Offset(62)];
+        assert_eq!(unconsumed(Offset(0), &finished, &(Offset(60)..Offset(70))), Some(8));
     }
 
     #[test]
@@ -343,12 +373,12 @@ mod tests {
         let ends = (0..3).map(|partition| told(partition, (0, 100), &[None])).collect();
         let lags = look(&Lags::default(), &positions, ends);
         let (listed, left) = lags.furthest(2);
-        let listed: Vec<_> = listed.iter().map(|(group, lag)| (&***group, lag.records())).collect();
+        let listed: Vec<_> = listed.iter().map(|(group, lag)| (&***group, lag.records.unwrap())).collect();
         assert_eq!(listed, [("b", 100), ("b", 50)]);
-        assert_eq!(left, LagTotal { partitions: 2, records: 20, age_ms: 0 });
+        assert_eq!(left, Unlisted { count: 2, records: 20 });
         let (groups, left) = lags.furthest_groups(2, 0);
         assert_eq!(groups.iter().map(|(group, _)| &***group).collect::<Vec<_>>(), ["b", "a"]);
-        assert_eq!(left, LagTotal { partitions: 1, records: 10, age_ms: 0 });
-        assert_eq!(lags.furthest(9).1, LagTotal::default());
+        assert_eq!(left, Unlisted { count: 1, records: 10 });
+        assert_eq!(lags.furthest(9).1, Unlisted::default());
     }
 }

@@ -12,7 +12,7 @@ use crate::metadata::image::Image;
 use crate::platform::threads;
 use crate::telemetry::limits;
 use arc_swap::ArcSwap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -59,24 +59,31 @@ impl LagWatch {
     }
 }
 
-/// Returns the positions of this broker's groups, and the number of those beyond the limit.
-fn positions(runtime: &GroupRuntime, image: &Image) -> (Vec<CommittedPosition>, usize) {
+/// Returns the positions of this broker's groups, and how many of each group are beyond the limit.
+fn positions(runtime: &GroupRuntime, image: &Image) -> (Vec<CommittedPosition>, BTreeMap<Arc<str>, usize>) {
     let max = runtime.settings.rules.limits.lag_offsets;
-    let (mut found, mut left_out) = (Vec::new(), 0);
+    let (mut found, mut unmeasured) = (Vec::new(), BTreeMap::new());
     for handle in runtime.partitions().iter().flat_map(|partition| partition.groups().unwrap_or_default()) {
-        let (own, beyond) = group_positions(&runtime.names.share(&handle.group), &handle, image, max - found.len());
+        let group = runtime.names.share(&handle.group);
+        let (own, beyond) = group_positions(&group, &handle, image, max - found.len());
         found.extend(own);
-        left_out += beyond;
+        if beyond > 0 {
+            unmeasured.insert(group, beyond);
+        }
     }
+    let left_out: usize = unmeasured.values().sum();
     limits::GROUP_LAG_OFFSETS.note_usage(found.len(), max);
     if left_out > 0 {
         limits::GROUP_LAG_OFFSETS.note_refusal(format_args!("the lag of {left_out} offsets is not measured"));
     }
-    (found, left_out)
+    (found, unmeasured)
 }
 
-/// Returns at most `max` positions of one group, and the number of further ones. A group has a position for each
-/// committed offset, and for each owned partition of a topic without any. Deleted topics are left out.
+/// Returns at most `max` positions of one group, and the number of further ones. Deleted topics are left out.
+///
+/// Members subscribe to whole topics. So each partition of a topic counts once the group owns a partition or has an
+/// offset there, also after a stuck member has left. A group that never had members counts only its offsets, because
+/// its consumers choose their partitions.
 pub fn group_positions(
     group: &Arc<str>,
     handle: &GroupHandle,
@@ -86,37 +93,34 @@ pub fn group_positions(
     let position = |topic: &Arc<str>, partition: i32, committed: Offset| {
         let partition = TopicPartition::new(image.topic_by_name(topic)?.id, partition);
         image.partition(partition)?;
-        Some(CommittedPosition { group: group.clone(), topic: topic.clone(), partition, committed, finished: 0 })
+        Some(CommittedPosition {
+            group: group.clone(),
+            topic: topic.clone(),
+            partition,
+            committed,
+            finished: Vec::new(),
+        })
     };
     let owned = owned_partitions(group, image);
     let state = handle.lock();
     if let Machine::Share(_) = state.machine {
-        let added = state.offsets.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, 0));
+        let added = state.offsets.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
         let mut all = state.offsets.shares.starts().chain(added).filter_map(|(partition, committed, finished)| {
             let topic = image.topic(partition.topic)?.name.as_str().into();
             Some(CommittedPosition { group: group.clone(), topic, partition, committed, finished })
         });
         return (all.by_ref().take(max).collect(), all.count());
     }
-    let committed = state.offsets.positions().take(max);
-    let mut found: Vec<_> =
-        committed.filter_map(|(topic, partition, at)| position(topic, partition, Offset(at))).collect();
-    let mut left_out = state.offsets.len().saturating_sub(max);
-    // librdkafka commits nothing for a partition until it has read a record there. If it started at the end of an idle
-    // partition, the old records are no lag.
-    let with_commits: BTreeSet<&str> = state.offsets.positions().map(|(topic, ..)| &**topic).collect();
-    for (topic, partitions) in owned {
-        let topic: Arc<str> = topic.into();
-        if with_commits.contains(&*topic) {
-            continue;
-        }
-        for one in partitions.into_iter().filter_map(|partition| position(&topic, partition, NOT_COMMITTED)) {
-            if found.len() < max {
-                found.push(one);
-            } else {
-                left_out += 1;
-            }
-        }
+    let mut topics: BTreeSet<Arc<str>> = owned.into_keys().map(Arc::from).collect();
+    if !state.machine.protocol_type().is_empty() {
+        topics.extend(state.offsets.positions().map(|(topic, ..)| topic.clone()));
     }
-    (found, left_out)
+    let count_of = |topic: &str| image.topic_by_name(topic).map_or(0, |topic| topic.partitions.len());
+    let uncommitted = topics
+        .iter()
+        .flat_map(|topic| (0..).take(count_of(topic)).map(move |partition| (topic, partition, NOT_COMMITTED.0)))
+        .filter(|(topic, partition, _)| state.offsets.get(topic, *partition).is_none());
+    let mut all = state.offsets.positions().chain(uncommitted);
+    let found = all.by_ref().take(max).filter_map(|(topic, partition, at)| position(topic, partition, Offset(at)));
+    (found.collect(), all.count())
 }

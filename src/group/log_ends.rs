@@ -32,7 +32,7 @@ pub struct LogEnds {
     pub log_start: Offset,
     pub log_end: Offset,
     /// One time for each of `times_of`, in milliseconds, as precise as a batch; `None` if no record waits there.
-    /// The list ends early if a search fails.
+    /// The time is negative if the record has none. The list ends early if a search fails.
     pub times: Vec<Option<i64>>,
     /// One offset for each of `offsets_at`; `None` if every record is older.
     pub offsets: Vec<Option<Offset>>,

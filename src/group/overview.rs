@@ -3,7 +3,7 @@
 use super::coordinator::Coordinator;
 use super::counts::Gauges;
 use super::error::GroupError;
-use super::lag::{LagTotal, Lags};
+use super::lag::Lags;
 use super::lag_watch::group_positions;
 use super::log_ends::{self, LogEnds, Question};
 use super::offsets::requests::Committed;
@@ -139,23 +139,20 @@ impl Coordinator {
         self.lag.newest.load_full()
     }
 
-    /// Returns a group's lag as last measured; `None` before the first measurement, and if it has no partitions.
-    pub fn total_lag(&self, group: &str, now_ms: i64) -> Option<LagTotal> {
-        self.lag.newest.load().total(group, now_ms)
-    }
-
     /// Measures the lag of one group now.
     pub async fn measure(&self, group: &str) -> Result<Lags, GroupError> {
         let image = self.runtime.image();
         let max = self.runtime.settings.rules.limits.lag_offsets;
-        let positions = match self.find(group)? {
-            None => Vec::new(),
-            Some((_, handle)) => group_positions(&group.into(), &handle, &image, max).0,
+        let (positions, unmeasured) = match self.find(group)? {
+            None => (Vec::new(), 0),
+            Some((_, handle)) => group_positions(&group.into(), &handle, &image, max),
         };
         let none = Lags::default();
         let questions = none.questions(&positions, max, 0);
         let ends = self.log_ends(questions.clone()).await;
-        Ok(none.updated(&positions, &ends, &questions))
+        let mut lags = none.updated(&positions, &ends, &questions);
+        lags.unmeasured.insert(group.into(), unmeasured);
+        Ok(lags)
     }
 
     /// Asks the leaders now. Partitions whose leaders do not answer are missing from the result.

@@ -190,6 +190,12 @@ pub static GROUP_LAG_SECONDS: Metric = gauge(
 .of(&["group", "topic", "partition"]);
 pub static GROUP_TOTAL_LAG_RECORDS: Metric =
     gauge("highwater_group_total_lag_records", "records", "Lag of a group over all its partitions.").of(&["group"]);
+pub static GROUP_LAG_UNKNOWN_PARTITIONS: Metric = gauge(
+    "highwater_group_lag_unknown_partitions",
+    "partitions",
+    "Partitions of a group whose lag is unknown, and is missing from its total.",
+)
+.of(&["group"]);
 pub static GROUP_MAX_LAG_SECONDS: Metric = gauge(
     "highwater_group_max_lag_seconds",
     "seconds",
@@ -406,6 +412,7 @@ pub static ALL: &[&Metric] = &[
     &GROUP_LAG_RECORDS,
     &GROUP_LAG_SECONDS,
     &GROUP_TOTAL_LAG_RECORDS,
+    &GROUP_LAG_UNKNOWN_PARTITIONS,
     &GROUP_MAX_LAG_SECONDS,
     &GROUP_LAG_UNLISTED_PARTITIONS,
     &GROUP_LAG_UNLISTED_RECORDS,

@@ -61,7 +61,7 @@ struct Position {
 
 /// Returns the positions with the number of records that wait behind each. The limit on measured lags bounds them.
 fn look(groups: &Coordinator, image: &Image) -> Vec<(Position, u64)> {
-    let (lags, now_ms, mut seen) = (groups.lags(), clock::wall_ms(), Vec::new());
+    let (lags, mut seen) = (groups.lags(), Vec::new());
     for listed in groups.list().groups {
         // The advice to delete such a group would make the next redrive send all its records again.
         if listed.group.starts_with(REDRIVE_GROUP_PREFIX) {
@@ -72,9 +72,9 @@ fn look(groups: &Coordinator, image: &Image) -> Vec<(Position, u64)> {
             let number = stored.map_or(0, |stored| stored.header.epoch()).into();
             seen.push((Position { group: group.clone(), kind: StallKind::Rebalancing, partition: None, number }, 0));
         }
-        // A group that never commits may keep its offsets elsewhere. An age of zero means that only markers wait.
-        let waiting =
-            lags.of(&group).iter().filter(|lag| lag.committed != NOT_COMMITTED && lag.age_ms(now_ms) != Some(0));
+        // A group that never commits may keep its offsets elsewhere.
+        let commits = lags.of(&group).iter().any(|lag| lag.committed != NOT_COMMITTED);
+        let waiting = lags.of(&group).iter().filter(|lag| commits && lag.has_waiting_records());
         let mut owned = None;
         for lag in waiting {
             let kind = if listed.state == "Empty" { StallKind::NoMembers } else { StallKind::NotCommitting };
@@ -84,7 +84,8 @@ fn look(groups: &Coordinator, image: &Image) -> Vec<(Position, u64)> {
                 || owned.get(&*lag.topic).is_some_and(|own| own.contains(&lag.partition.partition))
             {
                 let partition = Some((lag.topic.clone(), lag.partition.partition));
-                seen.push((Position { group: group.clone(), kind, partition, number: lag.committed.0 }, lag.records()));
+                let position = Position { group: group.clone(), kind, partition, number: lag.committed.0 };
+                seen.extend(lag.records.map(|records| (position, records)));
             }
         }
     }

@@ -23,8 +23,15 @@ fn whole(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-fn lag(total: LagTotal) -> proto::GroupLag {
-    proto::GroupLag { partitions: count(total.partitions), records: whole(total.records), age_ms: whole(total.age_ms) }
+/// Returns the fields `lag` and `lag_unknown_partitions` of a group's message.
+pub fn lag_fields(total: LagTotal) -> (Option<proto::GroupLag>, i32) {
+    let lag = total.records.map(|records| proto::GroupLag {
+        partitions: count(total.partitions),
+        records: whole(records),
+        age_ms: total.age_ms.map_or(0, whole),
+        age_unknown: total.age_ms.is_none(),
+    });
+    (lag, count(total.unknown_partitions))
 }
 
 fn summary_from_metadata(name: &str, group: &Group, coordinator: Option<BrokerId>) -> GroupSummary {
@@ -37,6 +44,7 @@ fn summary_from_metadata(name: &str, group: &Group, coordinator: Option<BrokerId
         r#type: group.header.type_name().to_string(),
         coordinator: coordinator.map(|broker| broker.0),
         lag: None,
+        lag_unknown_partitions: 0,
         queue: None,
     }
 }
@@ -47,13 +55,15 @@ pub fn local(groups: &Coordinator, image: &Image, me: BrokerId, now_ms: i64) -> 
     let listed = groups.list().groups.into_iter().map(|listed| {
         let summary =
             image.groups.groups.get(&listed.group).map(|group| summary_from_metadata(&listed.group, group, Some(me)));
+        let (lag, lag_unknown_partitions) = lag_fields(lags.total(&listed.group, now_ms));
         GroupSummary {
             name: listed.group.clone(),
             protocol_type: listed.protocol_type,
             state: listed.state.to_string(),
             r#type: listed.kind.to_string(),
             coordinator: Some(me.0),
-            lag: lags.total(&listed.group, now_ms).map(lag),
+            lag,
+            lag_unknown_partitions,
             ..summary.unwrap_or_default()
         }
     });
@@ -88,13 +98,15 @@ pub async fn describe(
     let lags = groups.measure(name).await?;
     let now_ms = clock::wall_ms();
     let stored = image.groups.groups.get(name);
+    let (lag, lag_unknown_partitions) = lag_fields(lags.total(name, now_ms));
     let mut answer = proto::DescribeGroupResponse {
         name: name.to_string(),
         protocol_type: overview.protocol_type.clone(),
         state: overview.state.to_string(),
         r#type: overview.kind.to_string(),
         coordinator: me.0,
-        lag: lags.total(name, now_ms).map(lag),
+        lag,
+        lag_unknown_partitions,
         ..proto::DescribeGroupResponse::default()
     };
     let mut rows = Rows::default();
@@ -151,9 +163,9 @@ impl Rows {
 
     fn measured(&mut self, lag: &Lag, now_ms: i64) {
         let row = self.row(&lag.topic, lag.partition.partition);
-        row.log_start = Some(lag.log_start.0);
-        row.log_end = Some(lag.log_end.0);
-        row.lag = Some(whole(lag.records()));
+        row.log_start = lag.log.as_ref().map(|log| log.start.0);
+        row.log_end = lag.log.as_ref().map(|log| log.end.0);
+        row.lag = lag.records.map(whole);
         row.lag_ms = lag.age_ms(now_ms).map(whole);
     }
 }

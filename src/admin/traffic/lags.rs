@@ -1,8 +1,9 @@
 //! The trend of each group's lag, and the list of groups by lag. Pure.
 
 use super::thinning::{HOUR_MS, thin};
-use crate::admin::proto::{GroupLag, GroupSummary, GroupTrend, LagSample, ListLagsRequest};
-use crate::group::lag::{Lag, Lags};
+use crate::admin::groups::views::lag_fields;
+use crate::admin::proto::{GroupSummary, GroupTrend, LagSample, ListLagsRequest};
+use crate::group::lag::Lags;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +45,11 @@ impl LagTrends {
             let mut trend = former.remove(group).unwrap_or_default();
             let offsets = lags.of(group).iter().map(|lag| lag.committed.0).filter(|offset| *offset >= 0);
             let commits = offsets.fold((0, 0i64), |(count, sum), offset| (count + 1, sum.saturating_add(offset)));
-            trend.add(LagSample { at_ms: now_ms, records: whole(total.records), age_ms: whole(total.age_ms) }, commits);
+            // A part of the lag would look like a group that catches up.
+            if let (Some(records), 0) = (total.records, total.unknown_partitions) {
+                let age_ms = total.age_ms.map(whole).or(trend.points.last().map(|last| last.lag.age_ms)).unwrap_or(0);
+                trend.add(LagSample { at_ms: now_ms, records: whole(records), age_ms }, commits);
+            }
             self.by_group.insert(group.clone(), trend);
         }
     }
@@ -59,15 +64,19 @@ impl LagTrends {
     ) -> (u32, Vec<GroupTrend>) {
         groups.retain(|group| is_named(request, &group.name));
         if !request.topic.is_empty() {
-            groups.iter_mut().for_each(|group| group.lag = lag_in(lags.of(&group.name), &request.topic, now_ms));
-            groups.retain(|group| group.lag.is_some());
+            groups.retain_mut(|group| {
+                let Some(total) = lags.total_in(&group.name, &request.topic, now_ms) else { return false };
+                (group.lag, group.lag_unknown_partitions) = lag_fields(total);
+                true
+            });
         }
         let total = u32::try_from(groups.len()).unwrap_or(u32::MAX);
         groups.sort_by(|a, b| order(a).cmp(&order(b)));
         groups.truncate((request.skip as usize).saturating_add(limit(request)));
         let samples_max = if request.group.is_empty() { LISTED_SAMPLES_MAX } else { usize::MAX };
         let with_trend = |group: GroupSummary| {
-            let trend = self.by_group.get(group.name.as_str()).map(|trend| trend.message(samples_max));
+            let trend = self.by_group.get(group.name.as_str()).filter(|_| group.lag_unknown_partitions == 0);
+            let trend = trend.map(|trend| trend.message(samples_max));
             GroupTrend { group: Some(group), ..trend.unwrap_or_default() }
         };
         (total, groups.into_iter().map(with_trend).collect())
@@ -118,18 +127,8 @@ fn limit(request: &ListLagsRequest) -> usize {
 }
 
 fn order(group: &GroupSummary) -> (Reverse<Option<i64>>, &str) {
-    (Reverse(group.lag.map(|lag| lag.records)), &group.name)
-}
-
-fn lag_in(lags: &[Lag], topic: &str, now_ms: i64) -> Option<GroupLag> {
-    lags.iter().filter(|lag| *lag.topic == *topic).fold(None, |sum: Option<GroupLag>, lag| {
-        let sum = sum.unwrap_or_default();
-        Some(GroupLag {
-            partitions: sum.partitions + 1,
-            records: sum.records.saturating_add(whole(lag.records())),
-            age_ms: sum.age_ms.max(whole(lag.age_ms(now_ms).unwrap_or(0))),
-        })
-    })
+    // An unknown lag comes before none.
+    (Reverse(group.lag.map(|lag| lag.records).or((group.lag_unknown_partitions > 0).then_some(1))), &group.name)
 }
 
 fn whole(number: u64) -> i64 {
@@ -139,6 +138,7 @@ fn whole(number: u64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::proto::GroupLag;
 
     fn lag(second: i64, records: i64) -> LagSample {
         LagSample { at_ms: second * 1_000, records, age_ms: 0 }

@@ -5,6 +5,7 @@ use crate::admin::proto::{
     DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupMember, GroupPartition, GroupRebalance, TopicSelection,
 };
 use crate::cli::cluster_access::{ClusterAccess, call_error};
+use crate::cli::group_lag;
 use crate::cli::output::{self, Format, Table, or_dash};
 use crate::cli::times;
 use serde_json::{Value, json};
@@ -48,13 +49,16 @@ fn print(group: &DescribeGroupResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Counts the partitions with an offset whose lag no leader has told.
+/// Counts the partitions whose lag is unknown. A coordinator of release 0.4 sends only their rows.
 fn unmeasured(group: &DescribeGroupResponse) -> usize {
-    group.partitions.iter().filter(|row| row.committed.is_some() && row.lag.is_none()).count()
+    let rows = group.partitions.iter().filter(|row| row.committed.is_some() && row.lag.is_none());
+    rows.count().max(usize::try_from(group.lag_unknown_partitions).unwrap_or(0))
 }
 
 fn lag_words(lag: Option<&GroupLag>, unmeasured: usize) -> String {
-    let unknown = format!("unknown in {unmeasured} partitions, whose leaders are missing or do not answer");
+    let unknown = format!(
+        "unknown in {unmeasured} partitions (no leader answers, the offset is beyond the end, or there are too many)"
+    );
     match lag {
         None if unmeasured > 0 => unknown,
         Some(_) if unmeasured > 0 => format!("{unknown}; {}", lag_words(lag, 0)),
@@ -64,7 +68,7 @@ fn lag_words(lag: Option<&GroupLag>, unmeasured: usize) -> String {
             "{} records in {} partitions; the oldest has waited for {}",
             output::thousands(u64::try_from(lag.records).unwrap_or(0)),
             lag.partitions,
-            times::age(lag.age_ms)
+            group_lag::age(lag).unwrap_or_else(|| "an unknown time".to_string())
         ),
     }
 }
@@ -87,7 +91,7 @@ fn members(group: &DescribeGroupResponse) -> Table {
 }
 
 fn stream_threads(group: &DescribeGroupResponse) -> Table {
-    let mut table = Table::new(&["member", "client", "host", "endpoint", "active tasks", "standby tasks"]);
+    let mut table = Table::new(&["member", "client", "host", "endpoint", "active tasks", "standby tasks", "instance"]);
     let tasks = |tasks: &[String]| or_dash(Some(tasks.join(" ")).filter(|tasks| !tasks.is_empty()));
     for member in &group.members {
         table.row(vec![
@@ -97,6 +101,7 @@ fn stream_threads(group: &DescribeGroupResponse) -> Table {
             or_dash(member.endpoint.as_ref()),
             tasks(&member.active_tasks),
             tasks(&member.standby_tasks),
+            or_dash(member.instance_id.as_ref()),
         ]);
     }
     table
@@ -176,7 +181,7 @@ fn reason(rebalance: &GroupRebalance) -> String {
 }
 
 pub fn lag_to_json(lag: &GroupLag) -> Value {
-    json!({ "partitions": lag.partitions, "records": lag.records, "age_ms": lag.age_ms })
+    json!({ "partitions": lag.partitions, "records": lag.records, "age_ms": (!lag.age_unknown).then_some(lag.age_ms) })
 }
 
 fn to_json(group: &DescribeGroupResponse) -> Value {
@@ -251,8 +256,8 @@ mod tests {
     fn the_total_lag_is_described_in_words() {
         assert_eq!(lag_words(None, 0), "no offset is committed");
         assert!(lag_words(None, 2).starts_with("unknown in 2 partitions"));
-        assert_eq!(lag_words(Some(&GroupLag { partitions: 3, records: 0, age_ms: 0 }), 0), "none in 3 partitions");
-        let behind = GroupLag { partitions: 3, records: 12_345, age_ms: 61_000 };
+        assert_eq!(lag_words(Some(&GroupLag { partitions: 3, ..GroupLag::default() }), 0), "none in 3 partitions");
+        let behind = GroupLag { partitions: 3, records: 12_345, age_ms: 61_000, age_unknown: false };
         assert_eq!(lag_words(Some(&behind), 0), "12,345 records in 3 partitions; the oldest has waited for 1m 01s");
     }
 }

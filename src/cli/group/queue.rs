@@ -1,6 +1,7 @@
 //! Shows a share group as a queue, for `group list` and `group describe`.
 
 use crate::admin::proto::{DeadLetterTopic, DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
+use crate::cli::group_lag;
 use crate::cli::output::{Table, or_dash, thousands};
 use crate::cli::times;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
 pub fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String> {
     let [waiting, locked, redelivered, dead, archiving] =
         known(queue).map(|count| count.map_or_else(|| "unknown".to_string(), thousands));
-    let oldest = group.lag.filter(|lag| lag.records > 0).map(|lag| times::age(lag.age_ms));
+    let oldest = group.lag.filter(|lag| lag.records > 0).as_ref().and_then(group_lag::age);
     let oldest = oldest.map(|age| format!("; the oldest was written {age} ago")).unwrap_or_default();
     let mut lines = vec![
         format!("records      {waiting} waiting, {locked} locked{oldest}"),

@@ -6,7 +6,7 @@ use crate::admin::proto::*;
 use crate::cli::amounts::{bytes, count, millis, rate};
 use crate::cli::cluster::status;
 use crate::cli::output::{Table, list, or_dash, or_unknown};
-use crate::cli::times;
+use crate::cli::{group_lag, times};
 use crate::telemetry::escape::escaped;
 
 /// The samples in the trend of a group's lag.
@@ -204,11 +204,12 @@ fn groups(listed: &ListLagsResponse, query: &Query) -> Listing {
         _ => {}
     }
     let row = |(group, trend): (&GroupSummary, &GroupTrend)| {
+        let [records, age] = group_lag::cells(group, |records| count(records as f64));
         let has_trend = trend.history.len() > 1;
         let cells = vec![
             shortened(&group.name),
-            or_dash(group.lag.map(|lag| count(lag.records as f64))),
-            or_dash(group.lag.map(|lag| times::age(lag.age_ms))),
+            records,
+            age,
             or_dash(has_trend.then(|| format!("{}{}", if trend.growth > 0.0 { "+" } else { "" }, rate(trend.growth)))),
             or_dash(has_trend.then(|| rate(trend.consumed))),
             bars(&trend.history[trend.history.len().saturating_sub(TREND_SAMPLES)..]),

@@ -215,7 +215,7 @@ impl Offsets {
 
     /// Like [`Offsets::all`], but a share group's start offsets count as committed.
     pub fn all_with_starts(&self, image: &Image) -> impl Iterator<Item = (Arc<str>, i32, Committed)> {
-        let added = self.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, 0));
+        let added = self.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
         let starts = self.shares.starts().chain(added).filter_map(|(id, start, _)| {
             let committed = Committed { offset: start.0, leader_epoch: -1, ..Committed::default() };
             Some((Arc::<str>::from(image.topic(id.topic)?.name.as_str()), id.partition, committed))
@@ -233,6 +233,7 @@ impl Offsets {
     }
 
     /// Returns the number of visible offsets.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.by_topic.values().map(Vec::len).sum()
     }

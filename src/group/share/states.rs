@@ -5,11 +5,12 @@
 
 use super::requests::StateWrite;
 use crate::group::error::GroupError;
+use crate::group::lag::unconsumed;
 use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::metadata::image::Image;
 use crate::metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 /// How far a share group has got in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,9 +32,10 @@ impl PartitionState {
         PartitionState { state_epoch, leader_epoch: LeaderEpoch::NONE, sequence: 0, start, runs: Vec::new() }
     }
 
-    /// Counts the finished records above the start.
-    pub fn finished(&self) -> u64 {
-        self.finished_from(self.start)
+    /// Returns the finished records above the start.
+    pub fn finished(&self) -> Vec<Range<Offset>> {
+        let finished = self.runs.iter().filter(|run| run.state.is_finished());
+        finished.map(|run| run.first..Offset(run.last.0.saturating_add(1))).collect()
     }
 
     /// Counts the dead records whose letters are not written yet.
@@ -42,15 +44,11 @@ impl PartitionState {
         waiting.map(|run| run.last.0.abs_diff(run.first.0) + 1).sum()
     }
 
-    fn finished_from(&self, from: Offset) -> u64 {
-        let finished = self.runs.iter().filter(|run| run.state.is_finished() && run.last >= from);
-        finished.map(|run| run.last.0.abs_diff(run.first.max(from).0) + 1).sum()
-    }
-
-    /// Counts the unfinished records of a log with this start and end.
+    /// Counts the unfinished records of a log with this start and end; -1 if their number is unknown.
     pub fn lag(&self, log_start: Offset, log_end: Offset) -> i64 {
-        let from = self.start.max(log_start);
-        (log_end - from).saturating_sub_unsigned(self.finished_from(from)).max(0)
+        unconsumed(self.start, &self.finished(), &(log_start..log_end))
+            .and_then(|count| i64::try_from(count).ok())
+            .unwrap_or(-1)
     }
 }
 
@@ -66,8 +64,8 @@ impl ShareStates {
         &self.0
     }
 
-    /// Returns the start offsets that are chosen, with the number of finished records above each.
-    pub fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, u64)> + '_ {
+    /// Returns the start offsets that are chosen, with the finished records above each.
+    pub fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> + '_ {
         let begun = self.0.iter().filter(|(_, state)| state.start != NO_START);
         begun.map(|(partition, state)| (*partition, state.start, state.finished()))
     }

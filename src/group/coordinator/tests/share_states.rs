@@ -94,7 +94,7 @@ async fn states_and_their_fences_outlive_compaction_and_the_coordinator() {
     world.write(write(&first, 4, 11, &[accepted(12, 15)])).await.unwrap();
 
     let again = world.read(0, 3).await.unwrap();
-    assert_eq!((again.start, again.finished(), again.lag(Offset(14), Offset(20))), (Offset(11), 4, 4));
+    assert_eq!((again.start, again.lag(Offset(0), Offset(20)), again.lag(Offset(14), Offset(20))), (Offset(11), 5, 4));
     assert_eq!(world.write(write(&first, 5, 99, &[])).await, Err(FencedStateEpoch), "the same leader read again");
     world.read(0, 4).await.unwrap();
     world.load().await;
