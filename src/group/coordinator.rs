@@ -55,6 +55,7 @@ impl Coordinator {
         let runtime = start_runtime(parts.config.node_id, settings, Box::new(move || quorum.image()), parts.controller);
         parts.local_partitions.add_listener(runtime.clone());
         tokio::spawn(GroupRuntime::follow_topics(Arc::downgrade(&runtime), updates));
+        tokio::spawn(GroupRuntime::run_publisher(Arc::downgrade(&runtime), runtime.wake_publisher.clone()));
         let interval = Duration::from_millis(runtime.settings.expiry_interval_ms.unsigned_abs());
         tokio::spawn(Expirer::run(Arc::downgrade(&runtime), interval));
         let lag = LagWatch::new(parts.log_ends);

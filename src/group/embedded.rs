@@ -75,13 +75,15 @@ pub fn assigned_partitions(bytes: &Bytes) -> Option<Named> {
     partitions(&mut rest)
 }
 
-/// Writes the subscription to one topic, of a member that owns no partitions.
-pub fn plain_subscription(topic: &str) -> Bytes {
+/// Writes the subscription to these topics, of a member that owns no partitions.
+pub fn plain_subscription(topics: &[&str]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(WITH_OWNED);
-    bytes.put_i32(1);
-    bytes.put_i16(i16::try_from(topic.len()).expect("a topic's name has 249 bytes at most"));
-    bytes.put_slice(topic.as_bytes());
+    bytes.put_i32(i32::try_from(topics.len()).expect("a member's topics are counted by i32"));
+    for topic in topics {
+        bytes.put_i16(i16::try_from(topic.len()).expect("a topic's name has 249 bytes at most"));
+        bytes.put_slice(topic.as_bytes());
+    }
     // No user data, and no owned partitions.
     bytes.put_i32(-1);
     bytes.put_i32(0);

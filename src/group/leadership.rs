@@ -48,7 +48,7 @@ impl GroupRuntime {
 
     async fn load(self: Arc<Self>, partition: Arc<OffsetsPartition>, begun: Arc<Image>) {
         let started = self.timers.now();
-        let LoadedOffsets { groups: mut offsets, transactions, end } = loop {
+        let LoadedOffsets { groups: mut offsets, transactions, published, end } = loop {
             if partition.is_gone() {
                 return;
             }
@@ -73,6 +73,7 @@ impl GroupRuntime {
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let groups = &image.groups.groups;
         let led_groups = groups.iter().filter(|(name, _)| partition_for(name, count) == partition.id.partition);
+        *partition.published.lock() = published;
         let awaits_markers = partition.restore_transactions(transactions, end);
         let handles = partition.restore_groups(self.settings.rules, offsets, led_groups, &image, self.timers.now());
         if awaits_markers {
@@ -88,6 +89,7 @@ impl GroupRuntime {
             milliseconds = self.timers.now() - started,
             "loaded an offsets partition"
         );
+        self.publish_all_later(&partition);
         self.delete_stale_offsets(&[partition]);
     }
 

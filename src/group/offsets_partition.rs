@@ -5,7 +5,7 @@ use super::handle::{GroupHandle, TotalBytes};
 use super::limits::refuses;
 use super::machine::Machine;
 use super::offsets::committed::Offsets;
-use super::offsets::loaded::OpenTransactions;
+use super::offsets::loaded::{OpenTransactions, Published};
 use super::offsets::log::OffsetsLog;
 use super::revisions::Revisions;
 use super::settings::Rules;
@@ -15,7 +15,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::groups::Group;
 use crate::telemetry::limits;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -43,6 +43,10 @@ pub struct OffsetsPartition {
     pub transactions: Mutex<OpenTransactions>,
     /// All markers below this offset were applied. `None` while no transaction is open, and no task reads markers.
     pub markers_end: watch::Sender<Option<Offset>>,
+    /// The groups that a reader of the log knows; see `offsets/publisher.rs`. Bound: the groups in the log.
+    pub published: Mutex<BTreeMap<String, Published>>,
+    /// The groups whose record in the log may be out of date.
+    pub unpublished: Mutex<BTreeSet<String>>,
 }
 
 impl OffsetsPartition {
@@ -63,6 +67,8 @@ impl OffsetsPartition {
             tombstones_are_due: AtomicBool::new(false),
             transactions: Mutex::default(),
             markers_end: watch::Sender::new(None),
+            published: Mutex::default(),
+            unpublished: Mutex::default(),
         }
     }
 

@@ -111,6 +111,7 @@ impl GroupRuntime {
     /// can be removed later.
     fn finish_removal(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>, is_removed: bool) {
         if is_removed {
+            self.publish_removal(partition, &handle.group);
             partition.remove_group(handle);
         } else if !partition.is_gone() {
             self.with_group(partition, handle, |state, now| {

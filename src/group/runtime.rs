@@ -2,7 +2,7 @@
 //! keeps the group's deadline.
 //!
 //! Other files add methods to [`GroupRuntime`]: `leadership.rs`, `removal.rs`, `topic.rs`, `topic_changes.rs`,
-//! `offsets/writes.rs` and `offsets/tombstones.rs`.
+//! `offsets/writes.rs`, `offsets/publisher.rs` and `offsets/tombstones.rs`.
 
 use super::counts::GroupCounters;
 use super::effect::Effect;
@@ -24,7 +24,7 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 /// Returns the newest applied metadata image.
 pub type ImageSource = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
@@ -50,6 +50,7 @@ pub struct GroupRuntime {
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
     pub(super) topic_creator: TopicCreator,
+    pub(super) wake_publisher: Arc<Notify>,
     weak_self: Weak<GroupRuntime>,
 }
 
@@ -75,6 +76,7 @@ impl GroupRuntime {
             total_bytes: TotalBytes::default(),
             counts: GroupCounters::default(),
             commits,
+            wake_publisher: Arc::default(),
             weak_self: weak_self.clone(),
         });
         let weak = Arc::downgrade(&runtime);
@@ -221,5 +223,6 @@ impl GroupRuntime {
 impl Drop for GroupRuntime {
     fn drop(&mut self) {
         self.timers.close();
+        self.wake_publisher.notify_one();
     }
 }

@@ -1,4 +1,5 @@
-//! Follows topics that are created, deleted or given more partitions, because groups depend on them.
+//! Follows topics that are created, deleted or given more partitions, because groups depend on them. It also tells
+//! the publisher of changed groups.
 
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
@@ -24,6 +25,11 @@ impl GroupRuntime {
                         if let Event::TopicCreated { topic, .. } = &indexed.event {
                             runtime.begin_created_topic(*topic);
                         }
+                        if let Event::GroupChanged { group, .. } = &indexed.event
+                            && let Ok(partition) = runtime.partition_of(group)
+                        {
+                            runtime.publish_later(&partition, group.clone());
+                        }
                     }
                     let is_of_topics = |event: &Event| {
                         matches!(
@@ -36,6 +42,7 @@ impl GroupRuntime {
                     }
                 }
                 Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {
+                    partitions.iter().for_each(|partition| runtime.publish_all_later(partition));
                     runtime.delete_stale_offsets(&partitions);
                     runtime.notify_topics_changed(&partitions);
                 }

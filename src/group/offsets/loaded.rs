@@ -1,11 +1,13 @@
 //! Rebuilds the offsets of all groups from the records of their partition. Reads nothing itself.
 
 use super::committed::Offsets;
+use super::group_record;
 use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
 use crate::group::error::OffsetRecordError;
 use crate::group::names::Names;
 use crate::group::share::records as share_records;
 use crate::ids::{Offset, ProducerId};
+use crate::metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,11 +34,23 @@ impl OpenTransactions {
     }
 }
 
+/// The trace of a group in the log since its last tombstone; see `publisher.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Published {
+    /// The group has had offsets, but no record of its members.
+    Offsets,
+    /// Holds the hash of the newest record of its members.
+    Record(u64),
+    /// The group was removed, but the log refused its tombstone.
+    Removed,
+}
+
 /// All offsets of one partition.
 #[derive(Debug, Default)]
 pub struct LoadedOffsets {
     pub groups: BTreeMap<String, Offsets>,
     pub transactions: OpenTransactions,
+    pub published: BTreeMap<String, Published>,
     /// The log is read up to this offset.
     pub end: Offset,
 }
@@ -58,10 +72,15 @@ impl LoadedOffsets {
                 // The batch that contains the log start may begin before it.
                 Entry::Offset { at, .. } | Entry::Other { at, .. } if at < from => return,
                 Entry::Other { at, key, value } => {
+                    self.note_group_record(key, value);
                     return self.apply_share_state(key, value).unwrap_or_else(|error| skipped(at, error));
                 }
                 Entry::Offset { at, key, value, producer } => (at, key, value, producer),
             };
+            // The tombstone without a topic is a proof of leadership, and belongs to no group.
+            if value.is_none() && !name.is_empty() && !self.published.contains_key(group) {
+                self.published.insert(group.to_string(), Published::Offsets);
+            }
             let offsets = match self.groups.get_mut(group) {
                 Some(offsets) => offsets,
                 None if value.is_none() => return,
@@ -80,6 +99,14 @@ impl LoadedOffsets {
                 self.groups.remove(group);
             }
         })
+    }
+
+    fn note_group_record(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let Some(group) = group_record::decode_key(key) else { return };
+        match value {
+            Some(value) => self.published.insert(group.to_string(), Published::Record(digest(value))),
+            None => self.published.remove(group),
+        };
     }
 
     /// Applies a record if it is a share state.

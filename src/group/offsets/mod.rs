@@ -6,6 +6,7 @@
 //! TxnOffsetCommit ─→ transactional ─→ log ─→ undecided
 //! a transaction's marker, in the log ─→ reading ─→ markers ─→ undecided ─→ committed
 //! a new coordinator ─→ reading: the whole partition ─→ records ─→ loaded ─→ committed
+//! a group's members, in the image ─→ publisher ─→ group_record ─→ log, for other programs
 //! ```
 //!
 //! Three files delete offsets: `deletion` on request (OffsetDelete), `expirer` when they expire (rules in `expiry`),
@@ -18,10 +19,12 @@ pub(super) mod expirer;
 mod expiry;
 mod export;
 mod fetch;
+mod group_record;
 pub(super) mod loaded;
 pub(super) mod log;
 mod markers;
 mod mirrored;
+mod publisher;
 pub(super) mod reading;
 pub(super) mod records;
 pub mod requests;

@@ -272,7 +272,7 @@ fn build_batch(
     batch.build()
 }
 
-fn put_text(bytes: &mut Vec<u8>, text: &str) {
+pub(super) fn put_text(bytes: &mut Vec<u8>, text: &str) {
     // Group ids and topic names had 2-byte lengths in the request, and metadata is bounded by configuration.
     let cut = text.floor_char_boundary(usize::from(i16::MAX.unsigned_abs()));
     bytes.extend(i16::try_from(cut).unwrap_or(i16::MAX).to_be_bytes());

@@ -64,7 +64,7 @@ impl Member {
 
     /// Takes part in a rebalance, and returns this member's partitions.
     pub async fn join(&mut self) -> anyhow::Result<Vec<usize>> {
-        let subscription = embedded::plain_subscription(&self.topic);
+        let subscription = embedded::plain_subscription(&[&self.topic]);
         let protocol =
             |name| JoinGroupRequestProtocol::default().with_name(text(name)).with_metadata(subscription.clone());
         loop {
@@ -106,7 +106,7 @@ impl Member {
     pub async fn join_alone(&mut self) -> anyhow::Result<bool> {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text(&format!("alone-{}", random::uuid())))
-            .with_metadata(embedded::plain_subscription(&self.topic));
+            .with_metadata(embedded::plain_subscription(&[&self.topic]));
         let mut session_ms = SOLE_SESSION_TIMEOUT_MS;
         loop {
             let request = JoinGroupRequest::default()

@@ -207,7 +207,8 @@ impl OffsetsLog for FakeLog {
     }
 
     fn append_encoded(&self, _: LeaderEpoch, _: Vec<Pair>, _: i64) -> Result<PendingAppend, GroupError> {
-        unreachable!("this log has no share states")
+        // This log holds only offsets.
+        Err(GroupError::NotAvailable)
     }
 
     fn end(&self) -> Offset {
