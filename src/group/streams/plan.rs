@@ -2,7 +2,7 @@
 //!
 //! A subtopology has as many tasks as its largest input has partitions, and so many partitions have its changelogs. A
 //! repartition topic takes its number from the first of these: the topology, the existing topic, a topic that it is
-//! joined with, and the largest subtopology that writes to it.
+//! joined with, its reader's existing changelog, and the subtopology that writes to it.
 
 use crate::metadata::image::Image;
 use crate::metadata::streams_group::{InternalTopic, Subtopology, Topology};
@@ -129,11 +129,63 @@ fn input_counts<'a>(topology: &'a Topology, existing: &impl Fn(&str) -> Option<i
             graph.connect(joined.iter(), joined);
         }
     }
-    graph.spread(&mut counts);
+    graph.spread(counts.clone(), &mut counts);
+    let (inherited, mut proposed) = (inherited_counts(topology, existing), Counts::new());
+    for subtopology in &topology.subtopologies {
+        let inputs = || subtopology.inputs().map(String::as_str);
+        let tasks = inputs().filter_map(|name| counts.get(name).or(inherited.get(name))).max();
+        // State that exists must keep its number of tasks.
+        let stored =
+            subtopology.changelogs.keys().filter(|name| !subtopology.reads(name)).find_map(|name| existing(name));
+        let stored = stored.filter(|stored| Some(stored) != tasks);
+        for name in inputs().filter(|name| !counts.contains_key(name)) {
+            proposed.extend(stored.or(inherited.get(name).copied()).map(|count| (name, count)));
+        }
+    }
+    graph.spread(proposed, &mut counts);
+    // The remaining topics follow a topic that has its number only from a join.
     for subtopology in &topology.subtopologies {
         graph.connect(subtopology.inputs(), &subtopology.repartition_sinks);
     }
-    graph.spread(&mut counts);
+    graph.spread(counts.clone(), &mut counts);
+    counts
+}
+
+/// Passes the numbers of source topics on to repartition topics, before any join changes them. So a join with a small
+/// table does not narrow the steps behind it.
+///
+/// As in Kafka, the subtopologies take turns in the order of their numbers. Each passes on its largest known input, in
+/// the first round in which it knows one.
+fn inherited_counts<'a>(topology: &'a Topology, existing: &impl Fn(&str) -> Option<i32>) -> Counts<'a> {
+    let mut all: Vec<&Subtopology> = topology.subtopologies.iter().collect();
+    all.sort_by_key(|subtopology| (subtopology.id.len(), &subtopology.id));
+    let (mut counts, mut readers, mut turns) = (Counts::new(), BTreeMap::new(), BTreeSet::new());
+    for (place, subtopology) in all.iter().enumerate() {
+        for name in subtopology.inputs() {
+            let given = subtopology
+                .repartition_sources
+                .get(name)
+                .map_or_else(|| existing(name), |topic| Some(topic.partitions));
+            if let Some(count @ 1..) = given {
+                counts.insert(name, count);
+                turns.insert((0, place));
+            } else {
+                readers.insert(name, place);
+            }
+        }
+    }
+    let mut done = BTreeSet::new();
+    while let Some((round, place)) = turns.pop_first() {
+        if !done.insert(place) {
+            continue;
+        }
+        let largest = all[place].inputs().filter_map(|name| counts.get(name.as_str())).copied().max().unwrap_or(0);
+        for (sink, reader) in all[place].repartition_sinks.iter().filter_map(|sink| Some((sink, *readers.get(sink)?))) {
+            let count = counts.entry(sink).or_default();
+            *count = largest.max(*count);
+            turns.insert((round + usize::from(reader < place), reader));
+        }
+    }
     counts
 }
 
@@ -153,12 +205,13 @@ impl<'a> Graph<'a> {
         self.sets.push(to);
     }
 
-    /// Gives each input topic without a number the largest one that reaches it. Visits each set once.
-    fn spread(&self, counts: &mut Counts<'a>) {
-        let mut seeds: Vec<(&str, i32)> = counts.iter().map(|(name, count)| (*name, *count)).collect();
+    /// Gives each input topic without a number the largest one that reaches it from `seeds`. Visits each set once.
+    fn spread(&self, seeds: Counts<'a>, counts: &mut Counts<'a>) {
+        let mut seeds: Vec<(&str, i32)> = seeds.into_iter().collect();
         seeds.sort_by_key(|(_, count)| Reverse(*count));
         let mut visited = BTreeSet::new();
         for (seed, count) in seeds {
+            counts.entry(seed).or_insert(count);
             let mut pending = vec![seed];
             while let Some(topic) = pending.pop() {
                 let sets = self.edges.get(topic).into_iter().flatten().filter(|set| visited.insert(**set));
