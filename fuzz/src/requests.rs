@@ -8,6 +8,7 @@ use highwater::wire::share::offsets::DescribeShareGroupOffsetsRequest;
 use highwater::wire::share::{ShareAcknowledgeRequest, ShareFetchRequest};
 use highwater::wire::streams::describe::StreamsGroupDescribeRequest;
 use highwater::wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
+use highwater::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
 use highwater::wire::{codec, guard};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
@@ -44,7 +45,7 @@ fn decode_guarded(key: i16, version: i16, body: Bytes) {
         ShareGroupHeartbeatRequest ShareGroupDescribeRequest ReadShareGroupStateRequest WriteShareGroupStateRequest
         DescribeShareGroupOffsetsRequest AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest
         DescribeAclsRequest CreateAclsRequest DeleteAclsRequest DescribeConfigsRequest AlterConfigsRequest
-        StreamsGroupHeartbeatRequest StreamsGroupDescribeRequest
+        StreamsGroupHeartbeatRequest StreamsGroupDescribeRequest StreamsGroupTopologyDescriptionUpdateRequest
         AlterReplicaLogDirsRequest DescribeLogDirsRequest SaslAuthenticateRequest CreatePartitionsRequest
         CreateDelegationTokenRequest RenewDelegationTokenRequest ExpireDelegationTokenRequest
         DescribeDelegationTokenRequest DeleteGroupsRequest ElectLeadersRequest IncrementalAlterConfigsRequest

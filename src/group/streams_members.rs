@@ -4,9 +4,11 @@ use super::consumer::requests::JOIN;
 use super::coordinator::Coordinator;
 use super::error::GroupError;
 use super::handle::AnswerSender;
+use super::machine::Machine;
 use super::streams::Description;
 use super::streams::requests::{Heartbeat, HeartbeatResponse};
 use crate::metadata::group_change::GroupFeature;
+use crate::wire::streams::topology_description::TopologyDescription;
 use tokio::sync::oneshot;
 
 impl Coordinator {
@@ -36,6 +38,27 @@ impl Coordinator {
             ((), state.machine.streams_heartbeat(ticket, &handle.group, beat, &image, now))
         });
         receiver.await.unwrap_or(Err(GroupError::NotCoordinator))
+    }
+
+    /// Takes the description of the topology that a member pushes.
+    pub fn update_topology_description(
+        &self,
+        group: &str,
+        member: &str,
+        topology_epoch: i32,
+        description: TopologyDescription,
+    ) -> Result<(), GroupError> {
+        if group.is_empty() || member.is_empty() {
+            return Err(GroupError::InvalidRequest("GroupId and MemberId must not be empty"));
+        }
+        let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
+        self.runtime.with_group(&partition, &handle, |state, _| {
+            let Machine::Streams(streams) = &mut state.machine else {
+                return (Err(GroupError::GroupNotFound), Vec::new());
+            };
+            let check_memory = |bytes| self.check_memory(group, bytes, true);
+            (streams.take_description(member, topology_epoch, description, check_memory), Vec::new())
+        })
     }
 
     /// Describes a streams group; other groups are not found.

@@ -19,6 +19,7 @@ use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
 use crate::wire::share::{ShareAcknowledgeRequest, ShareFetchRequest, encode_fetch_response};
 use crate::wire::streams::describe::StreamsGroupDescribeRequest;
 use crate::wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
+use crate::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use std::sync::atomic::Ordering;
@@ -140,6 +141,9 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
         SYNC_GROUP => later!(SyncGroupRequest, groups::classic::sync),
         STREAMS_GROUP_HEARTBEAT => later!(StreamsGroupHeartbeatRequest, groups::streams::heartbeat::handle),
         STREAMS_GROUP_DESCRIBE => worded!(StreamsGroupDescribeRequest, groups::streams::describe::handle),
+        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => {
+            later!(StreamsGroupTopologyDescriptionUpdateRequest, groups::streams::topology_description::handle)
+        }
         DESCRIBE_GROUPS => worded!(DescribeGroupsRequest, groups::classic::describe),
         LIST_GROUPS => later!(ListGroupsRequest, groups::classic::list),
         API_VERSIONS => later!(ApiVersionsRequest, cluster::api_versions::handle),

@@ -6,6 +6,7 @@ use crate::wire::share::offsets::DescribeShareGroupOffsetsResponse;
 use crate::wire::share::{ShareAcknowledgeResponse, ShareFetchResponse};
 use crate::wire::streams::describe::StreamsGroupDescribeResponse;
 use crate::wire::streams::heartbeat::StreamsGroupHeartbeatResponse;
+use crate::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateResponse;
 use kafka_protocol::messages::*;
 
 pub fn count_errors(api: Api, response: &impl HasErrorCodes) {
@@ -117,6 +118,7 @@ error_codes! {
     SyncGroupResponse: error_code;
     StreamsGroupDescribeResponse: groups.error_code;
     StreamsGroupHeartbeatResponse: error_code;
+    StreamsGroupTopologyDescriptionUpdateResponse: error_code;
     TxnOffsetCommitResponse: topics.partitions.error_code;
     UnregisterBrokerResponse: error_code;
     UpdateFeaturesResponse: error_code, results.error_code;

@@ -94,6 +94,7 @@ pub const STREAMS_GROUP_DESCRIBE: i16 = 89;
 pub const DESCRIBE_SHARE_GROUP_OFFSETS: i16 = 90;
 pub const ALTER_SHARE_GROUP_OFFSETS: i16 = 91;
 pub const DELETE_SHARE_GROUP_OFFSETS: i16 = 92;
+pub const STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: i16 = 93;
 
 const fn client(key: i16, min: i16, max: i16) -> Api {
     Api { key, advertised_min: min, min, max, for_clients: true, for_replicas: false }
@@ -181,11 +182,12 @@ pub const TABLE: &[Api] = &[
     client(REMOVE_RAFT_VOTER, 0, 0),
     replica(READ_SHARE_GROUP_STATE, 0, 0),
     replica(WRITE_SHARE_GROUP_STATE, 0, 0),
-    client(STREAMS_GROUP_HEARTBEAT, 0, 0),
-    client(STREAMS_GROUP_DESCRIBE, 0, 0),
+    client(STREAMS_GROUP_HEARTBEAT, 0, 1),
+    client(STREAMS_GROUP_DESCRIBE, 0, 1),
     client(DESCRIBE_SHARE_GROUP_OFFSETS, 0, 1),
     client(ALTER_SHARE_GROUP_OFFSETS, 0, 0),
     client(DELETE_SHARE_GROUP_OFFSETS, 0, 0),
+    client(STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, 0, 0),
 ];
 
 /// Lists the APIs that a kind of listener serves.
@@ -212,7 +214,8 @@ mod tests {
         assert!(TABLE.windows(2).all(|pair| pair[0].key < pair[1].key));
         for api in TABLE {
             let known = match api.key {
-                STREAMS_GROUP_HEARTBEAT | STREAMS_GROUP_DESCRIBE => VersionRange { min: 0, max: 0 },
+                STREAMS_GROUP_HEARTBEAT | STREAMS_GROUP_DESCRIBE => VersionRange { min: 0, max: 1 },
+                STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => VersionRange { min: 0, max: 0 },
                 key => ApiKey::try_from(key).expect("a known key").valid_versions(),
             };
             let newest = match api.key {

@@ -199,7 +199,8 @@ impl GroupMember {
         match self {
             GroupMember::Classic(member) => member.instance_id.as_deref(),
             GroupMember::Consumer(member) => member.instance_id.as_deref(),
-            GroupMember::Share(_) | GroupMember::Streams(_) => None,
+            GroupMember::Streams(member) => member.instance_id(),
+            GroupMember::Share(_) => None,
         }
     }
 

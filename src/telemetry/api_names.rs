@@ -7,6 +7,7 @@ pub fn api_name(key: i16) -> Option<String> {
     match key {
         88 => Some("StreamsGroupHeartbeat".to_string()),
         89 => Some("StreamsGroupDescribe".to_string()),
+        93 => Some("StreamsGroupTopologyDescriptionUpdate".to_string()),
         _ => ApiKey::try_from(key).ok().map(|known| format!("{known:?}")),
     }
 }

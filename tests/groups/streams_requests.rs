@@ -45,8 +45,8 @@ fn tasks(subtopology: &str, partitions: &[i32]) -> Option<Vec<TaskIds>> {
     Some(vec![TaskIds { subtopology_id: subtopology.into(), partitions: partitions.to_vec() }])
 }
 
-fn describe(cluster: &Cluster, group: &str) -> DescribedGroup {
-    let request = StreamsGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: false };
+pub fn describe(cluster: &Cluster, group: &str) -> DescribedGroup {
+    let request = StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
     send(cluster, 0, &request).groups.remove(0)
 }
 
@@ -84,7 +84,8 @@ fn wrong_heartbeats_get_kafkas_codes_and_change_nothing() {
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.member_id.clear());
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.member_id = "n".repeat(2_000));
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.member_epoch = -3);
-    refused(Code::InvalidRequest, &newcomer, &|beat| beat.instance_id = Some("static".into()));
+    refused(Code::InvalidRequest, &newcomer, &|beat| beat.instance_id = Some(String::new()));
+    refused(Code::InvalidRequest, &beat, &|beat| beat.member_epoch = -2);
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.rebalance_timeout_ms = -1);
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.topology = None);
     refused(Code::InvalidRequest, &newcomer, &|beat| beat.active_tasks = tasks("0", &[0]));
@@ -148,4 +149,46 @@ fn other_types_are_kept_apart(cluster: &Cluster) {
     assert_eq!(send(cluster, 3, &classic).error_code, Code::InconsistentGroupProtocol.code());
     let deleted = send(cluster, 2, &DeleteGroupsRequest::default().with_groups_names(vec![text("app")]));
     assert_eq!(deleted.results[0].error_code, Code::NonEmptyGroup.code());
+}
+
+#[test]
+fn a_join_with_a_small_table_does_not_narrow_later_topics() {
+    let cluster = start("streams-sizes", &[]);
+    for (topic, partitions) in [("input", 6), ("table", 2), ("begun-joined", 2), ("old-regrouped", 2), ("state-log", 2)]
+    {
+        cluster.create_topic(topic, partitions, 1, &[]);
+    }
+    for (app, expected) in [("new", 6), ("begun", 6), ("old", 2), ("state", 2)] {
+        let [joined, regrouped, log] = ["joined", "regrouped", "log"].map(|name| format!("{app}-{name}"));
+        let internal = |name: &str| vec![TopicInfo { name: name.into(), ..TopicInfo::default() }];
+        let numbered = |id: &str| Subtopology { subtopology_id: id.into(), ..Subtopology::default() };
+        let both =
+            CopartitionGroup { source_topics: vec![0], repartition_source_topics: vec![0], ..Default::default() };
+        let subtopologies = vec![
+            Subtopology {
+                source_topics: vec!["input".into()],
+                repartition_sink_topics: vec![joined.clone()],
+                ..numbered("0")
+            },
+            Subtopology {
+                source_topics: vec!["table".into()],
+                repartition_source_topics: internal(&joined),
+                copartition_groups: vec![both],
+                repartition_sink_topics: vec![regrouped.clone()],
+                ..numbered("1")
+            },
+            Subtopology {
+                repartition_source_topics: internal(&regrouped),
+                state_changelog_topics: internal(&log),
+                ..numbered("2")
+            },
+        ];
+        send(&cluster, 0, &Heartbeat { topology: Some(Topology { epoch: 0, subtopologies }), ..join(app, "m") });
+        let ready = wait_for("the topics exist", DEADLINE, || {
+            Some(describe(&cluster, app)).filter(|group| group.group_state != "NotReady")?.topology?.subtopologies
+        });
+        let topics =
+            ready.iter().flat_map(|one| one.repartition_source_topics.iter().chain(&one.state_changelog_topics));
+        assert_eq!(topics.map(|topic| topic.partitions).collect::<Vec<_>>(), [2, expected, expected], "{app}");
+    }
 }

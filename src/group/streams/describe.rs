@@ -4,6 +4,7 @@ use super::group::Group;
 use super::plan::Plan;
 use crate::metadata::streams_group::{StreamsMember, Topology};
 use crate::telemetry::limits;
+use crate::wire::streams::topology_description::TopologyDescription;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,7 @@ pub struct Description {
     pub phase: Phase,
     pub epoch: i32,
     pub topology: Arc<Topology>,
+    pub topology_description: Option<Arc<TopologyDescription>>,
     pub plan: Plan,
     pub members: Vec<(String, StreamsMember)>,
 }
@@ -74,6 +76,7 @@ impl Group {
             phase: self.phase(),
             epoch: self.epoch,
             topology: self.topology.clone(),
+            topology_description: self.description.clone(),
             plan: self.plan.clone(),
             members: self.members.iter().map(|(id, member)| (id.clone(), member.stored.clone())).collect(),
         }

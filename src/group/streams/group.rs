@@ -16,6 +16,7 @@ use crate::metadata::command::ConfigResource;
 use crate::metadata::group_change::{BlobId, Rebalance, RebalanceReason};
 use crate::metadata::image::Image;
 use crate::metadata::streams_group::{StreamsMember, Topology};
+use crate::wire::streams::topology_description::TopologyDescription;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +35,9 @@ pub struct Group {
     /// The pieces of the encoded topology, which the draft holds.
     pub(super) topology_blobs: Vec<BlobId>,
     pub(super) topology_bytes: usize,
+    /// The last description of the topology that a member pushed to this coordinator.
+    pub(super) description: Option<Arc<TopologyDescription>>,
+    pub(super) description_bytes: usize,
     pub(super) plan: Plan,
     pub(super) standby_replicas: i32,
     /// A hash of the tasks and standbys that the members' targets were computed for; 0 during the initial delay.
@@ -74,6 +78,8 @@ pub struct Group {
 pub(super) struct Leaver {
     pub ticket: Ticket,
     pub member: String,
+    /// The epoch by which the member left.
+    pub epoch: i32,
     /// The write that is under way holds the departure.
     pub is_written: bool,
 }
@@ -89,6 +95,8 @@ impl Group {
             topology: Arc::default(),
             topology_blobs: Vec::new(),
             topology_bytes: 0,
+            description: None,
+            description_bytes: 0,
             plan: Plan::default(),
             standby_replicas: 0,
             targets_hash: 0,
@@ -143,6 +151,7 @@ impl Group {
         }
         self.topology_bytes = pieces.iter().map(Bytes::len).sum();
         self.topology = Arc::new(topology);
+        (self.description, self.description_bytes) = (None, 0);
         self.plan = Plan::of(&self.topology, &self.image);
     }
 
@@ -161,18 +170,26 @@ impl Group {
 
     /// Removes a member and frees its tasks.
     pub(super) fn remove_member(&mut self, id: &str, reason: RebalanceReason, now: Millis) {
-        let Some(member) = self.members.remove(id) else { return };
-        self.holders.remove(id, &member.stored);
-        self.member_bytes -= member.counted_bytes;
-        if let Some(parked) = self.parked.remove(id) {
-            self.refuse(parked.ticket, GroupError::UnknownMember);
+        if self.take_member(id).is_none() {
+            return;
         }
         if self.members.is_empty() {
             (self.shutdown_by, self.delay_until) = (None, None);
             self.empty_check = Some(now + self.rules.empty_check_ms);
         }
-        self.mark_changed(id);
         self.add_rebalance_cause(reason);
+    }
+
+    /// Takes a member out of the group without a rebalance.
+    pub(super) fn take_member(&mut self, id: &str) -> Option<StreamsMember> {
+        let member = self.members.remove(id)?;
+        self.holders.remove(id, &member.stored);
+        self.member_bytes -= member.counted_bytes;
+        if let Some(parked) = self.parked.remove(id) {
+            self.refuse(parked.ticket, GroupError::UnknownMember);
+        }
+        self.mark_changed(id);
+        Some(member.stored)
     }
 
     pub(super) fn mark_changed(&mut self, id: &str) {
@@ -191,7 +208,7 @@ impl Group {
 
     /// Returns the size of the topology and of all members, in bytes.
     pub fn bytes(&self) -> usize {
-        self.topology_bytes + self.member_bytes
+        self.topology_bytes + self.description_bytes + self.member_bytes
     }
 
     pub fn member_count(&self) -> usize {

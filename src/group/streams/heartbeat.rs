@@ -4,13 +4,13 @@
 use super::group::{Group, Leaver};
 use super::member::ParkedHeartbeat;
 use super::requests::{Heartbeat, NamedTasks};
-use crate::group::consumer::requests::{JOIN, LEAVE};
+use crate::group::consumer::requests::{JOIN, LEAVE, LEAVE_STATIC};
 use crate::group::effect::{Effect, Ticket};
 use crate::group::error::GroupError;
 use crate::group::limits::refuses;
 use crate::group::timers::{Millis, to_millis};
 use crate::metadata::group_change::RebalanceReason;
-use crate::metadata::streams_group::{StreamsMember, Task, Tasks, Topology};
+use crate::metadata::streams_group::{INSTANCE_TAG, StreamsMember, Task, Tasks, Topology};
 use crate::telemetry::limits;
 use std::collections::BTreeSet;
 
@@ -18,29 +18,44 @@ impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].
     pub fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<Vec<Effect>, GroupError> {
         self.check_alive()?;
+        let replaced = self.check_instance(&beat)?;
         if beat.epoch != JOIN && !self.members.contains_key(&beat.member) {
             return Err(GroupError::UnknownMember);
         }
-        if beat.epoch == LEAVE {
+        if matches!(beat.epoch, LEAVE | LEAVE_STATIC) {
             self.note_shutdown_request(&beat);
-            self.remove_member(&beat.member, RebalanceReason::MemberLeft(beat.member.clone()), now);
-            self.leavers.push(Leaver { ticket, member: beat.member, is_written: false });
+            // A shutdown lasts until the group is empty. Static members that restart would make it last for ever.
+            if beat.epoch == LEAVE_STATIC && self.shutdown_by.is_none() {
+                self.mark_away(&beat.member, now);
+            } else {
+                self.remove_member(&beat.member, RebalanceReason::MemberLeft(beat.member.clone()), now);
+            }
+            self.leavers.push(Leaver { ticket, member: beat.member, epoch: beat.epoch, is_written: false });
         } else {
-            self.take_heartbeat(ticket, beat, now)?;
+            self.take_heartbeat(ticket, beat, replaced.as_deref(), now)?;
         }
         self.process_changes(now);
         Ok(self.take_effects())
     }
 
-    fn take_heartbeat(&mut self, ticket: Ticket, mut beat: Heartbeat, now: Millis) -> Result<(), GroupError> {
+    fn take_heartbeat(
+        &mut self,
+        ticket: Ticket,
+        mut beat: Heartbeat,
+        replaced: Option<&str>,
+        now: Millis,
+    ) -> Result<(), GroupError> {
         let owned = beat.owned.as_ref().map(|owned| self.resolve(&beat.member, owned)).transpose()?;
         self.check_member(&beat, owned.as_ref())?;
-        self.check_size(&beat)?;
+        self.check_size(&beat, replaced.unwrap_or(&beat.member))?;
         if let Some(topology) = beat.topology.take() {
             self.take_topology(topology)?;
         }
         if self.members.is_empty() {
             self.begin_initial_delay(now);
+        }
+        if let Some(stored) = replaced.and_then(|id| self.take_member(id)) {
+            self.store(&beat.member, stored);
         }
         self.store_description(&beat);
         self.note_shutdown_request(&beat);
@@ -104,16 +119,17 @@ impl Group {
         if beat.epoch == stored.member_epoch || is_replay() { Ok(()) } else { Err(GroupError::FencedMemberEpoch) }
     }
 
-    fn check_size(&self, beat: &Heartbeat) -> Result<(), GroupError> {
+    /// `place` is the id under which the group knows the member so far.
+    fn check_size(&self, beat: &Heartbeat, place: &str) -> Result<(), GroupError> {
         if beat.member_bytes() == 0 {
             return Ok(());
         }
-        let others = || self.members.iter().filter(|(id, _)| **id != beat.member);
+        let others = || self.members.iter().filter(|(id, _)| **id != place);
         let (count, max) = (others().count() + 1, self.rules.streams.group_size_max);
         let topology_bytes = if self.members.is_empty() { beat.topology_bytes() } else { self.topology_bytes };
         let described: usize = others().map(|(id, member)| member.description_bytes(id)).sum();
         let (bytes, bytes_max) = (topology_bytes + described + beat.member_bytes(), self.rules.limits.group_bytes);
-        let is_new = !self.members.contains_key(&beat.member);
+        let is_new = !self.members.contains_key(place);
         let is_full = (is_new && refuses(&limits::STREAMS_GROUP_SIZE, &self.name, "another member", count, max))
             || refuses(&limits::GROUP_BYTES, &self.name, "another member", bytes, bytes_max);
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
@@ -160,6 +176,9 @@ impl Group {
         stored.rack_id = beat.rack.clone().or(stored.rack_id);
         stored.endpoint = beat.endpoint.clone().or(stored.endpoint);
         stored.client_tags = beat.client_tags.clone().unwrap_or(stored.client_tags);
+        if let Some(instance) = beat.instance.as_deref().or_else(|| known?.instance_id()) {
+            stored.client_tags.insert(INSTANCE_TAG.to_string(), instance.to_string());
+        }
         stored.rebalance_timeout_ms = beat.rebalance_timeout_ms.unwrap_or(stored.rebalance_timeout_ms);
         let is_changed = known != Some(&stored);
         if known.is_none_or(|known| known.process_id != stored.process_id) {

@@ -16,6 +16,8 @@ pub(super) struct Member {
     pub unsaved: Option<Attempt>,
     /// The next response must name the member's tasks.
     pub needs_assignment: bool,
+    /// The member has sent this coordinator its description of the topology.
+    pub has_pushed_description: bool,
     /// When the member's session ends. The deadline counts only while no heartbeat of the member is parked.
     pub session_deadline: Millis,
     /// When the member must have given up the tasks that it is revoking.

@@ -31,7 +31,9 @@ pub mod requests;
 mod response;
 mod restore;
 mod standbys;
+mod static_members;
 pub mod topology;
+mod topology_description;
 mod upkeep;
 
 pub use describe::{Description, Phase};

@@ -2,12 +2,12 @@
 
 use super::plan::Obstacle;
 use super::topology;
-use crate::group::consumer::requests::{JOIN, LEAVE};
+use crate::group::consumer::requests::{JOIN, LEAVE_STATIC};
 use crate::group::error::GroupError;
 use crate::group::limits::{Limits, refuses};
 use crate::group::settings::STREAMS_TEXT_BYTES_MAX;
 use crate::group::split::encoded_bytes;
-use crate::metadata::streams_group::{Endpoint, Tasks, Topology};
+use crate::metadata::streams_group::{Endpoint, INSTANCE_TAG, Tasks, Topology};
 use crate::telemetry::limits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use std::sync::Arc;
 pub struct Heartbeat {
     pub group: String,
     pub member: String,
-    /// The member's epoch, 0 to join, or -1 to leave.
+    /// The member's epoch, 0 to join, -1 to leave, or -2 to leave and return.
     pub epoch: i32,
+    /// The `group.instance.id` of a static member.
+    pub instance: Option<String>,
     /// Names the list of endpoints that the member has.
     pub endpoints_epoch: i32,
     pub rack: Option<String>,
@@ -49,6 +51,8 @@ pub struct HeartbeatResponse {
     pub interval_ms: i32,
     /// All tasks that the member may run; `None` if they are those of the last response.
     pub assignment: Option<NamedTasks>,
+    /// The member should push its description of the topology.
+    pub wants_description: bool,
     pub obstacle: Option<Obstacle>,
     /// The group waits for more members before its first assignment.
     pub is_delayed: bool,
@@ -72,8 +76,13 @@ impl Heartbeat {
     /// Checks the fields that can be checked without the group.
     pub fn check(&self, max: &Limits) -> Result<(), GroupError> {
         let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
-        if self.member.is_empty() || [&self.rack, &self.process].into_iter().flatten().any(String::is_empty) {
-            return refuse("MemberId, RackId and ProcessId must not be empty");
+        if self.member.is_empty()
+            || [&self.instance, &self.rack, &self.process].into_iter().flatten().any(String::is_empty)
+        {
+            return refuse("MemberId, InstanceId, RackId and ProcessId must not be empty");
+        }
+        if self.client_tags.as_ref().is_some_and(|tags| tags.contains_key(INSTANCE_TAG)) {
+            return refuse("the client tag highwater.group.instance.id is reserved");
         }
         let longest = self.texts().map(String::len).max().unwrap_or(0);
         let name_bytes = max.name_bytes.min(STREAMS_TEXT_BYTES_MAX);
@@ -85,7 +94,8 @@ impl Heartbeat {
         }
         let owns_nothing = |owned: &NamedTasks| owned.active.is_empty() && owned.standby.is_empty();
         match (self.epoch, &self.topology) {
-            (epoch, _) if epoch < LEAVE => refuse("MemberEpoch must be -1 or above"),
+            (epoch, _) if epoch < LEAVE_STATIC => refuse("MemberEpoch must be -2 or above"),
+            (LEAVE_STATIC, _) if self.instance.is_none() => refuse("MemberEpoch -2 needs an InstanceId"),
             (JOIN, None) => refuse("a member that joins must send its topology"),
             (JOIN, _) if self.rebalance_timeout_ms.is_none() => refuse("a member that joins needs RebalanceTimeoutMs"),
             (JOIN, _) if !self.owned.as_ref().is_some_and(owns_nothing) => {
@@ -100,7 +110,9 @@ impl Heartbeat {
     fn texts(&self) -> impl Iterator<Item = &String> {
         let tags = self.client_tags.iter().flatten().flat_map(|(key, value)| [key, value]);
         let host = self.endpoint.iter().map(|endpoint| &endpoint.host);
-        [&self.member].into_iter().chain(&self.rack).chain(&self.process).chain(host).chain(tags)
+        // Each heartbeat names the instance, but only a join stores it.
+        let instance = self.instance.iter().filter(|_| self.epoch == JOIN);
+        [&self.member].into_iter().chain(instance).chain(&self.rack).chain(&self.process).chain(host).chain(tags)
     }
 
     /// Estimates how many bytes the group must keep of this heartbeat, without the topology. A heartbeat that changes

@@ -2,7 +2,6 @@
 
 use super::group::{Group, Leaver};
 use super::requests::{HeartbeatResponse, NamedTasks};
-use crate::group::consumer::requests::LEAVE;
 use crate::group::effect::Effect;
 use crate::group::error::GroupError;
 use crate::group::settings::STREAMS_WAITING_INTERVAL_MS;
@@ -25,6 +24,7 @@ impl Group {
             epoch: member.stored.member_epoch,
             interval_ms: if waits { interval_ms.min(STREAMS_WAITING_INTERVAL_MS) } else { interval_ms },
             assignment: needs_assignment.then(|| NamedTasks::of(&member.stored.assigned, &self.topology)),
+            wants_description: !member.has_pushed_description,
             obstacle: self.plan.obstacle.clone(),
             is_delayed: self.delay_until.is_some(),
             shutdown_by: self.shutdown_by.clone(),
@@ -37,7 +37,7 @@ impl Group {
 
 impl Leaver {
     pub fn response(self, outcome: Result<(), GroupError>) -> Effect {
-        let response = HeartbeatResponse { member: self.member, epoch: LEAVE, ..HeartbeatResponse::default() };
+        let response = HeartbeatResponse { member: self.member, epoch: self.epoch, ..HeartbeatResponse::default() };
         Effect::StreamsAnswered(self.ticket, outcome.map(|()| response))
     }
 }

@@ -9,6 +9,9 @@ use crate::metadata::access::acl::Operation::{Describe, Read};
 use crate::security::acl::resource::Resource;
 use crate::wire::streams::describe::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use crate::wire::streams::heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use crate::wire::streams::topology_description::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 
 impl Authorize for StreamsGroupHeartbeatRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<StreamsGroupHeartbeatResponse> {
@@ -49,12 +52,25 @@ impl Authorize for StreamsGroupDescribeRequest {
                 let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
                 let checked = subtopologies
                     .flat_map(|subtopology| subtopology.topics())
+                    .chain(group.topology_description.iter().flat_map(|description| description.topics()))
                     .try_for_each(|name| rights.require(Describe, Resource::Topic(name)));
                 if let Err(code) = checked {
                     *group = DescribedGroup::refused(group.group_id.clone(), code.code(), denial().to_string());
                 }
             }
             response.groups.extend(denied);
+        })
+    }
+}
+
+impl Authorize for StreamsGroupTopologyDescriptionUpdateRequest {
+    fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<StreamsGroupTopologyDescriptionUpdateResponse> {
+        Verdict::whole(rights.require(Read, Resource::Group(&self.group_id)), |error_code| {
+            StreamsGroupTopologyDescriptionUpdateResponse {
+                throttle_time_ms: 0,
+                error_code,
+                error_message: Some(denial().to_string()),
+            }
         })
     }
 }

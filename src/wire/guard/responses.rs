@@ -94,9 +94,10 @@ pub const RESPONSES: &[Api] = &[
     Api::new(81, "RemoveRaftVoter", 0, 0, 0, RAFT_VOTER),
     Api::new(84, "ReadShareGroupState", 0, 0, 0, share_groups::READ_STATE_RESPONSE),
     Api::new(85, "WriteShareGroupState", 0, 0, 0, share_groups::WRITE_STATE_RESPONSE),
-    Api::new(88, "StreamsGroupHeartbeat", 0, 0, 0, streams::HEARTBEAT_RESPONSE),
-    Api::new(89, "StreamsGroupDescribe", 0, 0, 0, streams::DESCRIBE_RESPONSE),
+    Api::new(88, "StreamsGroupHeartbeat", 0, 1, 0, streams::HEARTBEAT_RESPONSE),
+    Api::new(89, "StreamsGroupDescribe", 0, 1, 0, streams::DESCRIBE_RESPONSE),
     Api::new(90, "DescribeShareGroupOffsets", 0, 1, 0, share_groups::DESCRIBE_OFFSETS_RESPONSE),
     Api::new(91, "AlterShareGroupOffsets", 0, 0, 0, share_groups::ALTER_OFFSETS_RESPONSE),
     Api::new(92, "DeleteShareGroupOffsets", 0, 0, 0, share_groups::DELETE_OFFSETS_RESPONSE),
+    Api::new(93, "StreamsGroupTopologyDescriptionUpdate", 0, 0, 0, streams::DESCRIPTION_UPDATE_RESPONSE),
 ];

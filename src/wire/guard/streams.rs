@@ -52,12 +52,14 @@ pub const HEARTBEAT_RESPONSE: &[Field] = &[
     text("member_id"),
     fixed("member_epoch", 4),
     fixed("heartbeat_interval_ms", 4),
-    fixed("acceptable_recovery_lag", 4),
+    fixed("acceptable_recovery_lag_legacy", 4).until(0),
     fixed("task_offset_interval_ms", 4),
+    fixed("acceptable_recovery_lag", 8).since(1),
     structs("status", &[fixed("status_code", 1), text("status_detail")]),
     structs("active_tasks", TASK_IDS),
     structs("standby_tasks", TASK_IDS),
     structs("warmup_tasks", TASK_IDS),
+    fixed("topology_description_required", 1).since(1),
     fixed("endpoint_information_epoch", 4),
     structs(
         "partitions_by_user_endpoint",
@@ -69,7 +71,8 @@ pub const HEARTBEAT_RESPONSE: &[Field] = &[
     ),
 ];
 
-pub const DESCRIBE_REQUEST: &[Field] = &[texts("group_ids"), fixed("include_authorized_operations", 1)];
+pub const DESCRIBE_REQUEST: &[Field] =
+    &[texts("group_ids"), fixed("include_authorized_operations", 1), fixed("include_topology_description", 1).since(1)];
 
 const DESCRIBED_SUBTOPOLOGY: &[Field] = &[
     text("subtopology_id"),
@@ -111,6 +114,28 @@ pub const DESCRIBE_RESPONSE: &[Field] = &[
             optional("topology", &[fixed("epoch", 4), structs("subtopologies", DESCRIBED_SUBTOPOLOGY)]),
             structs("members", MEMBER),
             fixed("authorized_operations", 4),
+            optional("topology_description", DESCRIPTION).since(1),
+            fixed("topology_description_status", 1).since(1),
+            text("assignor_name").since(1),
         ],
     ),
 ];
+
+const NODE: &[Field] = &[
+    text("name"),
+    fixed("node_type", 1),
+    texts("source_topics"),
+    text("sink_topic"),
+    texts("stores"),
+    texts("successors"),
+];
+const DESCRIPTION: &[Field] = &[
+    structs("subtopologies", &[text("subtopology_id"), structs("nodes", NODE)]),
+    structs("global_stores", &[one("source", NODE), one("processor", NODE)]),
+];
+
+pub const DESCRIPTION_UPDATE_REQUEST: &[Field] =
+    &[text("group_id"), text("member_id"), fixed("topology_epoch", 4), one("topology_description", DESCRIPTION)];
+
+pub const DESCRIPTION_UPDATE_RESPONSE: &[Field] =
+    &[fixed("throttle_time_ms", 4), fixed("error_code", 2), text("error_message")];

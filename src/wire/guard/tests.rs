@@ -7,6 +7,7 @@ use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
 use crate::wire::share::{ShareAcknowledgeRequest, ShareFetchRequest};
 use crate::wire::streams::describe::StreamsGroupDescribeRequest;
 use crate::wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
+use crate::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
@@ -36,7 +37,7 @@ macro_rules! for_each_api {
             ShareGroupHeartbeatRequest, ShareGroupDescribeRequest,
             ShareFetchRequest, ShareAcknowledgeRequest,
             AddRaftVoterRequest, RemoveRaftVoterRequest, ReadShareGroupStateRequest, WriteShareGroupStateRequest,
-            StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest,
+            StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest, StreamsGroupTopologyDescriptionUpdateRequest,
             DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest);
         for table in [requests::REQUESTS, responses::RESPONSES] {
             assert_eq!(table.iter().map(|api| api.key).collect::<Vec<_>>(), keys);

@@ -1,14 +1,16 @@
-//! StreamsGroupDescribe, version 0.
+//! StreamsGroupDescribe, versions 0 and 1.
 
 use super::common::{Endpoint, KeyValue, TaskIds, TaskOffset, TopicInfo};
 use super::field::{api, structs};
+use super::topology_description::TopologyDescription;
 
-api!(89, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse);
+api!(89, 1, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse);
 
 structs! {
     StreamsGroupDescribeRequest {
         group_ids: Vec<String>,
         include_authorized_operations: bool,
+        include_topology_description: bool => 1..=1,
     }
 
     StreamsGroupDescribeResponse {
@@ -26,6 +28,10 @@ structs! {
         topology: Option<Topology>,
         members: Vec<Member>,
         authorized_operations: i32,
+        topology_description: Option<TopologyDescription> => 1..=1,
+        /// 0 if the client did not ask for the description.
+        topology_description_status: i8 => 1..=1,
+        assignor_name: Option<String> => 1..=1,
     }
 
     Topology {
@@ -67,6 +73,9 @@ structs! {
 }
 
 impl DescribedGroup {
+    pub const DESCRIPTION_NOT_STORED: i8 = 1;
+    pub const DESCRIPTION_AVAILABLE: i8 = 3;
+
     /// Returns the row of a group that cannot be described.
     pub fn refused(group_id: String, error_code: i16, message: String) -> DescribedGroup {
         let (error_message, authorized_operations) = (Some(message), i32::MIN);

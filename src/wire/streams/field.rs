@@ -2,27 +2,28 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
+use std::ops::RangeInclusive;
 
 /// A value with an encoding on the wire.
 pub trait Field: Sized {
-    fn put(&self, out: &mut impl BufMut);
-    fn take(body: &mut impl Buf) -> Result<Self>;
+    fn put(&self, out: &mut impl BufMut, version: i16);
+    fn take(body: &mut impl Buf, version: i16) -> Result<Self>;
 }
 
 /// A value whose field may be null.
 pub trait Nullable: Sized {
-    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut);
-    fn take_nullable(body: &mut impl Buf) -> Result<Option<Self>>;
+    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut, version: i16);
+    fn take_nullable(body: &mut impl Buf, version: i16) -> Result<Option<Self>>;
 }
 
 macro_rules! numbers {
     ($($number:ty)*) => {$(
         impl Field for $number {
-            fn put(&self, out: &mut impl BufMut) {
+            fn put(&self, out: &mut impl BufMut, _: i16) {
                 out.put_slice(&self.to_be_bytes());
             }
 
-            fn take(body: &mut impl Buf) -> Result<Self> {
+            fn take(body: &mut impl Buf, _: i16) -> Result<Self> {
                 let mut bytes = [0; size_of::<$number>()];
                 body.try_copy_to_slice(&mut bytes)?;
                 Ok(Self::from_be_bytes(bytes))
@@ -34,32 +35,32 @@ macro_rules! numbers {
 numbers!(i8 i16 u16 i32 i64);
 
 impl Field for bool {
-    fn put(&self, out: &mut impl BufMut) {
+    fn put(&self, out: &mut impl BufMut, _: i16) {
         out.put_u8(u8::from(*self));
     }
 
-    fn take(body: &mut impl Buf) -> Result<Self> {
+    fn take(body: &mut impl Buf, _: i16) -> Result<Self> {
         Ok(body.try_get_u8()? != 0)
     }
 }
 
 impl<T: Nullable> Field for Option<T> {
-    fn put(&self, out: &mut impl BufMut) {
-        T::put_nullable(self.as_ref(), out);
+    fn put(&self, out: &mut impl BufMut, version: i16) {
+        T::put_nullable(self.as_ref(), out, version);
     }
 
-    fn take(body: &mut impl Buf) -> Result<Self> {
-        T::take_nullable(body)
+    fn take(body: &mut impl Buf, version: i16) -> Result<Self> {
+        T::take_nullable(body, version)
     }
 }
 
 impl Nullable for String {
-    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut) {
+    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut, _: i16) {
         put_varint(value.map_or(0, |text| text.len() + 1), out);
         out.put_slice(value.map_or("", String::as_str).as_bytes());
     }
 
-    fn take_nullable(body: &mut impl Buf) -> Result<Option<Self>> {
+    fn take_nullable(body: &mut impl Buf, _: i16) -> Result<Option<Self>> {
         let Some(length) = take_length(body)? else { return Ok(None) };
         let mut bytes = vec![0; length];
         body.try_copy_to_slice(&mut bytes)?;
@@ -68,35 +69,35 @@ impl Nullable for String {
 }
 
 impl Field for String {
-    fn put(&self, out: &mut impl BufMut) {
-        Self::put_nullable(Some(self), out);
+    fn put(&self, out: &mut impl BufMut, version: i16) {
+        Self::put_nullable(Some(self), out, version);
     }
 
-    fn take(body: &mut impl Buf) -> Result<Self> {
-        Self::take_nullable(body)?.context("a string is null")
+    fn take(body: &mut impl Buf, version: i16) -> Result<Self> {
+        Self::take_nullable(body, version)?.context("a string is null")
     }
 }
 
 impl<T: Field> Nullable for Vec<T> {
-    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut) {
+    fn put_nullable(value: Option<&Self>, out: &mut impl BufMut, version: i16) {
         put_varint(value.map_or(0, |items| items.len() + 1), out);
         for item in value.into_iter().flatten() {
-            item.put(out);
+            item.put(out, version);
         }
     }
 
-    fn take_nullable(body: &mut impl Buf) -> Result<Option<Self>> {
-        take_length(body)?.map(|count| (0..count).map(|_| T::take(body)).collect()).transpose()
+    fn take_nullable(body: &mut impl Buf, version: i16) -> Result<Option<Self>> {
+        take_length(body)?.map(|count| (0..count).map(|_| T::take(body, version)).collect()).transpose()
     }
 }
 
 impl<T: Field> Field for Vec<T> {
-    fn put(&self, out: &mut impl BufMut) {
-        Self::put_nullable(Some(self), out);
+    fn put(&self, out: &mut impl BufMut, version: i16) {
+        Self::put_nullable(Some(self), out, version);
     }
 
-    fn take(body: &mut impl Buf) -> Result<Self> {
-        Self::take_nullable(body)?.context("an array is null")
+    fn take(body: &mut impl Buf, version: i16) -> Result<Self> {
+        Self::take_nullable(body, version)?.context("an array is null")
     }
 }
 
@@ -136,9 +137,15 @@ pub fn skip_tagged_fields(body: &mut impl Buf) -> Result<()> {
     Ok(())
 }
 
-/// Defines structs whose fields stand in wire order. None of them has a known tagged field.
+/// Tells whether a version has a field. A field without a range is in all versions.
+pub fn is_in(version: i16, ranges: &[RangeInclusive<i16>]) -> bool {
+    ranges.iter().all(|range| range.contains(&version))
+}
+
+/// Defines structs whose fields stand in wire order. None of them has a known tagged field. A field that only some
+/// versions have names them behind `=>`.
 macro_rules! structs {
-    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* })*) => {$(
+    ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty $(=> $versions:expr)?,)* })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct $name {
@@ -146,51 +153,56 @@ macro_rules! structs {
         }
 
         impl super::field::Field for $name {
-            fn put(&self, out: &mut impl bytes::BufMut) {
-                $(super::field::Field::put(&self.$field, out);)*
+            fn put(&self, out: &mut impl bytes::BufMut, version: i16) {
+                $(if super::field::is_in(version, &[$($versions)?]) {
+                    super::field::Field::put(&self.$field, out, version);
+                })*
                 out.put_u8(0);
             }
 
-            fn take(body: &mut impl bytes::Buf) -> anyhow::Result<Self> {
-                let value = $name { $($field: super::field::Field::take(body)?,)* };
+            fn take(body: &mut impl bytes::Buf, version: i16) -> anyhow::Result<Self> {
+                let mut value = $name::default();
+                $(if super::field::is_in(version, &[$($versions)?]) {
+                    value.$field = super::field::Field::take(body, version)?;
+                })*
                 super::field::skip_tagged_fields(body)?;
                 Ok(value)
             }
         }
 
         impl super::field::Nullable for $name {
-            fn put_nullable(value: Option<&Self>, out: &mut impl bytes::BufMut) {
+            fn put_nullable(value: Option<&Self>, out: &mut impl bytes::BufMut, version: i16) {
                 out.put_i8(if value.is_some() { 1 } else { -1 });
                 if let Some(value) = value {
-                    super::field::Field::put(value, out);
+                    super::field::Field::put(value, out, version);
                 }
             }
 
-            fn take_nullable(body: &mut impl bytes::Buf) -> anyhow::Result<Option<Self>> {
-                (body.try_get_i8()? == 1).then(|| super::field::Field::take(body)).transpose()
+            fn take_nullable(body: &mut impl bytes::Buf, version: i16) -> anyhow::Result<Option<Self>> {
+                (body.try_get_i8()? == 1).then(|| super::field::Field::take(body, version)).transpose()
             }
         }
     )*};
 }
 
-/// Implements the protocol crate's traits for the request and the response of an API that has only version 0.
+/// Implements the protocol crate's traits for the request and the response of an API with versions 0 to `newest`.
 macro_rules! api {
-    ($key:literal, $request:ident, $response:ident) => {
-        api!(@message $request, 2);
-        api!(@message $response, 1);
+    ($key:literal, $newest:literal, $request:ident, $response:ident) => {
+        api!(@message $request, $newest, 2);
+        api!(@message $response, $newest, 1);
 
         impl kafka_protocol::protocol::Request for $request {
             const KEY: i16 = $key;
             type Response = $response;
         }
     };
-    (@message $name:ident, $header:literal) => {
+    (@message $name:ident, $newest:literal, $header:literal) => {
         const _: () = {
             use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
             use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
 
             impl Message for $name {
-                const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+                const VERSIONS: VersionRange = VersionRange { min: 0, max: $newest };
                 const DEPRECATED_VERSIONS: Option<VersionRange> = None;
             }
 
@@ -202,22 +214,22 @@ macro_rules! api {
 
             impl Encodable for $name {
                 fn encode<B: ByteBufMut>(&self, out: &mut B, version: i16) -> anyhow::Result<()> {
-                    anyhow::ensure!(version == 0, "only version 0 is known");
-                    super::field::Field::put(self, out);
+                    anyhow::ensure!((0..=$newest).contains(&version), "the version is not known");
+                    super::field::Field::put(self, out, version);
                     Ok(())
                 }
 
-                fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
+                fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
                     let mut bytes = Vec::<u8>::new();
-                    super::field::Field::put(self, &mut bytes);
+                    super::field::Field::put(self, &mut bytes, version);
                     Ok(bytes.len())
                 }
             }
 
             impl Decodable for $name {
                 fn decode<B: ByteBuf>(body: &mut B, version: i16) -> anyhow::Result<Self> {
-                    anyhow::ensure!(version == 0, "only version 0 is known");
-                    super::field::Field::take(body)
+                    anyhow::ensure!((0..=$newest).contains(&version), "the version is not known");
+                    super::field::Field::take(body, version)
                 }
             }
         };

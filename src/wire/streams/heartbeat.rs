@@ -1,9 +1,9 @@
-//! StreamsGroupHeartbeat, version 0.
+//! StreamsGroupHeartbeat, versions 0 and 1.
 
 use super::common::{Endpoint, KeyValue, TaskIds, TaskOffset, TopicInfo};
 use super::field::{api, structs};
 
-api!(88, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse);
+api!(88, 1, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse);
 
 structs! {
     /// A field that is `None` has not changed since the last request.
@@ -58,12 +58,14 @@ structs! {
         member_id: String,
         member_epoch: i32,
         heartbeat_interval_ms: i32,
-        acceptable_recovery_lag: i32,
+        acceptable_recovery_lag_legacy: i32 => 0..=0,
         task_offset_interval_ms: i32,
+        acceptable_recovery_lag: i64 => 1..=1,
         status: Option<Vec<Status>>,
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
+        topology_description_required: bool => 1..=1,
         endpoint_information_epoch: i32,
         partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
     }

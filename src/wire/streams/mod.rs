@@ -1,9 +1,10 @@
 //! The messages of streams groups (KIP-1071), which the protocol crate lacks. They implement its traits, so `codec` and
 //! `client` treat them like any other message.
 //!
-//! `heartbeat` and `describe` list the fields in wire order, `common` has the structs of both, and `field` encodes them.
+//! A file for each API lists the fields in wire order, `common` has shared structs, and `field` encodes them.
 
 pub mod common;
 pub mod describe;
 mod field;
 pub mod heartbeat;
+pub mod topology_description;

@@ -8,6 +8,7 @@ use highwater::metadata::access::acl::ResourceType;
 use highwater::wire::share::ShareAcknowledgeRequest;
 use highwater::wire::streams::describe::StreamsGroupDescribeRequest;
 use highwater::wire::streams::heartbeat::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
+use highwater::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 use std::ops::RangeInclusive;
@@ -154,6 +155,10 @@ fn groups() -> Vec<Row> {
         ),
         row(&[group(Read)], message!(JoinGroupRequest { group_id: text(NAME) })),
         row(&[group(Read), topic(Describe)], streams_heartbeat()),
+        row(
+            &[group(Read)],
+            StreamsGroupTopologyDescriptionUpdateRequest { group_id: NAME.into(), ..Default::default() },
+        ),
         row(&[group(Describe)], StreamsGroupDescribeRequest { group_ids: vec![NAME.into()], ..Default::default() }),
         row(&[group(Read)], message!(SyncGroupRequest { group_id: text(NAME) })),
         row(&[group(Read)], message!(HeartbeatRequest { group_id: text(NAME) })),

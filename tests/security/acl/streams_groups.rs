@@ -29,7 +29,7 @@ fn internal_topics_are_created_with_the_members_permissions() {
         warmup_tasks: Some(Vec::new()),
         ..StreamsGroupHeartbeatRequest::default()
     };
-    let describe = StreamsGroupDescribeRequest { group_ids: vec!["app".into()], include_authorized_operations: false };
+    let describe = StreamsGroupDescribeRequest { group_ids: vec!["app".into()], ..Default::default() };
     let rights =
         [(Read, Group, "app"), (Read, Topic, "input"), (Read, Topic, "changelog"), (Create, Topic, "changelog")];
     let has_changelog = |stage: &mut Stage| {

@@ -8,7 +8,9 @@ use crate::kafka::context::RequestContext;
 use crate::kafka::errors;
 use crate::kafka::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
 use crate::kafka::repeated::first_of_each;
-use crate::metadata::streams_group::{self as stored, InternalTopic, StreamsMember, Tasks};
+use crate::metadata::streams_group::{
+    self as stored, INSTANCE_TAG, InternalTopic, STREAMS_ASSIGNOR, StreamsMember, Tasks,
+};
 use crate::wire::streams::common::{Endpoint, KeyValue, TopicInfo};
 use crate::wire::streams::describe::*;
 use std::collections::BTreeMap;
@@ -20,14 +22,18 @@ pub async fn handle(
     let authorized_operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
     let describe = |group_id: String| match context.services.groups.describe_streams(&group_id) {
         Err(error) => DescribedGroup::refused(group_id, errors::group(&error), error.to_string()),
-        Ok(found) => DescribedGroup { group_id, authorized_operations, ..described(&found) },
+        Ok(found) => DescribedGroup {
+            group_id,
+            authorized_operations,
+            ..described(&found, request.include_topology_description)
+        },
     };
     let groups = first_of_each(request.group_ids, Clone::clone).into_iter().map(describe).collect();
     StreamsGroupDescribeResponse { throttle_time_ms: 0, groups }
 }
 
 /// A group that is not ready has its subtopologies too, because Java's admin client fails without them.
-fn described(found: &Description) -> DescribedGroup {
+fn described(found: &Description, with_description: bool) -> DescribedGroup {
     let topics = |topics: &BTreeMap<String, InternalTopic>| {
         let each = topics.iter().map(|(name, topic)| TopicInfo {
             name: name.clone(),
@@ -44,7 +50,15 @@ fn described(found: &Description) -> DescribedGroup {
         state_changelog_topics: topics(&subtopology.changelogs),
         repartition_source_topics: topics(&subtopology.repartition_sources),
     });
+    let (topology_description, topology_description_status) = match found.topology_description.as_deref() {
+        _ if !with_description => (None, 0),
+        None => (None, DescribedGroup::DESCRIPTION_NOT_STORED),
+        Some(description) => (Some(description.clone()), DescribedGroup::DESCRIPTION_AVAILABLE),
+    };
     DescribedGroup {
+        topology_description,
+        topology_description_status,
+        assignor_name: Some(STREAMS_ASSIGNOR.to_string()),
         group_state: found.phase.name().to_string(),
         group_epoch: found.epoch,
         assignment_epoch: found.epoch,
@@ -62,13 +76,14 @@ fn member(id: &str, member: &StreamsMember, topology: &stored::Topology) -> Memb
     Member {
         member_id: id.to_string(),
         member_epoch: member.member_epoch,
+        instance_id: member.instance_id().map(String::from),
         rack_id: member.rack_id.clone(),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         topology_epoch: topology.epoch,
         process_id: member.process_id.clone(),
         user_endpoint: member.endpoint.clone().map(|endpoint| Endpoint { host: endpoint.host, port: endpoint.port }),
-        client_tags: pairs(&member.client_tags),
+        client_tags: pairs(&member.client_tags).into_iter().filter(|tag| tag.key != INSTANCE_TAG).collect(),
         assignment: assignment(&member.assigned),
         target_assignment: assignment(&member.target),
         ..Member::default()

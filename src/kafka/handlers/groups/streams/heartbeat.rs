@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The heartbeat interval of a member whose internal topics were just created. Its tasks are ready by then.
 const AFTER_CREATION_INTERVAL_MS: i32 = 200;
+/// Kafka's default. With 0, members would send the offsets of their tasks in every heartbeat.
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
 pub async fn handle(
     context: &RequestContext,
@@ -49,6 +51,10 @@ fn response(decided: HeartbeatResponse) -> StreamsGroupHeartbeatResponse {
         member_id: decided.member,
         member_epoch: decided.epoch,
         heartbeat_interval_ms: decided.interval_ms,
+        // Both serve warm-up tasks, which are never assigned.
+        task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
+        acceptable_recovery_lag: -1,
+        topology_description_required: decided.wants_description,
         status,
         warmup_tasks: active.is_some().then(Vec::new),
         active_tasks: active,

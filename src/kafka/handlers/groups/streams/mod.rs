@@ -9,3 +9,4 @@ pub mod describe;
 pub mod heartbeat;
 mod internal_topics;
 mod request;
+pub mod topology_description;

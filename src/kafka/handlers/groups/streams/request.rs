@@ -15,9 +15,6 @@ pub fn translate(context: &RequestContext, request: StreamsGroupHeartbeatRequest
     if request.group_id.is_empty() {
         return refuse("GroupId must not be empty");
     }
-    if request.instance_id.is_some() {
-        return refuse("streams groups have no static members; remove group.instance.id");
-    }
     let owned = match (request.active_tasks, request.standby_tasks, request.warmup_tasks) {
         (None, None, None) => None,
         (Some(active), Some(standby), Some(warmup)) if warmup.is_empty() => {
@@ -30,6 +27,7 @@ pub fn translate(context: &RequestContext, request: StreamsGroupHeartbeatRequest
         group: request.group_id,
         member: request.member_id,
         epoch: request.member_epoch,
+        instance: request.instance_id,
         endpoints_epoch: request.endpoint_information_epoch,
         rack: request.rack_id,
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout| *timeout >= 0),
