@@ -36,7 +36,7 @@ pub fn wait_for_coordinator(cluster: &Cluster) {
     });
 }
 
-fn join(group: &str, protocols: &[&str], metadata: &Bytes) -> JoinGroupRequest {
+pub fn join(group: &str, protocols: &[&str], metadata: &Bytes) -> JoinGroupRequest {
     let protocol =
         |name: &&str| JoinGroupRequestProtocol::default().with_name(text(name)).with_metadata(metadata.clone());
     JoinGroupRequest::default()
@@ -47,7 +47,7 @@ fn join(group: &str, protocols: &[&str], metadata: &Bytes) -> JoinGroupRequest {
         .with_protocols(protocols.iter().map(protocol).collect())
 }
 
-fn subscribe(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
+pub fn subscribe(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text(group))
         .with_member_id(text(member))

@@ -12,7 +12,9 @@ mod checker_tests;
 mod connect;
 mod dump;
 mod faust;
+mod group_records;
 mod history;
+mod lag;
 mod limits;
 mod member;
 mod mirror;
@@ -21,6 +23,7 @@ mod scenario;
 mod streams;
 mod streams_protocol;
 pub mod streams_requests;
+mod streams_static;
 mod tools;
 mod topics;
 

@@ -4,6 +4,7 @@ use super::streams::{APPLICATION, Counts, EXACTLY_ONCE, Lines, PARTITIONS, asser
 use crate::support::process::Process;
 use crate::support::{Cluster, programs, wait_for};
 use serde_json::Value;
+use std::process::Command;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -24,12 +25,15 @@ fn start_cluster(name: &str, nodes: u16, sets: &[&str]) -> Cluster {
 
 /// Starts an instance. Its number is also the port that it names for interactive queries; nothing listens there.
 fn start(cluster: &Cluster, number: u16, settings: &[&str]) -> Process {
+    start_program(programs::java("WordCount").expect("the Java programs are built"), cluster, number, settings)
+}
+
+fn start_program(mut command: Command, cluster: &Cluster, number: u16, settings: &[&str]) -> Process {
     let file = cluster.dir.join(format!("instance-{number}.properties"));
     let own = format!("group.protocol=streams\nreplication.factor=-1\napplication.server=localhost:{number}");
     // An instance whose transaction times out on a busy machine would leave the group and join again.
     let own = format!("{own}\ntransaction.timeout.ms=30000");
     std::fs::write(&file, format!("{own}\n{}\n", settings.join("\n"))).expect("written");
-    let mut command = programs::java("WordCount").expect("the Java programs are built");
     let state = cluster.dir.join(format!("state-{number}"));
     command.args([&cluster.bootstrap(), "lines", "counts"]).arg(state).arg(EXACTLY_ONCE).arg(file);
     Process::start(&format!("instance {number}"), command, cluster.dir.join(format!("instance-{number}.log")))
@@ -83,6 +87,7 @@ fn kafka_streams_counts_words_in_a_streams_group_and_kafkas_command_manages_it()
 
 mod variants {
     use super::*;
+    use crate::groups::streams_static::description;
     use crate::groups::topics::wait_in_transaction;
     use crate::support::leaders::{coordinator, wait_in_sync};
 
@@ -93,6 +98,29 @@ mod variants {
     fn tasks(group: &Value) -> Vec<[Value; 3]> {
         let members = group["members"].as_array().expect("members").iter();
         members.map(|member| ["id", "active_tasks", "standby_tasks"].map(|key| member[key].clone())).collect()
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
+    fn kafka_streams_4_4_restarts_as_a_static_member_and_describes_its_topology() {
+        let program = || programs::java_with_streams("WordCount", "4.4.0");
+        let Some(programs) = program().zip(program()) else { return };
+        let cluster = start_cluster("streams-4-4", 1, &["group.streams.session.timeout.ms=600000"]);
+        let (mut lines, mut counts) = (Lines::new(&cluster), Counts::new(&cluster));
+        for program in [programs.0, programs.1] {
+            let mut app = start_program(program, &cluster, 1, &["group.instance.id=pod"]);
+            lines.write(200, "word");
+            counts.wait_at_least(&lines.words, &mut app, "all words are counted");
+            let group = wait_stable(&cluster, 1, 1, 0);
+            assert!(
+                group["members"].to_string().contains("pod-1") && !group.to_string().contains("member_left"),
+                "{group}"
+            );
+            let described = wait_for("the description is pushed", DEADLINE, || description(&cluster, APPLICATION));
+            assert!(described.nodes().any(|node| node.sink_topic.as_deref() == Some("counts")), "{described:?}");
+            app.close();
+        }
+        assert_counted_once(&cluster, &lines);
     }
 
     #[test]

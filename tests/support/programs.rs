@@ -87,6 +87,12 @@ pub fn java_with_client(class: &str, release: &str) -> Option<Command> {
     Some(java_command(class, &format!("{}:{}", built().join("classes").display(), jars_with("client", release)?)))
 }
 
+/// Like [`java_with_client`], with Kafka Streams of that release too.
+pub fn java_with_streams(class: &str, release: &str) -> Option<Command> {
+    java(class)?;
+    Some(java_command(class, &format!("{}:{}", built().join("classes").display(), jars_with("streams", release)?)))
+}
+
 /// Returns the class path of `pom.xml` after one of its properties is set to this release.
 fn jars_with(property: &str, release: &str) -> Option<String> {
     if !have("mvn", &["-version"]) {

@@ -14,7 +14,7 @@ mod deposed;
 mod librdkafka;
 mod limits;
 mod offset_versions;
-mod raw_producer;
+pub mod raw_producer;
 mod readers;
 mod story;
 mod tools;
