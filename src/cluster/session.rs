@@ -202,6 +202,7 @@ impl Session {
 
     fn send_heartbeat(&mut self, sender: &mpsc::Sender<Heartbeat>) {
         let Ok(permit) = sender.try_reserve() else { return };
+        self.parts.canary.update(|report| report.note_heartbeat(self.parts.heartbeat_every));
         let report = self.parts.canary.report();
         let write_time = report.disks.iter().filter_map(|disk| disk.write_time).max();
         let sent = self.sent_handicaps.replace(report.handicaps.clone());

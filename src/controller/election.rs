@@ -133,7 +133,7 @@ fn better_leader(
     }
     let handicap = |broker: &BrokerId| rules.handicaps.of(*broker, id);
     let fittest = partition.replicas.iter().copied().filter(|id| *id != leader && may_lead(id)).min_by_key(handicap)?;
-    // A drained broker leads only while no other replica can serve.
+    // A drained leader stays only while no other replica can serve.
     if image.is_draining(leader) {
         return (handicap(&fittest) < Some(Handicap::RefusesWrites)).then_some((fittest, ElectionReason::Drained));
     }

@@ -22,6 +22,10 @@ pub fn add_refused_connection() {
     REFUSED.fetch_add(1, Relaxed);
 }
 
+pub fn refused_connections() -> u64 {
+    REFUSED.load(Relaxed)
+}
+
 pub fn write(page: &Page) {
     for kind in QuotaKind::ALL {
         page.set_labeled(&QUOTA_THROTTLES, kind.name(), THROTTLES[kind as usize].load(Relaxed));

@@ -119,3 +119,22 @@ fn a_broker_that_keeps_crashing_is_named_and_leads_only_after_it_has_stayed_up()
     assert_eq!(scrape(&cluster, 2).unwrap()["highwater_avoids_leading"], 0.0, "it leads before its time");
     alerts.wait_for("HighwaterNodeCrashing", false);
 }
+
+/// The append blocks the only thread that serves clients, and the canary with it.
+#[test]
+fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
+    let mut powered = PowerCutCluster::new("frozen", 3);
+    powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_DATA_THREADS", "1"));
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 6);
+    powered.cluster.create_topic("single", 3, 1, &[]);
+    let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", 6, PAUSE);
+    load.wait_acked_in(6, DEADLINE);
+    powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions") }]);
+    wait_until_leading(&powered.cluster, 2, 0);
+    wait_for_verdict(&powered.cluster, "unknown", "Node 2 could not be examined");
+    powered.set_faults(2, &[]);
+    load.wait_acked_in(6, DEADLINE);
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 6));
+}

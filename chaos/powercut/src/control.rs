@@ -32,6 +32,8 @@ pub enum Fault {
     SlowRead { below: PathBuf, bytes_per_second: u64 },
     /// Each fsync and fdatasync takes this much longer.
     SlowSync { below: PathBuf, ms: u64 },
+    /// Changes of open files wait until the fault ends, as on a frozen file system.
+    Frozen { below: PathBuf },
     /// The disk has lost one page of 4 KiB of this file; the first page has number 0. A pread ends before it, and other
     /// reads of it fail with EIO. So does a write of a part of it, because the kernel must read the rest. The page is
     /// good again once it is written whole or cut off.
@@ -53,6 +55,7 @@ impl Fault {
             Fault::Full { below, bytes } => (format!("full={bytes}"), below),
             Fault::SlowRead { below, bytes_per_second } => (format!("slow-read={bytes_per_second}"), below),
             Fault::SlowSync { below, ms } => (format!("slow-sync={ms}"), below),
+            Fault::Frozen { below } => ("frozen".to_string(), below),
             Fault::BadPage { file, page } => (format!("bad-page={page}"), file),
             Fault::OldError { file } => ("old-error".to_string(), file),
             Fault::IgnoredSyncfs { below } => ("ignored-syncfs".to_string(), below),
@@ -68,6 +71,7 @@ impl Fault {
         match std::str::from_utf8(&line[..at]).ok()? {
             "sync" => Some(Fault::Sync { below }),
             "write" => Some(Fault::Write { below }),
+            "frozen" => Some(Fault::Frozen { below }),
             "old-error" => Some(Fault::OldError { file: below }),
             "ignored-syncfs" => Some(Fault::IgnoredSyncfs { below }),
             "stalled-syncfs" => Some(Fault::StalledSyncfs { below }),

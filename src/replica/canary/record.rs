@@ -67,6 +67,9 @@ impl CanaryLog {
             Some(log) => slot.insert(log),
             None => slot.insert(self.folder.new_canary_log(self.config.clone())?),
         };
+        // A partition needs an inode and a descriptor for each new segment.
+        let scratch = log.folder().join("scratch");
+        disk::File::open_or_create(&scratch).and_then(|_| disk::remove_file(&scratch))?;
         let appended = log.append_as_leader(&batch, LeaderEpoch(0), now_ms).map_err(io::Error::other)?;
         Ok((batch, appended.base_offset))
     }

@@ -5,6 +5,9 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The threads that serve clients count as blocked if the canary has not judged for this long.
+const BLOCKED_AFTER: Duration = Duration::from_secs(5);
+
 #[derive(Clone, Debug, Default)]
 pub struct CanaryReport {
     /// By the numbers of the log directories. Empty until the logs are open.
@@ -13,12 +16,31 @@ pub struct CanaryReport {
     pub connection_failure: Option<String>,
     pub produces_fail: bool,
     pub fetches_fail: bool,
+    pub refuses_connections: bool,
     /// The usual time of a record on the other brokers, as the controller tells it.
     pub peers_write_time: Option<Duration>,
     /// The recent starts of this node that followed a crash, in milliseconds since 1970.
     pub crashes_ms: Vec<i64>,
     /// Replaced only when its content changes.
     pub handicaps: Arc<Handicaps>,
+    /// The time since the last judgement. It is counted in heartbeats, so a pause of the whole process adds nothing.
+    /// `None` before the first judgement, and if the broker keeps its leaderships in any case.
+    pub(super) unjudged_for: Option<Duration>,
+}
+
+impl CanaryReport {
+    /// Called from the control thread. Appends to a hanging disk block the other threads, and the canary with them.
+    pub fn note_heartbeat(&mut self, interval: Duration) {
+        let was_blocked = self.is_blocked();
+        self.unjudged_for = self.unjudged_for.map(|time| time + interval.min(Duration::from_secs(1)));
+        if self.is_blocked() && !was_blocked {
+            self.handicaps = Arc::new(Handicaps { of_all: Some(Handicap::RefusesWrites), ..Handicaps::default() });
+        }
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.unjudged_for >= Some(BLOCKED_AFTER)
+    }
 }
 
 #[derive(Clone, Debug, Default)]

@@ -8,6 +8,7 @@ use crate::metadata::handicap::{Handicap, Handicaps};
 use crate::metadata::image::config_layers::ConfigLayers;
 use crate::platform::address::host_and_port;
 use crate::platform::clock;
+use crate::quota::counts;
 use crate::replica::config::untiered_log_config;
 use crate::replica::registry::PartitionRegistry;
 use crate::telemetry::traffic::requests::{self, Api};
@@ -25,6 +26,7 @@ const JUDGE_EVERY: Duration = Duration::from_millis(500);
 const RETEST_AFTER: Duration = Duration::from_secs(1);
 /// A test that takes this long has failed.
 const TIME_MAX: Duration = Duration::from_secs(10);
+const REFUSAL_COUNTS_FOR: Duration = Duration::from_secs(60);
 /// The most replicas that a heartbeat names. Beyond that, the broker's worst handicap counts for all of them.
 const NAMED_REPLICAS_MAX: usize = 20_000;
 
@@ -91,17 +93,23 @@ async fn test_connections(registry: &PartitionRegistry, interval: Duration) {
 async fn judge_results(registry: &PartitionRegistry, tests: &[Mutex<DiskTest>], interval: Duration) {
     let mut judges: Vec<DiskJudge> = tests.iter().map(|_| DiskJudge::new(interval)).collect();
     let (mut produces, mut fetches, began) = (ErrorJudge::default(), ErrorJudge::default(), clock::now());
+    let hands_over = registry.config.kafka.boolean("highwater.leader.handover.enable");
+    let (mut refused, mut refused_at) = (0, None::<Instant>);
     loop {
         let (now, before) = (clock::now(), registry.canary.report());
         let mut disks = Vec::with_capacity(tests.len());
         for ((test, judge), status) in tests.iter().zip(&mut judges).zip(registry.folders.statuses()) {
             let disk = test.lock().report(now);
-            let refuses = status.state == FolderState::Full || disk.failure.is_some();
+            let refuses = status.state == FolderState::Full || disk.failure.is_some() || before.is_blocked();
             let sample = DiskSample { refuses, write_time: disk.write_time, peers_write_time: before.peers_write_time };
             disks.push(DiskReport { handicap: judge.observe(sample, now), ..disk });
         }
         let crashing = judge::of_crashes(judge::count_recent(&before.crashes_ms, clock::wall_ms()), now - began);
-        let handicaps = handicaps(registry, &disks, crashing);
+        let handicaps = if hands_over { handicaps(registry, &disks, crashing) } else { Handicaps::default() };
+        let refused_now = counts::refused_connections();
+        if std::mem::replace(&mut refused, refused_now) < refused_now {
+            refused_at = Some(now);
+        }
         match handicaps.worst() {
             same if same == before.handicaps.worst() => {}
             Some(worst) => tracing::warn!("this broker {}; fitter replicas lead where there are any", worst.words()),
@@ -109,6 +117,8 @@ async fn judge_results(registry: &PartitionRegistry, tests: &[Mutex<DiskTest>], 
         }
         registry.canary.update(|report| {
             report.disks = disks;
+            report.unjudged_for = hands_over.then_some(Duration::ZERO);
+            report.refuses_connections = refused_at.is_some_and(|at| now - at < REFUSAL_COUNTS_FOR);
             report.produces_fail = produces.observe(server_errors(Api::PRODUCE), now);
             report.fetches_fail = fetches.observe(server_errors(Api::FETCH), now);
             if handicaps != *report.handicaps {
@@ -130,9 +140,6 @@ impl DiskTest {
 
 fn handicaps(registry: &PartitionRegistry, disks: &[DiskReport], crashing: Option<Handicap>) -> Handicaps {
     let (image, me) = (registry.quorum.image(), registry.node.broker);
-    if !registry.config.kafka.boolean("highwater.leader.handover.enable") {
-        return Handicaps::default();
-    }
     let of_disks = || disks.iter().map(|disk| disk.handicap.max(crashing));
     let (best, worst) = (of_disks().min().flatten(), of_disks().max().flatten());
     if best < worst {

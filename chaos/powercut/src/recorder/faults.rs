@@ -73,6 +73,10 @@ impl Faults {
             return None;
         }
         let path = sys::path_of(fd).ok()?;
+        let freezes = |fault: &Fault| matches!(fault, Fault::Frozen { below: folder } if below(&path, folder.as_os_str().as_bytes()));
+        while self.are_any() && lock_mutex(&self.active_faults).iter().any(freezes) {
+            std::thread::sleep(STALL_CHECK_INTERVAL);
+        }
         let end = match span {
             Span::At { offset, length } => offset.saturating_add(*length),
             Span::Length(end) | Span::Reach(end) => *end,
