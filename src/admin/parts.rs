@@ -5,12 +5,14 @@ use crate::config::node::NodeConfig;
 use crate::controller::bucket::keeper::Keeper;
 use crate::controller::replica_states::ReplicaStates;
 use crate::group::coordinator::Coordinator;
+use crate::ids::BrokerId;
 use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
 use crate::mirror::sync::copier::Copier;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::tls::node::NodeTls;
 use crate::share::manager::Shares;
+use crate::telemetry::health::HealthFactsSource;
 use crate::transaction::{self, hanging::Hanging};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -19,6 +21,10 @@ use tonic::codegen::BoxFuture;
 
 /// Asks the node at a cluster address for its admin address. The image has only those of brokers.
 pub type AdminAddressLookup = Arc<dyn Fn(String) -> BoxFuture<String, Status> + Send + Sync>;
+
+/// Asks a node's cluster port for the encoded `NodeFacts`. The second argument asks for thorough ones.
+pub type HealthFactsLookup =
+    Arc<dyn Fn(BrokerId, bool) -> futures::future::BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>;
 
 /// The groups that this node coordinates, once it is a broker. Cheap to clone.
 pub type LocalGroups = Arc<OnceLock<Coordinator>>;
@@ -43,6 +49,8 @@ pub struct AdminParts {
     pub bucket_keeper: Option<Keeper>,
     pub client_metrics: Arc<Collector>,
     pub groups: LocalGroups,
+    pub health_facts_of: HealthFactsLookup,
+    pub own_health_facts: HealthFactsSource,
     pub mirror_copier: Copier,
     pub shares: LocalShares,
     pub transactions: LocalTransactions,

@@ -94,7 +94,12 @@ impl StartedParts {
         let (local_shares, local_transactions) = (self.replicas.shares.clone(), LocalTransactions::default());
         let mirrors = Engine::new(self.config.clone(), node.quorum.clone(), local_partitions.clone(), channel.clone());
         let client_metrics = Arc::new(Collector::new(&self.config.kafka));
+        let other_nodes = share_leaders.clone();
         let parts = AdminParts {
+            health_facts_of: Arc::new(move |node, thorough| {
+                Box::pin(other_nodes.clone().ask_health_facts(node, thorough))
+            }),
+            own_health_facts: self.replicas.health_facts.clone(),
             admin_address_of: admin_address_lookup(&node.quorum),
             audit_file: audit.as_ref().map(|audit| audit.path().to_path_buf()),
             bucket_keeper,

@@ -11,11 +11,14 @@ use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use std::time::Duration;
 use tonic::Code;
 
 mod bundle;
 mod reach;
 mod verdict;
+
+const SECOND_LOOK_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -46,8 +49,15 @@ enum FailOn {
 
 pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let bundle = doctor.bundle.map(bundle::unused_path).transpose()?;
-    let (channel, mut report) = examine(access).await?;
-    report.findings.extend(reach::findings(access, &report).await);
+    let (mut channel, mut report) = examine(access).await?;
+    let mut of_dials = reach::findings(access, &report).await;
+    // A broker may have been opening or closing its ports, so a failure must show twice.
+    if of_dials.iter().any(|finding| finding.severity() == Severity::Critical) {
+        tokio::time::sleep(SECOND_LOOK_AFTER).await;
+        (channel, report) = examine(access).await?;
+        of_dials = reach::findings(access, &report).await;
+    }
+    report.findings.extend(of_dials);
     report.conclude();
     // A finding says it better.
     access.staleness.take();

@@ -25,6 +25,7 @@ mod disk_space;
 pub mod formation;
 mod handicaps;
 mod handover;
+mod health_facts;
 pub mod joining;
 mod log_ends;
 mod membership;

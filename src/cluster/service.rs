@@ -237,6 +237,11 @@ impl cluster_server::Cluster for ClusterService {
         Ok(Response::new(self.replicas.answer_find_mark(request.into_inner()).await?))
     }
 
+    async fn health_facts(&self, request: Request<HealthFactsRequest>) -> Result<Response<HealthFactsAnswer>, Status> {
+        self.node.cluster.check(&request.get_ref().cluster_id)?;
+        Ok(Response::new(self.replicas.answer_health_facts(request.into_inner().thorough).await?))
+    }
+
     async fn await_applied(
         &self,
         request: Request<AwaitAppliedRequest>,

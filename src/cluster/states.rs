@@ -14,6 +14,7 @@ use crate::platform::threads;
 use crate::platform::tls::connector::Connector;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::share::manager::Shares;
+use crate::telemetry::health::HealthFactsSource;
 use crate::tier::bucket::Bucket;
 use crate::tier::checkpoint::supplement::{self, SavedConfigs};
 use crate::wire::grpc_error;
@@ -36,6 +37,7 @@ pub struct LocalReplicas {
     pub groups: Arc<OnceLock<Coordinator>>,
     /// The share partitions that this node leads, once it is a broker.
     pub shares: Arc<OnceLock<Shares>>,
+    pub health_facts: HealthFactsSource,
     pub(super) saved_configs: Arc<SavedConfigs>,
     /// The node's bucket, if it has one, once it is in the cluster.
     pub bucket: Arc<OnceLock<Option<Bucket>>>,

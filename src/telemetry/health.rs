@@ -1,7 +1,13 @@
 //! The health of this node, as `/readyz`, gRPC health and the log report it.
 
+use futures::future::BoxFuture;
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
+
+/// Returns this node's encoded facts for the verdict on health. The argument asks for thorough ones. The admin port
+/// sets it, and the cluster port calls it.
+pub type HealthFactsSource = Arc<OnceLock<Box<dyn Fn(bool) -> BoxFuture<'static, Option<Vec<u8>>> + Send + Sync>>>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthState {

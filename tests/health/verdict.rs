@@ -5,7 +5,7 @@ use crate::support::load::Load;
 use crate::support::metrics::scrape;
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::views::{NO_VERDICT, Views, console_part};
-use crate::support::{Cluster, HIGHWATER, leaders, wait_for};
+use crate::support::{Cluster, HIGHWATER, have, leaders, wait_for};
 use powercut::Fault;
 use std::time::Duration;
 
@@ -94,4 +94,42 @@ fn partitions_in_one_rack_and_a_broker_that_leads_all_are_found_and_mended_as_ad
     wait_for_verdict(&cluster, "degraded", "Broker 2 leads 30 of its 30 partitions");
     cluster.cli(1, &["balance", "apply"]).assert_ok("balance apply");
     wait_for_verdict(&cluster, "healthy", "");
+}
+
+#[test]
+fn a_disk_without_inodes_is_critical_before_a_segment_rolls() {
+    if !have("unshare", &["-rm", "true"]) {
+        return;
+    }
+    let mut powered = PowerCutCluster::new("inodes", 1);
+    powered.start_on_mount(1, "tmpfs", "size=512m,nr_inodes=200");
+    powered.create_topic("t", 1);
+    wait_for_verdict(&powered.cluster, "healthy", "");
+    let mut names = (0..).map(|number| powered.own_disk(1).join(format!("filler-{number}")));
+    // The node may hold an inode for a moment, so fill again and again.
+    wait_for("the canary fails", DEADLINE, || {
+        names.find(|name| std::fs::write(name, "").is_err());
+        let views = Views::read(HIGHWATER, &powered.cluster.admin(1));
+        (views.agreed() == Some("critical") && views.problems.contains("A test record fails")).then_some(())
+    });
+}
+
+/// Nodes with Kafka's authorizer and no admin tokens bind their admin ports to loopback.
+#[test]
+fn a_node_whose_admin_port_is_closed_to_the_others_is_examined_all_the_same() {
+    let mut powered = PowerCutCluster::new("closed-admin", 2);
+    let (config, admin) = (powered.cluster.node_dir(2).join("highwater.toml"), powered.cluster.admin(2));
+    let advertised = format!("advertised = \"{admin}\"");
+    let text = std::fs::read_to_string(&config).unwrap().replace(&advertised, &advertised.replace(".1:", ".2:"));
+    std::fs::write(config, text).unwrap();
+    powered.start_all(Under::Nothing);
+    powered.create_topic("t", 2);
+    wait_for_verdict(&powered.cluster, "healthy", "");
+    powered.cluster.cli(2, &["broker", "config", "set", "2", "max.connections.per.ip=1"]).assert_ok("config set");
+    let _held = std::net::TcpStream::connect(("127.0.0.1", powered.cluster.kafka_port(2))).unwrap();
+    wait_for("the doctor is refused, and the others warn", DEADLINE, || {
+        let views = Views::read(HIGHWATER, &powered.cluster.admin(1));
+        (views.verdicts[..2] == ["critical", "degraded"] && views.problems.contains("Broker 2 has refused"))
+            .then_some(())
+    });
 }

@@ -60,10 +60,14 @@ pub fn examine(facts: &Facts) -> FindProblemsResponse {
     let refusing = facts.of_nodes().filter(|node| {
         node.directories.iter().any(|one| one.refuses_records() && one.state() != LogFolderState::Offline)
     });
+    let leads = |node| {
+        facts.image.partitions_on(node).any(|id| facts.image.partition(id).is_some_and(|one| one.leader == Some(node)))
+    };
     let mut response = FindProblemsResponse {
         checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
         cluster_id: facts.image.cluster_id.to_string(),
         refusing_brokers: refusing.map(|node| node.node).collect(),
+        has_silent_leader: silent.clone().any(|(id, _)| leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()
     };

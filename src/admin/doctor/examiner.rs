@@ -55,8 +55,10 @@ impl Examiner {
             }
         });
         let local = Arc::new(LocalNode::new(parts, stalls));
+        local.clone().offer_to(&parts.own_health_facts);
+        let over_cluster_port = parts.health_facts_of.clone();
         let (quorum, controller) = (parts.quorum.clone(), parts.controller.clone());
-        let gatherer = Gatherer { quorum, controller, nodes, local, state, started: clock::now() };
+        let gatherer = Gatherer { quorum, controller, nodes, over_cluster_port, local, state, started: clock::now() };
         Arc::new(Examiner {
             gatherer,
             brief: Mutex::default(),

@@ -45,6 +45,8 @@ pub struct Examined {
     /// How far the node's clock is ahead of the examining node's, and the most by which that may be wrong.
     pub clock_offset_ms: i64,
     pub clock_error_ms: i64,
+    /// The failure of the call to its admin port, if the facts came over the cluster port.
+    pub admin_failure: Option<String>,
 }
 
 impl Facts {

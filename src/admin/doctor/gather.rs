@@ -3,9 +3,10 @@
 use super::facts::{Examined, Facts, NodeState};
 use super::local::LocalNode;
 use crate::admin::nodes::Nodes;
+use crate::admin::parts::HealthFactsLookup;
 use crate::admin::peers::MESSAGE_BYTES_MAX;
-use crate::admin::proto::DescribeNodeRequest;
 use crate::admin::proto::doctor_client::DoctorClient;
+use crate::admin::proto::{DescribeNodeRequest, NodeFacts};
 use crate::ids::BrokerId;
 use crate::metadata::command::{ElectionReason, FenceReason};
 use crate::metadata::event::Event;
@@ -16,6 +17,7 @@ use crate::metadata::voters::report::QuorumReport;
 use crate::platform::clock;
 use crate::telemetry::health::HealthState;
 use futures::future::join_all;
+use prost::Message;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -32,6 +34,7 @@ pub struct Gatherer {
     pub quorum: Quorum,
     pub controller: Arc<dyn ControllerChannel>,
     pub nodes: Nodes,
+    pub over_cluster_port: HealthFactsLookup,
     pub local: Arc<LocalNode>,
     pub state: watch::Receiver<HealthState>,
     pub started: Instant,
@@ -91,20 +94,28 @@ impl Gatherer {
             client.describe_node(DescribeNodeRequest { thorough }).await
         };
         let sent_ms = clock::wall_ms();
-        match self.nodes.call(node, wait, call).await {
-            Ok(facts) if facts.node != node.0 => {
-                NodeState::Silent { reason: format!("its admin address leads to node {}", facts.node) }
+        let reason = match self.nodes.call(node, wait, call).await {
+            Ok(facts) if facts.node != node.0 => format!("its admin address leads to node {}", facts.node),
+            Ok(facts) => return examined(facts, sent_ms, None),
+            Err(status) if status.code() == Code::Unimplemented => return NodeState::Older,
+            Err(status) if status.code() == Code::DeadlineExceeded => {
+                return NodeState::Silent { reason: status.message().into() };
             }
-            Ok(facts) => {
-                // The node read its clock at some moment of the call.
-                let clock_error_ms = (clock::wall_ms() - sent_ms).abs() / 2;
-                let clock_offset_ms = facts.now_ms.saturating_sub(sent_ms + clock_error_ms);
-                NodeState::Examined(Box::new(Examined { facts, clock_offset_ms, clock_error_ms }))
-            }
-            Err(status) if status.code() == Code::Unimplemented => NodeState::Older,
-            Err(status) => NodeState::Silent { reason: status.message().into() },
+            Err(status) => status.message().into(),
+        };
+        let encoded = timeout(wait, (self.over_cluster_port)(node, thorough)).await.ok().flatten();
+        match encoded.and_then(|bytes| NodeFacts::decode(&bytes[..]).ok()).filter(|facts| facts.node == node.0) {
+            Some(facts) => examined(facts, sent_ms, Some(reason)),
+            None => NodeState::Silent { reason },
         }
     }
+}
+
+fn examined(facts: NodeFacts, sent_ms: i64, admin_failure: Option<String>) -> NodeState {
+    // The node read its clock at some moment of the call.
+    let clock_error_ms = (clock::wall_ms() - sent_ms).abs() / 2;
+    let clock_offset_ms = facts.now_ms.saturating_sub(sent_ms + clock_error_ms);
+    NodeState::Examined(Box::new(Examined { facts, clock_offset_ms, clock_error_ms, admin_failure }))
 }
 
 fn is_failure(event: &Event) -> bool {

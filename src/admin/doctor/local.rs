@@ -14,17 +14,22 @@ use crate::metadata::image::Image;
 use crate::metadata::image::config_layers::ConfigLayers;
 use crate::metadata::quorum::Quorum;
 use crate::mirror::sync::copier::Copier;
+use crate::platform::address::is_loopback;
 use crate::platform::disk::{self, file_system};
 use crate::platform::{clock, process, threads};
 use crate::replica::canary::judge::count_recent;
 use crate::replica::canary::report::CanaryReport;
 use crate::replica::local_partitions::LocalPartitions;
 use crate::security::tls::node::NodeTls;
+use crate::telemetry::health::HealthFactsSource;
 use crate::telemetry::traffic::totals;
+use prost::Message;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 const HANGING_MAX: usize = 100;
 /// The time for a search for hanging transactions. Each is well below the wait of the node that asks.
@@ -59,6 +64,18 @@ impl LocalNode {
             mirror_copier: parts.mirror_copier.clone(),
             turn: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    /// Lets the cluster port tell the facts too. They are gathered on this runtime, because that port's thread runs Raft.
+    pub fn offer_to(self: Arc<Self>, source: &HealthFactsSource) {
+        let runtime = Handle::current();
+        // A node starts only once.
+        let _ = source.set(Box::new(move |thorough| {
+            // Dropping the set ends the task when its caller gives up.
+            let mut task = JoinSet::new();
+            task.spawn_on(self.clone().facts(thorough), &runtime);
+            Box::pin(async move { task.join_next().await?.ok()?.map(|facts| facts.encode_to_vec()) })
+        }));
     }
 
     /// Returns `None` if the node stops meanwhile.
@@ -106,7 +123,11 @@ impl LocalNode {
             listeners: listeners.collect(),
             directories: self.directories(&image, &canary),
             open_files_max: process::open_files_limit(),
-            open_files: process::count_open_files().ok(),
+            open_files: match process::count_open_files() {
+                // Counting needs a descriptor too.
+                Err(error) if disk::is_transient(&error) => process::open_files_limit(),
+                counted => counted.ok(),
+            },
             replica_bytes: partitions.iter().map(|partition| partition.status().size_bytes).sum(),
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
@@ -121,9 +142,19 @@ impl LocalNode {
             fetches_fail: canary.fetches_fail,
             full_listeners: self.full_listeners(&image),
             unopened_logs: self.local_partitions.unopened_count() as u64,
+            has_unopened_leader: self.has_unopened_leader(&image),
+            refuses_connections: canary.refuses_connections,
+            is_admin_port_local: is_loopback(&self.config.admin_listener.bind),
             blocked_dead_letters: blocked_queues.map(|led| led.archiving).sum(),
             ..NodeFacts::default()
         }
+    }
+
+    fn has_unopened_leader(&self, image: &Image) -> bool {
+        let me = self.config.node_id;
+        let mut led =
+            image.partitions_on(me).filter(|id| image.partition(*id).is_some_and(|one| one.leader == Some(me)));
+        self.local_partitions.unopened_count() > 0 && led.any(|id| self.local_partitions.get(id).is_none())
     }
 
     fn full_listeners(&self, image: &Image) -> Vec<String> {

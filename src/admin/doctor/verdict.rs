@@ -21,7 +21,7 @@ impl FindProblemsResponse {
         let knows_nothing = self.incomplete_checks.len() == self.checks.len();
         self.set_verdict(match self.findings.first().map(|worst| worst.severity()) {
             Some(Severity::Critical) => Verdict::Critical,
-            _ if knows_nothing => Verdict::Unknown,
+            _ if knows_nothing || self.has_silent_leader => Verdict::Unknown,
             Some(Severity::Warning) => Verdict::Degraded,
             _ if self.incomplete_checks.is_empty() => Verdict::Healthy,
             _ => Verdict::Unknown,

@@ -91,7 +91,7 @@ async fn reach(settings: &ClientSettings, listener: &AdvertisedListener, cluster
             Reach::Refused(source.to_string())
         }
         ClientError::Connect { source, .. } => Reach::Failed(source.to_string()),
-        other => Reach::Failed(other.to_string()),
+        other => Reach::Broken(other.to_string()),
     })
 }
 

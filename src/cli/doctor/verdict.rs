@@ -16,7 +16,10 @@ pub enum Reach {
     /// The certificates or the login were refused.
     Refused(String),
     Wrong(String),
+    /// No connection could be made.
     Failed(String),
+    /// The port took the connection, and did not serve it.
+    Broken(String),
 }
 
 /// The responses of the bootstrap addresses.
@@ -44,13 +47,13 @@ pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> 
         // A loopback address that fails in a broker's container is a port that the container's host publishes.
         let is_for_host = bootstrap.is_on_loopback
             && (some_listener_works || bootstrap.is_in_container)
-            && all.iter().all(|(one, _)| is_loopback(&one.address));
+            && all.iter().all(|(one, reach)| is_loopback(&one.address) && !matches!(reach, Reach::Broken(_)));
         let (mut unreached, mut refused) = (Vec::new(), Vec::new());
         for (AdvertisedListener { broker, address, .. }, reach) in all {
             match reach {
                 Reach::Right | Reach::Open => {}
                 Reach::Refused(why) => refused.push(format!("broker {broker} at {address} ({why})")),
-                Reach::Wrong(why) | Reach::Failed(why) => {
+                Reach::Wrong(why) | Reach::Failed(why) | Reach::Broken(why) => {
                     unreached.push(format!("broker {broker} at {address} ({why})"))
                 }
             }

@@ -71,7 +71,16 @@ pub fn refusal(facts: &Facts, node: i32, directory: &DirectoryFacts, problem: St
         }
         false => Finding::new(Critical, problem).because("It refuses records, so producers of its partitions fail."),
     };
-    finding.run("highwater broker disks")
+    let led = image.partitions_on(node).filter_map(|id| image.partition(id)).filter(|one| one.leader == Some(node));
+    let drained = led
+        .flat_map(|partition| partition.isr.iter().copied())
+        .find(|id| image.is_draining(*id) && !refusing.contains(id));
+    match drained.filter(|_| directory.refusing_leaders > Some(0)) {
+        Some(id) => finding
+            .because(format!("Producers of its partitions fail. Broker {id} could lead instead, but is drained."))
+            .run(format!("highwater broker undrain {id}")),
+        None => finding.run("highwater broker disks"),
+    }
 }
 
 fn of_requests(node: &NodeFacts) -> Vec<Finding> {
@@ -94,15 +103,23 @@ fn of_requests(node: &NodeFacts) -> Vec<Finding> {
             ))
             .run("highwater top")
     }));
+    found.extend((node.refuses_connections && node.full_listeners.is_empty()).then(|| {
+        Finding::new(Warning, format!("Broker {id} has refused connections in the last minute."))
+            .because("Clients at an address that has reached its limit cannot use this broker.")
+            .mend("Its log names the address and the limit. Mend a client that leaks connections, or raise the limit.")
+    }));
     found.extend((!node.connection_failure.is_empty()).then(|| {
         Finding::new(Warning, format!("Broker {id} does not serve its own test request: {}.", node.connection_failure))
             .because("New connections of followers and clients may fail in the same way.")
             .mend("Check its open files, its certificate and the address of its replica listener.")
     }));
     found.extend((node.unopened_logs > 0).then(|| {
-        Finding::new(Warning, format!("Broker {id} cannot open {}.", counted(node.unopened_logs, "log")))
-            .because("These replicas neither serve nor copy records.")
-            .mend(read_log)
+        Finding::new(
+            if node.has_unopened_leader { Critical } else { Warning },
+            format!("Broker {id} cannot open {}.", counted(node.unopened_logs, "log")),
+        )
+        .because("These replicas neither serve nor copy records.")
+        .mend(read_log)
     }));
     found
 }

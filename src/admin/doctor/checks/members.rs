@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// A voter whose admin port is silent counts as up only if the controller has heard of it within this time.
 const JUST_HEARD: Duration = Duration::from_millis(500);
+/// A broker that is merely down or cut off is fenced before this time.
+const DEAF_AFTER_MS: i64 = 10_000;
 
 pub fn quorum(facts: &Facts) -> Vec<Finding> {
     let voters: Vec<RaftNodeId> =
@@ -115,8 +117,14 @@ pub fn nodes(facts: &Facts) -> Vec<Finding> {
                     .because(
                         "Its clock, disks, groups and certificates are not checked. Calls that it must serve fail.",
                     )
-                    .mend("Check that it runs, and that other nodes reach its admin_listener.advertised.")
+                    .mend("Check that it runs, that none of its disks hangs, and that other nodes reach its admin_listener.advertised.")
                     .run(command()),
+            ),
+            (Some(_), _) if is_deaf(facts, *id) => found.push(
+                Finding::new(Critical, format!("Broker {id} serves clients, but takes no metadata from the controller."))
+                    .because("It does not learn of new topics and leaders, so their clients fail there.")
+                    .mend("Check whether the disk of its data_dir hangs, and its cluster port. Stop it until that is mended.")
+                    .run("highwater quorum describe"),
             ),
             (Some(broker), _) if broker.draining => found.push(
                 Finding::new(Note, format!("Broker {id} is drained."))
@@ -127,7 +135,28 @@ pub fn nodes(facts: &Facts) -> Vec<Finding> {
             _ => {}
         }
     }
+    found.extend(facts.examined().filter_map(|node| {
+        let problem = format!("Node {} cannot use the admin port of node {}: {}.", facts.me, node.facts.node, node.admin_failure.as_ref()?);
+        Some(
+            Finding::new(if node.facts.is_admin_port_local { Note } else { Warning }, problem)
+                .because("Commands and the console lack that node's records, groups and figures. Kafka clients are not affected.")
+                .mend("Check its admin_listener.bind and admin_listener.advertised. Protect the port before you open it."),
+        )
+    }));
     found
+}
+
+/// Tells whether the node has not responded to Raft for a long time.
+fn is_deaf(facts: &Facts, node: BrokerId) -> bool {
+    facts.report.as_ref().is_some_and(|report| {
+        let heard_ms = report
+            .members
+            .iter()
+            .filter(|member| member.node.node == node)
+            .filter_map(|member| member.last_fetch_ms)
+            .max();
+        report.leader.node != node && heard_ms.is_some_and(|at_ms| report.now_ms - at_ms > DEAF_AFTER_MS)
+    })
 }
 
 /// Returns the command that starts a node, if the data directories are laid out as `highwater dev` does it.

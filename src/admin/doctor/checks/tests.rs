@@ -275,3 +275,11 @@ fn replicas_and_voters_that_share_a_rack_without_need_are_found() {
     assert_finds(racks("aaab"), &[("racks", Warning, "in one rack for 30 partitions")]);
     assert_finds(racks("aabc"), &[("racks", Warning, "share a rack"), ("racks", Warning, "voters is in the rack 'a'")]);
 }
+
+#[test]
+fn a_broker_that_cannot_serve_its_leaderships_is_critical() {
+    let deaf = |facts: &mut Facts| facts.report.as_mut().unwrap().members[1].last_fetch_ms = Some(-20_000);
+    assert_finds(deaf, &[("nodes", Critical, "Broker 2 serves clients, but"), ("quorum", Warning, "voter 2")]);
+    let unopened = |facts: &mut Facts| (node(facts).unopened_logs, node(facts).has_unopened_leader) = (1, true);
+    assert_finds(unopened, &[("canary", Critical, "cannot open 1 log")]);
+}
