@@ -6,6 +6,8 @@ use crate::kafka::errors::Code;
 
 /// A message may quote a client's text twice, and Java's client refuses a string of 32 KiB.
 const MESSAGE_BYTES_MAX: usize = 4096;
+/// A request names a topic once, and the response repeats the name for each partition.
+const NAME_BYTES_MAX: usize = 255;
 
 /// A pattern for our message, and a template for Kafka's sentence.
 pub type Rule = (&'static str, &'static str);
@@ -108,6 +110,7 @@ const KEPT: &[Rule] = &[
 /// Returns the message for a client. `own` holds the rules of one API, which win over the common ones. `name` is the
 /// topic, group or user that the message is about.
 pub fn reworded(code: i16, message: &str, own: &[Rule], name: &str) -> String {
+    let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
     let by = |rules: &[Rule]| {
         rules.iter().find_map(|(pattern, template)| Some(fill(template, &parts(pattern, message)?, name)))
     };
