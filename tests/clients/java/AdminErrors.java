@@ -179,13 +179,14 @@ public final class AdminErrors {
         show("describe tokens", admin.describeDelegationToken().delegationTokens());
     }
 
-    private static void cluster() {
+    private static void cluster() throws Exception {
+        Node node = admin.describeCluster().controller().get();
         show("unknown feature", feature("no.such", 1));
         show("feature too high", feature("group.version", 9));
         show("unregister a missing broker", admin.unregisterBroker(9).all());
         show("remove a missing voter", admin.removeRaftVoter(9, NO_SUCH_ID).all());
         show("add a voter again",
-                admin.addRaftVoter(1, NO_SUCH_ID, Set.of(new RaftVoterEndpoint("CONTROLLER", "localhost", 9093))).all());
+                admin.addRaftVoter(1, NO_SUCH_ID, Set.of(new RaftVoterEndpoint("CONTROLLER", node.host(), node.port()))).all());
     }
 
     private static void denials() {

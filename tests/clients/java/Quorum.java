@@ -31,7 +31,9 @@ public final class Quorum {
     }
 
     public static void main(String[] arguments) throws Exception {
-        try (Admin admin = Admin.create(Map.of("bootstrap.servers", arguments[0]))) {
+        // Both ways to the quorum are used.
+        String bootstrap = arguments[1].equals("add") ? "bootstrap.controllers" : "bootstrap.servers";
+        try (Admin admin = Admin.create(Map.of(bootstrap, arguments[0]))) {
             switch (arguments[1]) {
                 case "describe" -> describe(admin);
                 case "remove" -> admin.removeRaftVoter(Integer.parseInt(arguments[2]), Uuid.fromString(arguments[3]))
