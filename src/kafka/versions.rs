@@ -204,8 +204,7 @@ mod tests {
     use super::*;
     use crate::kafka::handlers::cluster::{log_dirs, quorum};
     use crate::kafka::handlers::fetch::list_offsets;
-    use crate::kafka::handlers::groups::offset_requests;
-    use crate::wire::guard;
+    use crate::wire::{codec, guard};
     use kafka_protocol::messages::ApiKey;
     use kafka_protocol::protocol::VersionRange;
 
@@ -229,14 +228,7 @@ mod tests {
             assert!(known.min <= api.min && api.max <= newest, "key {}: {known} is known", api.key);
             assert!(api.advertised_min <= api.min && api.min <= api.max, "key {}", api.key);
             let guarded = guard::request_api(api.key).expect("a guarded key");
-            let by_hand = |version| match api.key {
-                OFFSET_COMMIT | OFFSET_FETCH => version == offset_requests::BY_ID,
-                LIST_OFFSETS => version == list_offsets::NEWEST_LAYOUT + 1,
-                DESCRIBE_LOG_DIRS => version == log_dirs::WITH_CORDONED,
-                ADD_RAFT_VOTER => version == quorum::WITH_ACK,
-                WRITE_TXN_MARKERS => version == 2,
-                _ => false,
-            };
+            let by_hand = |version| codec::DECODED_BY_HAND.contains(&(api.key, version));
             assert!((api.min..=api.max).all(|version| guarded.knows(version) || by_hand(version)), "key {}", api.key);
             assert!(api.advertised_min == api.min || api.key == PRODUCE, "key {}", api.key);
         }

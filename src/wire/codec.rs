@@ -21,9 +21,9 @@ pub const FETCH_FILLS_TAG: i32 = 10_001;
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;
 
-/// Versions of ListOffsets, OffsetCommit, OffsetFetch, DescribeLogDirs and AddRaftVoter that the generated decoders do
-/// not know, and so neither does the guard. Their bodies are decoded elsewhere, and their headers are flexible.
-const DECODED_BY_HAND: [(i16, i16); 5] = [(2, 11), (8, 10), (9, 10), (35, 5), (80, 1)];
+/// Versions of ListOffsets, OffsetCommit, OffsetFetch, WriteTxnMarkers, DescribeLogDirs and AddRaftVoter that the
+/// generated decoders and the guard do not know. Their bodies are decoded elsewhere, and their headers are flexible.
+pub const DECODED_BY_HAND: [(i16, i16); 6] = [(2, 11), (8, 10), (9, 10), (27, 2), (35, 5), (80, 1)];
 
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
