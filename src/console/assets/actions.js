@@ -90,6 +90,8 @@ async function preview(form, delayMs) {
  * @param {string} action
  */
 async function submit(form, action) {
+  // Enter in a field must not carry out a plan that the visitor has not seen.
+  if (form.querySelector("[data-preview][aria-busy]")) return;
   const outcome = await whileBusy(form, () => send(action, fieldsOf(form)));
   if (!outcome) return;
   if (!outcome.ok || outcome.content.querySelector("[data-stay]")) {

@@ -35,7 +35,12 @@ async function topic(ui) {
 
 async function beginRemoval(ui) {
   await ui.click("Remove a broker");
-  await ui.fill({ broker: "3" });
+  await ui.page.locator("dialog[open] [name=broker]").evaluate((field) => {
+    field.value = "3";
+    field.dispatchEvent(new Event("input", { bubbles: true }));
+    field.form.requestSubmit();
+    if (field.form.hasAttribute("aria-busy")) throw new Error("the form was sent before its plan was shown");
+  });
   await ui.sees(PLAN, /→ 0[^]*node 4 gets its vote/);
   await ui.submit({});
 }

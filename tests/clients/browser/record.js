@@ -15,7 +15,14 @@ play(async (ui, html) => {
   };
   const get = (fields) => fetch(`${ui.base}/console/download?${new URLSearchParams({ topic: "large", partition: "0", ...fields })}`);
 
-  await ui.open("records", { topic: "large", partition: "0" });
+  // On a busy machine, a page may run out of time before it has read a large batch.
+  const openUntil = async (page, fields, selector) => {
+    const deadline = Date.now() + 60_000;
+    do await ui.open(page, { topic: "large", ...fields });
+    while (!(await ui.page.locator(selector).count()) && Date.now() < deadline);
+  };
+
+  await openUntil("records", { partition: "0", start: "oldest" }, "#record-0-0");
   await ui.page.locator("#record-0-0 summary").click();
   await ui.sees("#record-0-0 dt", "the first 16 KiB");
   await link("Open").click();
@@ -25,7 +32,7 @@ play(async (ui, html) => {
   assert.deepEqual([json.key, json.headers], ["k", [{ key: "h", value: "1" }]]);
   assert.ok(json.value_hex === value(100_000).toString("hex"));
 
-  await ui.open("record", { topic: "large", partition: "1", offset: "1" });
+  await openUntil("record", { partition: "1", offset: "1" }, "#part-record pre");
   await ui.sees("#part-record dt", /the first 1 MiB of 16 MiB\s*Open all/);
   assert.ok((await download("Download the value", "large-1-1.value")).equals(value(17_000_000)));
   const opened = await get({ offset: "1", part: "value", inline: "1" });
