@@ -24,6 +24,7 @@ const STEPS: &[(&str, &str)] = &[
     ("topic elect t --unclean --yes", "already have a leader"),
     ("topic reassign t --partition 1 --replicas 1 --no-wait", "1 partitions of topic t began"),
     ("topic reassign t --replicas 1", "complete"),
+    ("topic reassign t --replication-factor 1 --dry-run", "changes 0 partitions"),
     ("!topic reassign t --status --no-wait", "cannot be used with"),
     ("!topic reassign t --cancel --no-wait", "cannot be used with"),
     ("!topic reassign t --status --replicas 1", "cannot be used with"),
