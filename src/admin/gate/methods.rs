@@ -302,7 +302,8 @@ mod tests {
                 let row = manual.lines().find(|line| line.starts_with(&format!("| {} |", rule.role))).unwrap();
                 assert!(row.contains(&format!("`{name}`")), "the manual does not give {name} to {}", rule.role);
                 assert!(!method.client_streaming(), "the gate passes on only the first message of {name}");
-                if !["List", "Describe", "Find", "Verify", "Watch"].iter().any(|verb| method.name().starts_with(verb)) {
+                let reads = ["List", "Describe", "Find", "Verify", "Watch", "CanStop"];
+                if !reads.iter().any(|verb| method.name().starts_with(verb)) {
                     let grants_trust = ["Users", "Acls", "Quorum"].contains(&service.name());
                     assert!(rule.role >= if grants_trust { Admin } else { Operator }, "{name}");
                     assert!(rule.effect == Effect::Change && rule.object.is_some(), "{name} is not fully audited");
