@@ -37,8 +37,9 @@ macro_rules! for_each_api {
             ShareGroupHeartbeatRequest, ShareGroupDescribeRequest,
             ShareFetchRequest, ShareAcknowledgeRequest,
             AddRaftVoterRequest, RemoveRaftVoterRequest, ReadShareGroupStateRequest, WriteShareGroupStateRequest,
-            StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest, StreamsGroupTopologyDescriptionUpdateRequest,
-            DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest);
+            StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest,
+            DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+            StreamsGroupTopologyDescriptionUpdateRequest);
         for table in [requests::REQUESTS, responses::RESPONSES] {
             assert_eq!(table.iter().map(|api| api.key).collect::<Vec<_>>(), keys);
         }

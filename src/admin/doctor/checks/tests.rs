@@ -38,6 +38,10 @@ fn healthy() -> Facts {
     };
     let topic = Topic { id: TopicId::default(), name: "orders".into(), partitions: (0..30).map(partition).collect() };
     image(&mut facts).topics.insert(topic.id, Arc::new(topic));
+    for id in (1..=3).map(BrokerId) {
+        let hosted = (0..30).map(|number| TopicPartition::new(TopicId::default(), number));
+        image(&mut facts).replicas_on.insert(id, hosted.collect());
+    }
     let voter = |id: u64| QuorumMember {
         node: RaftNodeId::from(id),
         address: format!("host-{id}:9093"),
