@@ -198,7 +198,7 @@ async fn services(
     let client_metrics = ClientMetricsService::new(&parts, nodes.clone());
     let queues = Queues { config: parts.config.clone(), nodes: nodes.clone(), shares: parts.shares.clone() };
     let tier = TierService::new(&parts, nodes.clone());
-    let moves = MovesService::new(&parts, nodes.clone(), brokers.clone(), tier.clone());
+    let moves = MovesService::new(&parts, nodes.clone(), brokers.clone(), tier.clone(), examiner.clone());
     let configs = ConfigsService::new(&parts, nodes.clone());
     let quotas = QuotasService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
     let groups = GroupsService {

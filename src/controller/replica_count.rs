@@ -32,7 +32,9 @@ pub enum CountError {
         "partition {partition} can have {most} replicas at most; brokers that are down, drained or full get no new ones"
     )]
     TooFewBrokers { partition: usize, most: usize },
-    #[error("no in-sync replica of partition {0} responds, so none can be dropped safely; start its brokers first")]
+    #[error(
+        "no in-sync replica of partition {0} responds from a sound disk, so none can be dropped safely; mend that first"
+    )]
     NoWholeCopy(usize),
 }
 

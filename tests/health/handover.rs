@@ -80,6 +80,10 @@ fn the_canary_finds_a_disk_that_refuses_records_and_only_its_leaders_move() {
     powered.set_faults(2, &[Fault::Full { below: busier.clone(), bytes: 0 }]);
     wait_for_verdict(&powered.cluster, "degraded", &format!("A test record fails in {} of node 2", busier.display()));
     wait_until_leading(&powered.cluster, 2, 6 - led_from(busier));
+    let moved = powered.cluster.cli(1, &["topic", "reassign", "t", "--replicas", "2", "--dry-run"]);
+    assert!(moved.stderr().contains("all its replicas on failing disks"), "{}", moved.stdout());
+    // This would be refused in the same way if it kept a copy on broker 2.
+    powered.cluster.cli(1, &["topic", "reassign", "t", "--replication-factor", "1", "--dry-run"]).assert_ok("a plan");
     let elected = powered.cluster.cli(1, &["topic", "elect", "t"]);
     assert!(!elected.ok(), "{}", elected.stdout());
 
@@ -132,7 +136,7 @@ fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
     load.wait_acked_in(6, DEADLINE);
     powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions") }]);
     wait_until_leading(&powered.cluster, 2, 0);
-    wait_for_verdict(&powered.cluster, "unknown", "Node 2 could not be examined");
+    wait_for_verdict(&powered.cluster, "critical", "Broker 2 runs, but serves no requests");
     powered.set_faults(2, &[]);
     load.wait_acked_in(6, DEADLINE);
     load.finish();

@@ -66,6 +66,7 @@ impl PowerCutCluster {
     /// preferred replica. Call it before the nodes start.
     pub fn keep_leaders(&mut self) {
         self.environment.push(("HIGHWATER_KAFKA_AUTO_LEADER_REBALANCE_ENABLE", "false"));
+        self.environment.push(("HIGHWATER_KAFKA_HIGHWATER_LEADER_HANDOVER_ENABLE", "false"));
     }
 
     fn config(&self, node: u16) -> PathBuf {
@@ -138,6 +139,7 @@ impl PowerCutCluster {
         command.args(["-rm", "sh", "-c", "mount -t $0 -o $1 highwater $2 && shift 2 && exec \"$@\""]);
         command.args([file_system, options]).arg(self.data(node)).arg(HIGHWATER).args(["serve", "--config"]);
         command.arg(self.config(node)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.expect("a log"));
+        command.envs(self.environment.iter().copied());
         if cfg!(feature = "chaos-bugs") {
             command.arg("--i-want-chaos-bugs");
         }

@@ -56,18 +56,16 @@ const CHECKS: [(&str, Needs, Check); 19] = [
 const FINDINGS_MAX: usize = 10;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
-    let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. }));
+    let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
     let refusing = facts.of_nodes().filter(|node| {
         node.directories.iter().any(|one| one.refuses_records() && one.state() != LogFolderState::Offline)
     });
-    let leads = |node| {
-        facts.image.partitions_on(node).any(|id| facts.image.partition(id).is_some_and(|one| one.leader == Some(node)))
-    };
+    let blocked = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Blocked));
     let mut response = FindProblemsResponse {
         checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
         cluster_id: facts.image.cluster_id.to_string(),
-        refusing_brokers: refusing.map(|node| node.node).collect(),
-        has_silent_leader: silent.clone().any(|(id, _)| leads(*id)),
+        refusing_brokers: refusing.map(|node| node.node).chain(blocked.map(|(id, _)| id.0)).collect(),
+        has_silent_leader: silent.clone().any(|(id, _)| facts.leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()
     };
@@ -91,7 +89,10 @@ pub fn examine(facts: &Facts) -> FindProblemsResponse {
 
 fn incomplete_checks(facts: &Facts) -> Vec<String> {
     let is_old = facts.stale_ms.is_some() || facts.report.is_none();
-    let lacks_nodes = facts.nodes.values().any(|state| matches!(state, NodeState::Silent { .. } | NodeState::Older));
+    let lacks_nodes = facts
+        .nodes
+        .values()
+        .any(|state| matches!(state, NodeState::Silent { .. } | NodeState::Blocked | NodeState::Older));
     let incomplete = CHECKS.iter().filter(|(_, needs, _)| match needs {
         Needs::Nothing => false,
         Needs::CurrentImage => is_old,

@@ -34,6 +34,8 @@ pub enum NodeState {
     Fenced,
     /// The node runs a release without the doctor.
     Older,
+    /// The process runs, but the threads that serve clients and the admin port are blocked.
+    Blocked,
     Silent {
         reason: String,
     },
@@ -63,6 +65,10 @@ impl Facts {
 
     pub fn responds(&self, node: BrokerId) -> bool {
         matches!(self.nodes.get(&node), Some(NodeState::Examined(_) | NodeState::Older))
+    }
+
+    pub fn leads(&self, node: BrokerId) -> bool {
+        self.image.partitions_on(node).any(|id| self.image.partition(id).is_some_and(|one| one.leader == Some(node)))
     }
 
     /// Tells whether all nodes reach each other over loopback, as those of `highwater dev` do.

@@ -27,6 +27,8 @@ use tonic::Code;
 const THOROUGH_WAIT: Duration = Duration::from_secs(3);
 /// A node that is only busy must not count as silent.
 const BRIEF_WAIT: Duration = Duration::from_millis(1_500);
+/// The wait at the cluster port, after the admin port has used up the whole wait.
+const SECOND_WAIT: Duration = Duration::from_millis(400);
 /// The time in which a node that has just started may still hold the metadata of its last run.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
@@ -94,17 +96,16 @@ impl Gatherer {
             client.describe_node(DescribeNodeRequest { thorough }).await
         };
         let sent_ms = clock::wall_ms();
-        let reason = match self.nodes.call(node, wait, call).await {
-            Ok(facts) if facts.node != node.0 => format!("its admin address leads to node {}", facts.node),
+        let (reason, wait) = match self.nodes.call(node, wait, call).await {
+            Ok(facts) if facts.node != node.0 => (format!("its admin address leads to node {}", facts.node), wait),
             Ok(facts) => return examined(facts, sent_ms, None),
             Err(status) if status.code() == Code::Unimplemented => return NodeState::Older,
-            Err(status) if status.code() == Code::DeadlineExceeded => {
-                return NodeState::Silent { reason: status.message().into() };
-            }
-            Err(status) => status.message().into(),
+            Err(status) if status.code() == Code::DeadlineExceeded => (status.message().into(), SECOND_WAIT),
+            Err(status) => (status.message().into(), wait),
         };
         let encoded = timeout(wait, (self.over_cluster_port)(node, thorough)).await.ok().flatten();
         match encoded.and_then(|bytes| NodeFacts::decode(&bytes[..]).ok()).filter(|facts| facts.node == node.0) {
+            Some(facts) if facts.is_blocked => NodeState::Blocked,
             Some(facts) => examined(facts, sent_ms, Some(reason)),
             None => NodeState::Silent { reason },
         }

@@ -71,6 +71,10 @@ impl LocalNode {
         let runtime = Handle::current();
         // A node starts only once.
         let _ = source.set(Box::new(move |thorough| {
+            if self.local_partitions.canary().report().is_blocked() {
+                let facts = NodeFacts { node: self.config.node_id.0, is_blocked: true, ..NodeFacts::default() };
+                return Box::pin(std::future::ready(Some(facts.encode_to_vec())));
+            }
             // Dropping the set ends the task when its caller gives up.
             let mut task = JoinSet::new();
             task.spawn_on(self.clone().facts(thorough), &runtime);

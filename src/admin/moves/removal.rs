@@ -4,6 +4,7 @@ use super::survey::{Survey, Targets};
 use super::vote;
 use crate::admin::brokers::BrokersService;
 use crate::admin::cluster::ClusterService;
+use crate::admin::doctor::examiner::Examiner;
 use crate::admin::errors;
 use crate::admin::nodes::{Nodes, failure_of};
 use crate::admin::proto::brokers_client::BrokersClient;
@@ -18,6 +19,7 @@ use crate::ids::BrokerId;
 use crate::metadata::command::Command;
 use crate::metadata::image::Image;
 use crate::platform::threads;
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Status};
 
@@ -28,13 +30,14 @@ pub struct Removal {
     pub cluster: ClusterService,
     pub voters: QuorumService,
     pub nodes: Nodes,
+    pub examiner: Arc<Examiner>,
 }
 
 impl Removal {
     pub async fn plan(&self, image: &Image, replicas: &dyn ReplicaStates, broker: i32) -> Result<MovePlan, Status> {
         let targets = threads::blocking(|| targets(image, BrokerId(broker)))?;
         let partitions: Vec<_> = targets.iter().map(|(id, _)| *id).collect();
-        let survey = Survey::take(image, replicas, &partitions).await;
+        let survey = Survey::take(image, replicas, &self.examiner, &partitions).await;
         let mut plan = threads::blocking(|| survey.plan(image, &placement::count_loads(image), &targets));
         plan.remarks.extend(vote::forecast(&self.report().await?, &self.all_nodes().await?, broker));
         Ok(plan)

@@ -5,6 +5,7 @@ use super::survey::Survey;
 use super::topic;
 use crate::admin::brokers::BrokersService;
 use crate::admin::cluster::ClusterService;
+use crate::admin::doctor::examiner::Examiner;
 use crate::admin::nodes::Nodes;
 use crate::admin::parts::AdminParts;
 use crate::admin::proto::moves_server::Moves;
@@ -94,12 +95,23 @@ impl Moves for MovesService {
 }
 
 impl MovesService {
-    pub fn new(parts: &AdminParts, nodes: Nodes, brokers: BrokersService, tier: TierService) -> MovesService {
+    pub fn new(
+        parts: &AdminParts,
+        nodes: Nodes,
+        brokers: BrokersService,
+        tier: TierService,
+        examiner: Arc<Examiner>,
+    ) -> MovesService {
         let (quorum, controller) = (parts.quorum.clone(), parts.controller.clone());
         let cluster =
             ClusterService { node: nodes.me, quorum: quorum.clone(), local_partitions: parts.local_partitions.clone() };
-        let removal =
-            Arc::new(Removal { brokers, cluster, voters: QuorumService { controller: controller.clone() }, nodes });
+        let removal = Arc::new(Removal {
+            brokers,
+            cluster,
+            voters: QuorumService { controller: controller.clone() },
+            nodes,
+            examiner,
+        });
         MovesService { quorum, controller, replicas: parts.replicas.clone(), tier, removal }
     }
 
@@ -118,7 +130,8 @@ impl MovesService {
 
     async fn plan(&self, request: &MoveTopicRequest) -> Result<(MovePlan, Vec<ReassignmentWish>), Status> {
         let image = self.current_image().await?;
-        let survey = Survey::take(&image, &*self.replicas, &topic::selected(&image, request)?).await;
+        let survey =
+            Survey::take(&image, &*self.replicas, &self.removal.examiner, &topic::selected(&image, request)?).await;
         let (plan, wishes) = threads::blocking(|| topic::plan(&image, &survey, request))?;
         if request.plan_id.is_some_and(|seen| seen != plan.id) {
             return Err(Status::aborted("nothing was moved, because the plan has changed; check the new one"));

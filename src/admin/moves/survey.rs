@@ -1,5 +1,6 @@
 //! Asks brokers about the replicas that a plan concerns, and sums the plan up for people.
 
+use crate::admin::doctor::examiner::Examiner;
 use crate::admin::proto::{BrokerReplicas, MovePlan, ReplicaMove};
 use crate::controller::placement::Load;
 use crate::controller::replica_states::ReplicaStates;
@@ -9,6 +10,7 @@ use futures::future::join_all;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
+use std::sync::Arc;
 
 /// Partitions with their wanted replicas.
 pub type Targets = Vec<(TopicPartition, Vec<BrokerId>)>;
@@ -19,10 +21,18 @@ pub struct Survey {
     pub sizes: BTreeMap<(TopicPartition, BrokerId), u64>,
     /// Brokers that are not fenced, but do not respond or have no space.
     pub unfit: BTreeSet<BrokerId>,
+    /// Brokers whose disks may be failing. Their copies do not count as whole.
+    pub failing: BTreeSet<BrokerId>,
 }
 
 impl Survey {
-    pub async fn take(image: &Image, replicas: &dyn ReplicaStates, partitions: &[TopicPartition]) -> Survey {
+    pub async fn take(
+        image: &Image,
+        replicas: &dyn ReplicaStates,
+        examiner: &Arc<Examiner>,
+        partitions: &[TopicPartition],
+    ) -> Survey {
+        let health = examiner.examine(false).await.unwrap_or_default();
         let mut calls = Vec::new();
         for (&broker, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let is_in_sync = |id: &TopicPartition| image.partition(*id).is_some_and(|it| it.isr.contains(&broker));
@@ -31,6 +41,13 @@ impl Survey {
         }
         let mut survey = Survey::default();
         for (broker, (states, folders)) in join_all(calls).await {
+            // A disk that is merely full keeps its records, and dropping replicas is a way to make room.
+            let has_full_disk = folders.iter().flatten().any(|folder| folder.is_full);
+            if health.refusing_brokers.contains(&broker.0) && !has_full_disk {
+                survey.failing.insert(broker);
+                survey.unfit.insert(broker);
+                continue;
+            }
             if states.is_err() || folders.is_ok_and(|folders| folders.iter().all(|folder| folder.is_full)) {
                 survey.unfit.insert(broker);
             }
@@ -68,7 +85,9 @@ impl Survey {
         for (id, broker) in &image.brokers {
             let (now, gain) = (loads.get(id).map_or(0, |load| load.replicas), gains.get(id).copied().unwrap_or(0));
             if gain > 0 && (broker.fenced || self.unfit.contains(id)) {
-                plan.remarks.push(format!("Broker {id} is down or full. The moves to it wait until it takes records."));
+                plan.remarks.push(format!(
+                    "Broker {id} is down, full or failing. The moves to it wait until it takes records."
+                ));
             }
             let rack = broker.registration.rack.clone();
             plan.brokers.push(BrokerReplicas { broker: id.0, rack, now, planned: now.saturating_add_signed(gain) });

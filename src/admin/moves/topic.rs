@@ -44,6 +44,12 @@ pub(super) fn plan(
             )));
         }
     };
+    if let Some((id, _)) = targets.iter().find(|(_, to)| to.iter().all(|broker| survey.failing.contains(broker))) {
+        return Err(Status::failed_precondition(format!(
+            "{}-{} would have all its replicas on failing disks; see `highwater doctor`",
+            topic.name, id.partition
+        )));
+    }
     let wishes = targets.iter().map(|(id, to)| ReassignmentWish { partition: *id, replicas: Some(to.clone()) });
     let wishes: Vec<_> = wishes.collect();
     for (item, (id, _)) in moves::alter(image, wishes.clone(), false).items.iter().zip(&targets) {
@@ -58,6 +64,11 @@ pub(super) fn plan(
     let remarks: BTreeSet<_> =
         counts.into_iter().filter_map(|(from, to)| remark(image, &topic.name, from, to)).collect();
     plan.remarks.extend(remarks);
+    let moving = topic.partitions.iter().filter(|partition| partition.reassignment.is_some()).count();
+    if moving > 0 {
+        plan.remarks
+            .push(format!("Earlier moves of {moving} partitions are still under way, and count in the figures."));
+    }
     Ok((plan, wishes))
 }
 

@@ -38,7 +38,7 @@ impl CanaryReport {
         }
     }
 
-    pub(super) fn is_blocked(&self) -> bool {
+    pub fn is_blocked(&self) -> bool {
         self.unjudged_for >= Some(BLOCKED_AFTER)
     }
 }

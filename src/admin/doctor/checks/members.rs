@@ -112,6 +112,11 @@ pub fn nodes(facts: &Facts) -> Vec<Finding> {
                 ))
                 .run(command()),
             ),
+            (_, NodeState::Blocked) => found.push(
+                Finding::new(if facts.leads(*id) { Critical } else { Warning }, format!("Broker {id} runs, but serves no requests."))
+                    .because("Its threads are blocked. Clients of the partitions that it still leads fail.")
+                    .mend("Look for a disk that hangs there, in the kernel's log."),
+            ),
             (_, NodeState::Silent { reason }) => found.push(
                 Finding::new(Warning, format!("Node {id} could not be examined: {reason}."))
                     .because(
