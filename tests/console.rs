@@ -136,7 +136,8 @@ fn figures_of_dead_nodes_are_unknown_and_not_zero() {
     play("unknown.js", &[&format!("http://{}", cluster.admin(1))]);
     // The story kills node 2 as well, unless there is no browser.
     cluster.dev(&["kill", "2"]);
-    shows("top --once", "partitions is unknown in unknown; out unknown");
+    shows("top --once", "critical: NO QUORUM");
+    shows("top --once", "in unknown; out unknown");
     shows("topic list", "orders 1 1 unknown unknown unknown unknown");
     shows("topic describe orders", "unknown (was 3)");
 }

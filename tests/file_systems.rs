@@ -51,7 +51,7 @@ fn a_node_on_a_volatile_overlay_deletes_logs_of_the_lower_layer_and_warns() {
     let stray = wait_for("only the stray directory is left", DEADLINE, || {
         let entries = fs::read_dir(powered.own_disk(1).join("partitions")).ok()?.flatten();
         let mut logs: Vec<_> = entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
-        logs.retain(|log| !log.file_name().is_some_and(|name| name.to_string_lossy().starts_with("__")));
+        logs.retain(|log| !log.file_name().is_some_and(|name| name.to_string_lossy().starts_with(['_', '.'])));
         logs.pop().filter(|log| logs.is_empty() && log.to_string_lossy().ends_with("-stray"))
     });
     assert_eq!(fs::read_to_string(stray.join("00000000000000000000.log")).expect("a segment"), "kept");

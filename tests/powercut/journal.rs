@@ -20,6 +20,8 @@ const FIRST_RECORD: usize = FIRST_ENTRY + 41 + 61;
 
 fn started(name: &str, partitions: i32) -> PowerCutCluster {
     let mut powered = PowerCutCluster::new(name, 1);
+    // The tests damage entries by their places, so the journal must have none of the canary.
+    powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_CANARY_INTERVAL_MS", "0"));
     powered.start(1, Under::Shim);
     powered.create_topic("t", partitions);
     powered
