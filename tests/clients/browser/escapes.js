@@ -8,7 +8,8 @@ const SHOWN = String.raw`a\u{1b}[2J\u{202e}z`;
 play(async (ui, name) => {
   const seesEscaped = async (selector) => {
     await ui.sees(selector, "[2J");
-    assert.doesNotMatch(await ui.page.content(), /[\x1b\u202e]/, ui.page.url());
+    const html = await ui.page.content();
+    assert.ok(!html.includes("\x1b") && !html.includes("\u202e"), ui.page.url());
     await ui.sees(selector, SHOWN);
   };
   for (const page of ["clients", "instances", "topic", "records", "groups"]) {
