@@ -23,6 +23,11 @@ fn metrics_show_a_killed_node_and_its_return() {
         (led == 6.0 && behind == 0.0).then_some(())
     });
     assert_eq!(sum(&cluster, &[1, 2, 3], "highwater_controller_active"), Some(1.0));
+    for node in 1..=3 {
+        wait_for("the canary has a first result", DEADLINE, || {
+            scrape(&cluster, node)?.keys().any(|name| name.starts_with("highwater_canary_seconds")).then_some(())
+        });
+    }
     let before = scrape(&cluster, 1).expect("the node answers");
     assert_eq!(before["highwater_cluster_partitions"], 6.0);
     assert_eq!(before["highwater_cluster_brokers{state=\"alive\"}"], 3.0);

@@ -33,8 +33,13 @@ fn wait_until_leading(cluster: &Cluster, broker: i32, count: usize) {
 struct Alerts(Option<Prometheus>);
 
 impl Alerts {
+    /// Waits for a scrape of each node, because the rules know a node by its metrics.
     fn of(cluster: &Cluster) -> Alerts {
-        Alerts(tool("prometheus").map(|program| Prometheus::start(&program, cluster)))
+        Alerts(tool("prometheus").map(|program| Prometheus::start(&program, cluster)).inspect(|prometheus| {
+            wait_for("Prometheus has scraped all nodes", DEADLINE, || {
+                (prometheus.query("highwater_raft_term")?.len() == usize::from(cluster.nodes)).then_some(())
+            });
+        }))
     }
 
     /// Waits until the alert fires, and until critical ones do or do not.

@@ -123,7 +123,10 @@ fn a_node_whose_admin_port_is_closed_to_the_others_is_examined_all_the_same() {
     let text = std::fs::read_to_string(&config).unwrap().replace(&advertised, &advertised.replace(".1:", ".2:"));
     std::fs::write(config, text).unwrap();
     powered.start_all(Under::Nothing);
-    powered.create_topic("t", 2);
+    wait_for("both brokers take a replica", DEADLINE, || {
+        let create = ["topic", "create", "t", "--partitions", "2", "--replication-factor", "2"];
+        powered.cluster.cli(1, &create).ok().then_some(())
+    });
     wait_for_verdict(&powered.cluster, "healthy", "");
     powered.cluster.cli(2, &["broker", "config", "set", "2", "max.connections.per.ip=1"]).assert_ok("config set");
     let _held = std::net::TcpStream::connect(("127.0.0.1", powered.cluster.kafka_port(2))).unwrap();
