@@ -45,7 +45,10 @@ pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> 
         // A listener may be meant for another network, unless clients here are sent to it or have no other.
         let is_needed = !some_listener_works || all.iter().any(|(one, _)| bootstrap.leads_to.contains(&one.address));
         // A loopback address that fails in a broker's container is a port that the container's host publishes.
+        // The container's own broker may listen on one such port. Any other wrong answer is a mistake.
+        let wrong = all.iter().filter(|(_, reach)| matches!(reach, Reach::Wrong(_))).count();
         let is_for_host = bootstrap.is_on_loopback
+            && wrong <= usize::from(bootstrap.is_in_container)
             && (some_listener_works || bootstrap.is_in_container)
             && all.iter().all(|(one, reach)| is_loopback(&one.address) && !matches!(reach, Reach::Broken(_)));
         let (mut unreached, mut refused) = (Vec::new(), Vec::new());
