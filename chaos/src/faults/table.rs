@@ -60,11 +60,15 @@ impl Row {
     }
 
     pub fn is_as_expected(&self) -> bool {
-        let Views { verdicts, checks, .. } = &self.views;
+        let Views { verdicts, checks, problems, .. } = &self.views;
+        // The doctor also remembers the rebalances that earlier faults have caused.
+        let is_unrelated = |check: &String| {
+            UNRELATED_CHECKS.contains(&check.as_str()) || (check == "groups" && problems.contains("has rebalanced"))
+        };
         let verdict = if checks.is_empty() { "healthy" } else { "degraded" };
         let serves = self.clients == "write" && self.views.agreed() == Some(verdict);
         match self.kind.map_or(Expected::Unharmed, expected) {
-            Expected::Unharmed => serves && checks.iter().all(|check| UNRELATED_CHECKS.contains(&check.as_str())),
+            Expected::Unharmed => serves && checks.iter().all(is_unrelated),
             Expected::Degraded(check) => serves && checks.contains(check),
             Expected::Serving => serves,
             Expected::Down => {
