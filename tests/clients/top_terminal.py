@@ -62,6 +62,17 @@ class Top:
     def press(self, keys):
         os.write(self.master, keys)
 
+    def press_while_resized(self, key):
+        """Sends a key and the signal of a resize at almost the same moment, and waits until the key was read."""
+        self.process.send_signal(signal.SIGWINCH)
+        os.sched_yield()
+        self.press(key)
+        deadline = time.monotonic() + DEADLINE_S
+        while select.select([self.slave], [], [], 0)[0]:
+            assert time.monotonic() < deadline, "the key is never read"
+            while select.select([self.master], [], [], 0.001)[0]:
+                os.read(self.master, 65536)
+
     def assert_restored(self):
         output, deadline = b"", time.monotonic() + DEADLINE_S
         while self.process.poll() is None and time.monotonic() < deadline:
@@ -76,6 +87,8 @@ def main(binary, admin, pid):
     first, second = Top(binary, admin), Top(binary, admin)
     try:
         first.wait_for("Topicsbyrate.*orders.*vianode1")
+        for _ in range(500):
+            first.press_while_resized(b"1")
         first.process.terminate()
         first.assert_restored()
 

@@ -1,6 +1,6 @@
 //! The choices of the user, and the keys that change them. Pure.
 
-use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 /// The orders of each list, the default first. Nodes sort topics and clients, by these names.
 pub const TOPIC_SORTS: [&str; 6] = ["rate", "size", "records", "last_write", "partitions", "name"];
