@@ -33,6 +33,7 @@ use crate::security::tls::node::NodeTls;
 use crate::telemetry::metrics as names;
 use crate::telemetry::metrics::Metric;
 use crate::telemetry::metrics_page::Page;
+use crate::telemetry::traffic::totals::are_client_listeners_closed;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -309,6 +310,7 @@ fn write_quorum(page: &Page, status: &QuorumStatus, stale_ms: Option<u64>) {
     let silent =
         if status.leadership.is_controller { voters().filter(|voter| !is_reachable(voter)).count() } else { 0 };
     page.set(&names::QUORUM_LOST, u64::from(stale_ms.is_some()));
+    page.set(&names::CLIENT_LISTENERS_CLOSED, u64::from(are_client_listeners_closed()));
     page.set(&names::METADATA_STALE, stale_ms.unwrap_or(0) / 1_000);
     page.set(&names::QUORUM_VOTERS, voters().count() as u64);
     page.set(&names::QUORUM_VOTERS_SILENT, silent as u64);

@@ -3,6 +3,7 @@
 use crate::admin::gate::protection::ProtectionError;
 use crate::cluster::formation::FormationError;
 use crate::config::definition::ConfigError;
+use crate::config::node::ListenerConfig;
 use crate::ids::*;
 use crate::log::error::FolderError;
 use crate::metadata::quorum::error::StartError;
@@ -57,4 +58,8 @@ pub enum BrokerError {
     Logs(#[from] FolderError),
     #[error("a runtime of the node could not be started: {0}")]
     Runtime(io::Error),
+}
+
+pub fn port_error(listener: &ListenerConfig, source: io::Error) -> BrokerError {
+    BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), source }
 }

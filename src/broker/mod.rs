@@ -10,6 +10,7 @@
 //!
 //! Raft, sessions and the cluster port live on a runtime of their own (`Parts::control`), the rest on the caller's.
 
+mod client_ports;
 mod crashes;
 mod declared_topics;
 mod durability;

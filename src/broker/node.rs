@@ -58,6 +58,9 @@ async fn supervise(parts: &mut StartedParts) -> Result<(), BrokerError> {
         }
         parts.check_log_folders()?;
         parts.start_journals()?;
+        if let Some(ports) = &mut parts.client_ports {
+            ports.follow_isolation().await?;
+        }
         if quorum.is_removed() && !parts.config.is_broker {
             parts.health.starting("removed from the quorum: stop this controller, or start it again to join anew");
         } else if let Some(why) = quorum.disconnection_hint() {

@@ -1,5 +1,6 @@
 //! The parts of a node, from the start of the process to its stop.
 
+use super::client_ports::ClientPorts;
 use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::format::Format;
@@ -38,7 +39,7 @@ pub struct StartedParts {
     pub bucket: Option<Bucket>,
     /// Stops the cluster port, the session and waiting intents.
     pub control_stop: watch::Sender<bool>,
-    /// Stops the Kafka, replica and admin ports.
+    /// Stops the replica and admin ports.
     pub ports_stop: watch::Sender<bool>,
     /// Stops the task that follows the image.
     pub hosted_stop: watch::Sender<bool>,
@@ -59,8 +60,9 @@ pub struct StartedParts {
     pub flusher: Option<FlusherSet>,
     /// The task that follows the image.
     pub local_partitions_task: Option<JoinHandle<()>>,
-    /// The tasks of the open Kafka, replica and admin ports.
+    /// The tasks of the open replica and admin ports.
     pub ports: Vec<JoinHandle<()>>,
+    pub client_ports: Option<ClientPorts>,
 }
 
 /// This node as a member of the cluster. Set once the quorum runs and the cluster port serves.
@@ -97,6 +99,7 @@ impl StartedParts {
             flusher: None,
             local_partitions_task: None,
             ports: Vec::new(),
+            client_ports: None,
         })
     }
 

@@ -1,6 +1,7 @@
 //! Starts the parts of a node, from the lowest floor up.
 
-use super::error::BrokerError;
+use super::client_ports::ClientPorts;
+use super::error::{BrokerError, port_error};
 use super::mirrored_groups::CoordinatedGroups;
 use super::parts::{ClusterParts, StartedParts};
 use super::settings::{millis, replica_config, session_timeout};
@@ -11,6 +12,7 @@ use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalTransactions, Tra
 use crate::admin::server::AdminPort;
 use crate::client_metrics::collector::Collector;
 use crate::cluster::channel::Channel;
+use crate::cluster::isolation::IsolationWatch;
 use crate::cluster::node::ClusterMember;
 use crate::cluster::session::{self, SessionParts};
 use crate::cluster::states::ReplicaClient;
@@ -50,6 +52,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// When a start first tells how many logs are open, and how often after that.
@@ -181,7 +184,7 @@ impl StartedParts {
         tokio::spawn(slow_log.follow_config(node.quorum.clone(), self.config.clone(), self.ports_stop.subscribe()));
         self.start_local_partitions(local_partitions.clone());
         // Serve the fetches of followers before this broker can be elected leader of any partition.
-        self.serve_kafka(&services, &self.config.replica_listener.clone(), true).await?;
+        self.open_replica_port(services.clone()).await?;
         self.wait_for_logs(&local_partitions).await;
         self.check_log_folders()?;
         // Forget the loss only now. If a process ends while it recovers logs, the next one must distrust them as well.
@@ -201,9 +204,7 @@ impl StartedParts {
         declared_topics::start(&self.config, &node.quorum, channel, &self.health, self.ports_stop.subscribe()).await;
         let overrides = services.state.host_overrides.clone();
         overrides.start(node.quorum.clone(), self.config.clone(), self.ports_stop.subscribe()).await;
-        for listener in self.config.kafka_listeners.clone() {
-            self.serve_kafka(&services, &listener, false).await?;
-        }
+        self.open_client_ports(services, node).await?;
         self.health.ready();
         Ok(())
     }
@@ -386,16 +387,20 @@ impl StartedParts {
         }
     }
 
-    /// Opens a Kafka port, or the replica port.
-    async fn serve_kafka(
-        &mut self,
-        services: &Arc<Services>,
-        listener: &ListenerConfig,
-        is_replica: bool,
-    ) -> Result<(), BrokerError> {
-        let stop = self.ports_stop.subscribe();
-        let serving = kafka::serve(services.clone(), self.tls.clone(), listener.clone(), is_replica, stop).await;
-        self.keep_port(listener, serving)
+    async fn open_replica_port(&mut self, services: Arc<Services>) -> Result<(), BrokerError> {
+        let (listener, stop) = (self.config.replica_listener.clone(), self.ports_stop.subscribe());
+        let serving = kafka::serve(services, self.tls.clone(), listener.clone(), true, stop).await;
+        self.keep_port(&listener, serving)
+    }
+
+    async fn open_client_ports(&mut self, services: Arc<Services>, node: ClusterMember) -> Result<(), BrokerError> {
+        let (isolation, watched) = watch::channel(None);
+        let close_time = millis(&self.config, "highwater.isolated.close.ms");
+        if !close_time.is_zero() {
+            let watch = IsolationWatch { node, session_timeout: session_timeout(&self.config), close_time, isolation };
+            self.control.handle().spawn(watch.run(self.control_stop.subscribe()));
+        }
+        self.client_ports.insert(ClientPorts::new(services, self.tls.clone(), watched)).open().await
     }
 
     /// Keeps the task of an open port, so that the stop can wait for it.
@@ -430,10 +435,6 @@ fn admin_address_lookup(quorum: &Quorum) -> AdminAddressLookup {
         let connector = connector.clone();
         Box::pin(async move { Ok(peers::describe(&connector, &cluster_address, String::new()).await?.admin_address) })
     })
-}
-
-fn port_error(listener: &ListenerConfig, source: io::Error) -> BrokerError {
-    BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), source }
 }
 
 fn stopped_early() -> BrokerError {

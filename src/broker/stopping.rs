@@ -1,6 +1,7 @@
 //! Stops the parts of a node, in the reverse order of the start. Leaders are handed over first, and the marker of a
 //! clean stop is written last (replication.md, rule 17).
 
+use super::client_ports::close_ports;
 use super::folder::DataFolder;
 use super::format::Format;
 use super::parts::StartedParts;
@@ -16,15 +17,12 @@ use crate::platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::task::JoinHandle;
 
 /// Time for the request to shut down. The whole cluster may be stopping, and then no controller answers.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time to wait until this broker leads no partition that another broker could lead.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time to wait for one listener's task.
-const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl StartedParts {
     /// Stops the started parts in reverse order.
@@ -40,6 +38,7 @@ impl StartedParts {
         self.health.stopping("closing ports and logs");
         super::crashes::note_stop(self.folder.path());
         self.ports_stop.send_replace(true);
+        close_ports(self.client_ports.map(|mut ports| ports.stop()).unwrap_or_default()).await;
         close_ports(self.ports).await;
         self.hosted_stop.send_replace(true);
         if let Some(task) = self.local_partitions_task {
@@ -77,6 +76,7 @@ impl StartedParts {
 
     /// Ends the tasks at once, without a clean stop.
     pub async fn abandon(self) {
+        drop(self.client_ports);
         for stop in [&self.ports_stop, &self.hosted_stop, &self.control_stop] {
             stop.send_replace(true);
         }
@@ -129,15 +129,6 @@ async fn hand_over(quorum: &Quorum, channel: &Arc<dyn ControllerChannel>, me: Br
 async fn fence_self(channel: &Arc<dyn ControllerChannel>, me: BrokerId, epoch: BrokerEpoch) {
     if let Err(error) = channel.submit(Intent::FenceSelf { broker: me, epoch }, FENCE_TIMEOUT).await {
         tracing::warn!(%error, "cannot tell the controller that this broker stops; its session will expire instead");
-    }
-}
-
-/// Waits for listeners whose `stop` is set. Aborts those that take too long.
-async fn close_ports(tasks: Vec<JoinHandle<()>>) {
-    for mut task in tasks {
-        if tokio::time::timeout(PORT_TIMEOUT, &mut task).await.is_err() {
-            task.abort();
-        }
     }
 }
 

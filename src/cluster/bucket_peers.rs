@@ -13,8 +13,6 @@ use crate::tier::checkpoint::supplement::SavedConfigs;
 use crate::tier::probe;
 use crate::wire::grpc_error;
 use futures::future::BoxFuture;
-use std::error::Error;
-use std::io;
 use std::time::Duration;
 use tonic::Status;
 
@@ -157,15 +155,9 @@ impl BucketPeers for ReplicaClient {
         Box::pin(async move {
             match peers::describe(&connector, &address, String::new()).await {
                 Ok(node) => Ok(Some(node.cluster_id)),
-                Err(status) if is_connection_refused(&status) => Ok(None),
+                Err(status) if peers::is_connection_refused(&status) => Ok(None),
                 Err(status) => Err(grpc_error::reason(&status)),
             }
         })
     }
-}
-
-fn is_connection_refused(status: &Status) -> bool {
-    let causes = std::iter::successors(status.source(), |&error| error.source());
-    let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
-    failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }

@@ -11,6 +11,7 @@
 //! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
 //! a coordinator ─→ share_loads ─→ LoadShares, at the leaders whose share partitions have work without a fetch
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
+//! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
 //! ```
 //!
@@ -26,6 +27,7 @@ pub mod formation;
 mod handicaps;
 mod handover;
 mod health_facts;
+pub mod isolation;
 pub mod joining;
 mod log_ends;
 mod membership;

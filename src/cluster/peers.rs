@@ -8,6 +8,7 @@ use crate::platform::tls::grpc;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io;
 use std::time::Duration;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
@@ -59,6 +60,13 @@ pub fn never_sent(status: &Status) -> bool {
         source = error.source();
     }
     false
+}
+
+/// Tells whether the peer's host has responded that no process listens on the port.
+pub fn is_connection_refused(status: &Status) -> bool {
+    let causes = std::iter::successors(status.source(), |&error| error.source());
+    let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
+    failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// Connections kept by address. A connection that failed is dropped, so that the next one resolves the name anew.

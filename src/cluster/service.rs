@@ -106,7 +106,10 @@ impl ClusterService {
 impl cluster_server::Cluster for ClusterService {
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<DescribeAnswer>, Status> {
         self.node.cluster.check_if_given(&request.get_ref().cluster_id)?;
+        let image = self.node.quorum.image();
         Ok(Response::new(DescribeAnswer {
+            applied_index: image.index.0,
+            fenced_brokers: image.brokers.iter().filter(|(_, broker)| broker.fenced).map(|(id, _)| id.0).collect(),
             admin_address: self.controller.config.admin_listener.advertised.clone(),
             cluster_id: self.node.cluster.text(),
             node_id: self.node.me.node.0,

@@ -242,6 +242,13 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         "How often a broker writes and reads a test record in each log directory; 0 turns that off.",
     ),
     int(
+        "highwater.isolated.close.ms",
+        "10000",
+        0,
+        I32,
+        "How long a broker that is cut off from most nodes closes its client listeners; 0 means that it never does.",
+    ),
+    int(
         "highwater.catch.up.min.bytes.per.second",
         "8388608",
         1,

@@ -287,6 +287,8 @@ pub static CONTROLLER_ACTIVE: Metric =
     gauge("highwater_controller_active", "0 or 1", "1 on the node that acts as the controller, 0 elsewhere.");
 pub static QUORUM_LOST: Metric =
     gauge("highwater_quorum_lost", "0 or 1", "1 while this node has no contact with a majority of the voters.");
+pub static CLIENT_LISTENERS_CLOSED: Metric =
+    gauge("highwater_client_listeners_closed", "0 or 1", "1 while this broker refuses clients, because it is cut off.");
 pub static METADATA_STALE: Metric = gauge(
     "highwater_metadata_stale_seconds",
     "seconds",
@@ -453,6 +455,7 @@ pub static ALL: &[&Metric] = &[
     &JWKS_FAILURES,
     &CONTROLLER_ACTIVE,
     &QUORUM_LOST,
+    &CLIENT_LISTENERS_CLOSED,
     &METADATA_STALE,
     &QUORUM_VOTERS,
     &QUORUM_VOTERS_SILENT,

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod handover;
+mod isolation;
 mod verdict;
 
 use crate::support::prometheus::{Prometheus, tool};

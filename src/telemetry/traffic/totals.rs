@@ -5,7 +5,7 @@ use super::requests;
 use super::shards::{self, Padded, SHARDS};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// Everything but `connections` counts from the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,6 +71,16 @@ pub fn listeners() -> Vec<Arc<ListenerConnections>> {
     LISTENERS.lock().clone()
 }
 
+static CLIENT_LISTENERS_CLOSED: AtomicBool = AtomicBool::new(false);
+
+pub fn set_client_listeners_closed(are_closed: bool) {
+    CLIENT_LISTENERS_CLOSED.store(are_closed, Relaxed);
+}
+
+pub fn are_client_listeners_closed() -> bool {
+    CLIENT_LISTENERS_CLOSED.load(Relaxed)
+}
+
 /// The connections of one listener that speaks Kafka's protocol.
 pub struct ListenerConnections {
     pub name: String,
@@ -80,11 +90,14 @@ pub struct ListenerConnections {
 }
 
 impl ListenerConnections {
+    /// A listener that opens again keeps its counts.
     pub fn register(name: &str, is_replica_listener: bool) -> Arc<ListenerConnections> {
+        let mut listeners = LISTENERS.lock();
+        if let Some(known) = listeners.iter().find(|listener| listener.name == name) {
+            return known.clone();
+        }
         let (accepted, open) = (AtomicU64::new(0), AtomicU64::new(0));
         let new = Arc::new(ListenerConnections { name: name.into(), is_replica_listener, accepted, open });
-        let mut listeners = LISTENERS.lock();
-        listeners.retain(|listener| listener.name != name);
         listeners.push(new.clone());
         new
     }

@@ -7,10 +7,11 @@ use crate::admin::proto::{AdvertisedListener, Finding};
 use crate::platform::address::{host_and_port, is_loopback};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the listeners of the brokers that respond, and are neither fenced nor stopping.
+/// Returns the listeners of the brokers that respond, and are neither fenced nor stopping. Returns none without a
+/// quorum, because brokers may then have closed their listeners on purpose.
 pub fn of_running_brokers(facts: &Facts) -> Vec<AdvertisedListener> {
     let mut listeners = of_unfenced_brokers(facts);
-    let runs = |broker| facts.responds(broker) && facts.image.is_active(broker);
+    let runs = |broker| facts.stale_ms.is_none() && facts.responds(broker) && facts.image.is_active(broker);
     listeners.retain(|listener| runs(crate::ids::BrokerId(listener.broker)));
     listeners
 }
