@@ -7,13 +7,9 @@ use super::plan::Fault;
 use crate::cluster::layout::{NodeId, Port};
 use crate::cluster::network::End;
 use crate::cluster::views::{NAMES, NO_VERDICT, Views};
-use crate::workload::topics::TABLE;
 
 /// Checks that may have findings in any row. The small disk is a tmpfs, and earlier faults were crashes.
 const UNRELATED_CHECKS: [&str; 3] = ["file-systems", "open-files", "crashes"];
-
-/// Only the single writer of `table` fails. It may ask no other broker than the one that is cut off.
-const ONE_STUCK: &str = "one stuck";
 
 /// The state of the cluster that a fault must lead to.
 enum Expected {
@@ -53,14 +49,11 @@ impl Row {
         let layout = &viewed.nodes.layout;
         let witness = layout.ids().min_by_key(|node| fault.map_or(0, |fault| harm(fault, *node))).unwrap_or(1);
         let views = Views::read(&viewed.cli.binary.to_string_lossy(), &layout.address(witness, Port::Admin));
-        let silent = |since_ms| used.progress.silent_since(since_ms).into_iter().filter(|place| used.is_used(*place));
-        let (failing, of_table) = (Vec::from_iter(silent(since_ms)), used.places.of_topic(TABLE.name));
-        let is_cut =
-            fault.is_some_and(|fault| matches!(fault.kind(), Kind::Isolate | Kind::Split | Kind::Ring | Kind::OneWay));
-        let clients = match failing.len() {
+        let silent =
+            |since_ms| used.progress.silent_since(since_ms).into_iter().filter(|place| used.is_used(*place)).count();
+        let clients = match silent(since_ms) {
             0 => "write",
-            count if count == silent(u32::MAX).count() => "fail",
-            _ if is_cut && failing.iter().all(|place| of_table.contains(place)) => ONE_STUCK,
+            count if count == silent(u32::MAX) => "fail",
             _ => "some fail",
         };
         Row { kind: fault.map(Fault::kind), clients, views }
@@ -73,8 +66,7 @@ impl Row {
             UNRELATED_CHECKS.contains(&check.as_str()) || (check == "groups" && problems.contains("has rebalanced"))
         };
         let verdict = if checks.is_empty() { "healthy" } else { "degraded" };
-        let is_explained = self.clients == ONE_STUCK && checks.contains("nodes");
-        let serves = (self.clients == "write" || is_explained) && self.views.agreed() == Some(verdict);
+        let serves = self.clients == "write" && self.views.agreed() == Some(verdict);
         match self.kind.map_or(Expected::Unharmed, expected) {
             Expected::Unharmed => serves && checks.iter().all(is_unrelated),
             Expected::Degraded(check) => serves && checks.contains(check),
