@@ -36,8 +36,8 @@ pub enum BrokerError {
          forgotten. Move the whole data folder aside; the node then joins again under a new identity"
     )]
     MetadataLost { path: PathBuf, cluster: ClusterId },
-    #[error("the {listener} listener cannot bind {address}: {source}; is another process (or node) using the port?")]
-    Port { listener: String, address: String, source: io::Error },
+    #[error("the {listener} listener cannot bind {address}: {cause}; is another process (or node) using the port?")]
+    Port { listener: String, address: String, cause: io::Error },
     #[error("'{address}' of the {listener} listener is not host:port with a port from 1 to 65535")]
     Address { listener: String, address: String },
     #[error(transparent)]
@@ -60,6 +60,6 @@ pub enum BrokerError {
     Runtime(io::Error),
 }
 
-pub fn port_error(listener: &ListenerConfig, source: io::Error) -> BrokerError {
-    BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), source }
+pub fn port_error(listener: &ListenerConfig, cause: io::Error) -> BrokerError {
+    BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), cause }
 }

@@ -5,6 +5,7 @@ use super::folder::DataFolder;
 use super::parts::StartedParts;
 use crate::config::node::NodeConfig;
 use crate::telemetry::health::Health;
+use crate::telemetry::traffic::totals::are_client_listeners_closed;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -64,7 +65,8 @@ async fn supervise(parts: &mut StartedParts) -> Result<(), BrokerError> {
         if quorum.is_removed() && !parts.config.is_broker {
             parts.health.starting("removed from the quorum: stop this controller, or start it again to join anew");
         } else if let Some(why) = quorum.disconnection_hint() {
-            parts.health.starting(why);
+            let closed = if are_client_listeners_closed() { "; the client listeners are closed" } else { "" };
+            parts.health.starting(why + closed);
         } else if !parts.config.is_broker || parts.is_unfenced(&quorum.image()) {
             parts.health.ready();
         } else {

@@ -29,7 +29,8 @@ pub struct PartitionFacts {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CountError {
     #[error(
-        "partition {partition} can have {most} replicas at most; brokers that are down, drained or full get no new ones"
+        "partition {partition} can have {most} replicas at most; brokers that are down, drained, full or failing get \
+         no new ones"
     )]
     TooFewBrokers { partition: usize, most: usize },
     #[error(

@@ -142,3 +142,17 @@ fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 6));
 }
+
+/// An idle disk that hangs counts as slow before its canary fails.
+#[test]
+fn a_hanging_disk_that_has_lost_its_leaderships_keeps_no_only_copy() {
+    let mut powered = PowerCutCluster::new("frozen-idle", 3);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 3);
+    wait_until_leading(&powered.cluster, 2, 1);
+    powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions/.canary") }]);
+    wait_until_leading(&powered.cluster, 2, 0);
+    let moved = powered.cluster.cli(1, &["topic", "reassign", "t", "--replicas", "2", "--dry-run"]);
+    powered.set_faults(2, &[]);
+    assert!(moved.stderr().contains("all its replicas on failing disks"), "{}{}", moved.stdout(), moved.stderr());
+}

@@ -1,7 +1,7 @@
 //! Brokers without a quorum: clients leave one that was replaced, and can still read from the last one.
 
 use super::DEADLINE;
-use crate::support::metrics::sum;
+use crate::support::metrics::{get, sum};
 use crate::support::{Cluster, HIGHWATER, have, run, shell, wait_for};
 use std::net::TcpStream;
 
@@ -52,7 +52,8 @@ fn the_last_broker_opens_again_while_the_others_are_silent() {
         wait_for(&format!("closed: {is_closed}"), DEADLINE, || {
             let is_reported = sum(&cluster, &[1], "highwater_client_listeners_closed")? == 1.0;
             let is_refused = TcpStream::connect(("127.0.0.1", cluster.kafka_port(1))).is_err();
-            ([is_reported, is_refused] == [is_closed; 2]).then_some(())
+            let is_named = get(&cluster, 1, "/readyz")?.1.contains("client listeners are closed");
+            ([is_reported, is_refused, is_named] == [is_closed; 3]).then_some(())
         });
         let report = cluster.cli(1, &["doctor"]).stdout();
         assert!(report.contains("quorum:") && !report.contains("CRITICAL  addresses"), "{report}");
@@ -68,4 +69,17 @@ fn the_last_broker_stays_open_if_the_other_processes_have_ended() {
         (sum(&cluster, &[1], "highwater_metadata_stale_seconds")? >= 15.0).then_some(())
     });
     assert_readable(&cluster);
+}
+
+/// A silent node slows the examination down, so the probe has only its last verdict.
+#[test]
+fn the_probe_repeats_no_verdict_from_before_the_loss_of_the_quorum() {
+    let cluster = Cluster::start("old-verdict", 3, &[]);
+    let page = |path| get(&cluster, 1, path).expect("a page");
+    cluster.kill(3);
+    wait_for("the cluster is degraded", DEADLINE, || page("/healthz/cluster").1.find("degraded"));
+    cluster.dev(&["pause", "2"]).assert_ok("pause");
+    wait_for("node 1 has no quorum", DEADLINE, || page("/readyz").1.find("majority"));
+    let (head, verdict) = page("/healthz/cluster");
+    assert!(head.starts_with("http/1.1 503"), "{verdict}");
 }

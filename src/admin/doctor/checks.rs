@@ -54,11 +54,14 @@ const CHECKS: [(&str, Needs, Check); 19] = [
 
 /// The most findings of one check. A last one counts the others.
 const FINDINGS_MAX: usize = 10;
+/// No other copy is stopped or dropped in favour of a disk whose canary has waited this long, although it has not failed.
+const MAY_HANG_AFTER_MS: u64 = 4_000;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
     let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
     let refusing = facts.of_nodes().filter(|node| {
-        node.directories.iter().any(|one| one.refuses_records() && one.state() != LogFolderState::Offline)
+        let mut working = node.directories.iter().filter(|one| one.state() != LogFolderState::Offline);
+        working.any(|one| one.refuses_records() || one.canary_ms >= Some(MAY_HANG_AFTER_MS))
     });
     let blocked = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Blocked));
     let mut response = FindProblemsResponse {

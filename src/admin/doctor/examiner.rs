@@ -85,7 +85,8 @@ impl Examiner {
         let last = || {
             let (ended, result) = self.last_result.lock().clone()?;
             let lasts = if result.verdict() == Verdict::Healthy { GOOD_NEWS_LASTS } else { BAD_NEWS_LASTS };
-            (clock::now() - ended < lasts).then_some(result)
+            let predates_outage = self.gatherer.quorum.stale_ms().is_some() && result.verdict() != Verdict::Critical;
+            (clock::now() - ended < lasts && !predates_outage).then_some(result)
         };
         fresh.or_else(last).unwrap_or_default()
     }

@@ -70,6 +70,9 @@ pub async fn run(command: CanStop, access: &ClusterAccess, format: Format) -> an
         Format::Table => output::line(format!("node {node} can stop, with downtime: {}", reasons.join("; ")))?,
     }
     let advice = match causes_downtime && !allow_downtime {
+        true if must_wait => {
+            "Mend what `highwater doctor` shows. Then add replicas or voters, or use --allow-downtime."
+        }
         true => "Add replicas or voters, or accept the outage with --allow-downtime.",
         false => "`highwater doctor` shows the nodes that need attention.",
     };

@@ -25,6 +25,9 @@ struct Spread {
 }
 
 pub fn balance(facts: &Facts) -> Vec<Finding> {
+    if facts.stale_ms.is_some() {
+        return Vec::new();
+    }
     let image = &facts.image;
     let (mut replicas, mut leaders) = (BTreeMap::<BrokerId, u64>::new(), BTreeMap::<BrokerId, u64>::new());
     for partition in image.topics.values().flat_map(|topic| topic.partitions.iter()) {

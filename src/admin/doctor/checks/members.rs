@@ -64,14 +64,16 @@ pub fn quorum(facts: &Facts) -> Vec<Finding> {
 }
 
 fn no_quorum(facts: &Facts, down: &[BrokerId], up: usize, count: usize) -> Finding {
-    let mut consequence = "No leader can be elected, no group can rebalance and no metadata can change.".to_string();
+    let mut consequence =
+        "Without a quorum, no leader can be elected, no group can rebalance and no metadata can change.".to_string();
     if let Some(stale_ms) = facts.stale_ms {
         consequence += &format!(" The other findings rest on metadata that is at least {} old.", duration(stale_ms));
     }
     let (problem, remedy) = match up > count / 2 {
         true => (
             format!("Node {} has no quorum, although {up} of {count} voters respond on their admin ports.", facts.me),
-            "Check that the voters reach each other's cluster ports, and read their logs.",
+            "Check that the voters reach each other's cluster ports, and read their logs. The others may have a quorum \
+             without this node: ask one with --admin.",
         ),
         false => (
             format!("The cluster has no quorum: {up} of {count} voters are up, without {}.", named("node", down)),
