@@ -287,3 +287,15 @@ fn a_broker_that_cannot_serve_its_leaderships_is_critical() {
     let unopened = |facts: &mut Facts| (node(facts).unopened_logs, node(facts).has_unopened_leader) = (1, true);
     assert_finds(unopened, &[("canary", Critical, "cannot open 1 log")]);
 }
+
+#[test]
+fn a_node_without_a_quorum_gives_no_advice_on_balance_and_has_no_listener_dialled() {
+    for (stale_ms, is_judged) in [(None, true), (Some(5_000), false)] {
+        let mut facts = Facts { stale_ms, ..healthy() };
+        add_broker(&mut facts, 4);
+        let response = examine(&facts);
+        assert_eq!(response.findings.iter().any(|found| found.check == "balance"), is_judged);
+        assert_eq!(response.incomplete_checks.iter().all(|check| check != "balance"), is_judged);
+        assert_eq!(!response.listeners.is_empty(), is_judged);
+    }
+}
