@@ -4,14 +4,11 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"log"
-	"net"
 	"os"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -36,43 +33,23 @@ func main() {
 	members.Wait()
 }
 
-const shareFetchKey = 78
-
-// oneRecord delays a member's fetches from its first record on, until all members hold one. Even in its strict mode,
-// franz-go may fetch again before a poll has returned. That member would take another one's record.
+// oneRecord stops a member's fetch loop at its first record, until all members hold one. Even in its strict mode,
+// franz-go may fetch again before a poll has returned. That member would take another one's record. The wait must lie
+// between two fetches, because franz-go gives up its session if a fetch is five seconds late.
 type oneRecord struct {
-	hasRecord atomic.Bool
-	holding   *sync.WaitGroup
+	first   sync.Once
+	holding *sync.WaitGroup
 }
 
 func (member *oneRecord) OnFetchRecordBuffered(*kgo.Record) {
-	member.hasRecord.Store(true)
-}
-
-func (member *oneRecord) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	plain, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	return connection{plain, member}, nil
-}
-
-type connection struct {
-	net.Conn
-	member *oneRecord
-}
-
-func (c connection) Write(request []byte) (int, error) {
-	if c.member.hasRecord.Load() && binary.BigEndian.Uint16(request[4:]) == shareFetchKey {
-		c.member.holding.Wait()
-	}
-	return c.Conn.Write(request)
+	member.first.Do(member.holding.Done)
+	member.holding.Wait()
 }
 
 func work(ctx context.Context, holding *sync.WaitGroup) {
 	member := &oneRecord{holding: holding}
 	client, err := kgo.NewClient(kgo.SeedBrokers(os.Args[1]), kgo.ShareGroup(os.Args[2]), kgo.ConsumeTopics(os.Args[3]),
-		kgo.ShareMaxRecords(1), kgo.ShareMaxRecordsStrict(), kgo.WithHooks(member), kgo.Dialer(member.dial),
+		kgo.ShareMaxRecords(1), kgo.ShareMaxRecordsStrict(), kgo.WithHooks(member),
 		// An idle connection would be closed, which releases the record.
 		kgo.ConnIdleTimeout(10*time.Minute), kgo.RequestTimeoutOverhead(2*time.Minute),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { check(results.Error()) }))
@@ -87,8 +64,6 @@ func work(ctx context.Context, holding *sync.WaitGroup) {
 	for _, record := range records {
 		fmt.Printf("%s:%d\n", record.Value, record.DeliveryCount())
 	}
-	holding.Done()
-	holding.Wait()
 	client.MarkAcks(kgo.AckAccept, records...)
 	check(client.FlushAcks(ctx))
 }
