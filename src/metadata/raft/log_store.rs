@@ -88,6 +88,21 @@ impl LogStore {
         self.write(vec![batch]).await
     }
 
+    /// Returns a batch that removes the last entries, and whether it leaves none at `from` or above.
+    fn next_truncation(&self, from: u64) -> Result<(WriteBatch, bool), LogStoreError> {
+        let (mut batch, mut index) = (WriteBatch::default(), u64::MAX);
+        for found in self.reader.db.range(&key(from, 0)[..]..&key(u64::MAX, u16::MAX)[..]).rev() {
+            let (key, value) = found?;
+            if index_of(&key) != index && batch.bytes >= WRITE_BATCH_BYTES {
+                return Ok((batch, false));
+            }
+            index = index_of(&key);
+            batch.bytes += value.len();
+            batch.remove(key);
+        }
+        Ok((batch, true))
+    }
+
     pub fn reader(&self) -> LogReader {
         self.reader.clone()
     }
@@ -165,19 +180,13 @@ impl RaftLogStorage<Types> for LogStore {
 
     /// Deletes whole entries from the end. Wherever the deletion is cut short, the rest is still a log.
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        let mut batches = vec![WriteBatch::default()];
-        let mut index = u64::MAX;
-        for found in self.reader.db.range(&key(log_id.index, 0)[..]..&key(u64::MAX, u16::MAX)[..]).rev() {
-            let (key, value) = found.map_err(write_error)?;
-            if index_of(&key) != index && batches.last().is_some_and(|batch| batch.bytes >= WRITE_BATCH_BYTES) {
-                batches.push(WriteBatch::default());
+        loop {
+            let (batch, is_last) = self.next_truncation(log_id.index).map_err(write_error)?;
+            self.write(vec![batch]).await.map_err(write_error)?;
+            if is_last {
+                return Ok(());
             }
-            index = index_of(&key);
-            let batch = batches.last_mut().expect("one is always there");
-            batch.bytes += value.len();
-            batch.remove(key);
         }
-        self.write(batches).await.map_err(write_error)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {

@@ -15,10 +15,14 @@
 //! - Once that header is written, sled reuses the segments whose pages were all written again in N-1 or before.
 //!
 //! So N-1 has to be durable before the header of N+1 is written. Otherwise a power cut can take the only copy of a
-//! page, and no start opens the store again. Two rules prevent that, and each of them would do alone:
-//! 1. Nothing is written while something else is not durable yet. sled's stable point stands still within a batch, so
-//!    the headers that a batch writes cover durable bytes only.
-//! 2. A batch writes less than a segment (`WRITE_BATCH_BYTES` and `PURGE_KEYS` in `log_writer`).
+//! page, and no start opens the store again. Two rules guard against that:
+//! 1. Each batch is durable before the next one begins. sled's stable point stands still within a batch, so the headers
+//!    that a batch writes cover none of its own bytes.
+//! 2. Reads write too, because sled splits, merges and moves the pages that they pass. Those bytes are made durable
+//!    before a large batch, which can fill a segment. Truncations and purges read only one batch ahead.
+//!
+//! Readers never wait for a sync. So the rules do not cover a read beside a large batch, or reads that fill a whole
+//! segment between two batches.
 
 use super::folder;
 use super::key_value::{KeyValueStore, Pairs, WriteBatch};
@@ -42,6 +46,8 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 /// The most bytes that sled writes for each byte it is given: it writes pages anew as they fill, and pads segments.
 const WRITES_PER_BYTE: u64 = 6;
+/// A batch with more changes is large. A smaller one has at most 64 KiB of values.
+const SMALL_BATCH_CHANGES: usize = 16;
 /// The space for a vote, an index, or deletions.
 const SMALL_WRITE_BYTES: u64 = 64 << 10;
 /// Blocks allocated behind the end of sled's file. With them a write succeeds even if others fill the disk between the
@@ -85,6 +91,12 @@ impl SledStore {
         file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
         Ok(SledStore { dir: dir.to_path_buf(), db, file, sync: Mutex::new(sync), reserve })
     }
+
+    fn make_durable(&self) -> Result<(), LogStoreError> {
+        self.db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
+        let synced = timings::METADATA_SYNC.time(|| (self.sync.lock())(&self.file));
+        Ok(synced.inspect_err(|error| folder::note_loss(&self.dir, &error.to_string()))?)
+    }
 }
 
 impl KeyValueStore for SledStore {
@@ -99,6 +111,7 @@ impl KeyValueStore for SledStore {
 
     /// A loss is noted before the caller hears of it, because the process may end at once after that.
     fn write(&self, batch: WriteBatch) -> Result<(), LogStoreError> {
+        let is_large = batch.changes.len() > SMALL_BATCH_CHANGES;
         let mut changes = sled::Batch::default();
         for (key, value) in batch.changes {
             match value {
@@ -108,10 +121,11 @@ impl KeyValueStore for SledStore {
         }
         // Make room first, because sled takes no more after one refused write.
         self.reserve.make_room((batch.bytes as u64).saturating_mul(WRITES_PER_BYTE) + SMALL_WRITE_BYTES);
-        let written = self.db.apply_batch(changes).and_then(|()| self.db.flush());
-        written.map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
-        let synced = timings::METADATA_SYNC.time(|| (self.sync.lock())(&self.file));
-        Ok(synced.inspect_err(|error| folder::note_loss(&self.dir, &error.to_string()))?)
+        if is_large {
+            self.make_durable()?;
+        }
+        self.db.apply_batch(changes).map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
+        self.make_durable()
     }
 
     fn keep_space(&self) {

@@ -226,8 +226,11 @@ async fn no_segment_header_covers_a_segment_that_is_not_durable() {
     for index in 11_000..11_500 {
         log.blocking_append([entry(index, 400)]).await.unwrap();
     }
-    log.blocking_append((11_500..11_520).map(|index| entry(index, COMMAND_BYTES_MAX - 100))).await.unwrap();
+    // A single scan of all these entries would make sled write several segments.
+    let large = entry(0, COMMAND_BYTES_MAX - 100);
+    log.blocking_append((11_500..11_700).map(|index| Entry { log_id: log_id(index), ..large.clone() })).await.unwrap();
     log.truncate(log_id(11_200)).await.unwrap();
+    assert_eq!(log.reader().last_log_id().unwrap(), Some(log_id(11_199)));
     log.blocking_append((11_200..11_300).map(|index| entry(index, 400))).await.unwrap();
     assert!(syncs.load(std::sync::atomic::Ordering::Relaxed) > 500);
 }
