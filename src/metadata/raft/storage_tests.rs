@@ -2,8 +2,10 @@
 #![allow(clippy::disallowed_methods, reason = "looks at the folder from outside")]
 
 use super::applied_times::AppliedTimes;
+use super::key_value::{KeyValueStore, WriteBatch};
 use super::log_store::{LogStore, LogStoreError};
 use super::reserve::Reserve;
+use super::sled_store::SledStore;
 use super::state_machine::StateMachine;
 use super::types::*;
 use crate::ids::*;
@@ -233,4 +235,24 @@ async fn no_segment_header_covers_a_segment_that_is_not_durable() {
     assert_eq!(log.reader().last_log_id().unwrap(), Some(log_id(11_199)));
     log.blocking_append((11_200..11_300).map(|index| entry(index, 400))).await.unwrap();
     assert!(syncs.load(std::sync::atomic::Ordering::Relaxed) > 500);
+}
+
+/// The first sync covers what sled wrote for its readers. Votes and usual entries do not pay for it.
+#[test]
+fn only_a_large_batch_has_a_sync_before_it() {
+    const VALUE: &[u8] = b"a value of the batch";
+    for (keys, expected) in [(16, vec![true]), (17, vec![false, true])] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("db");
+        let (report, has_batch_at_sync) = std::sync::mpsc::channel();
+        let sync = move |_: &File| {
+            report.send(std::fs::read(&path)?.windows(VALUE.len()).any(|bytes| bytes == VALUE)).unwrap();
+            Ok(())
+        };
+        let store = SledStore::open(folder.path(), Reserve::none(folder.path()), Box::new(sync)).unwrap();
+        let mut batch = WriteBatch::default();
+        (0..keys).for_each(|key| batch.insert(&[key], VALUE.to_vec()));
+        store.write(batch).unwrap();
+        assert_eq!(has_batch_at_sync.try_iter().collect::<Vec<_>>(), expected, "{keys} keys");
+    }
 }
