@@ -40,7 +40,7 @@ impl fmt::Display for RemainingData {
             number(self.records_left)
         )?;
         if self.unknown > 0 {
-            write!(f, " ({} leaders did not report)", self.unknown)?;
+            write!(f, " ({} leaders did not report; see `highwater doctor`)", self.unknown)?;
         }
         Ok(())
     }
@@ -75,6 +75,9 @@ mod tests {
             ..Reassignment::default()
         };
         let text = RemainingData::of(&[r, Reassignment::default()]).to_string();
-        assert_eq!(text, "1,500 of 2,000,000 bytes and 7 records to copy (1 leaders did not report)");
+        assert_eq!(
+            text,
+            "1,500 of 2,000,000 bytes and 7 records to copy (1 leaders did not report; see `highwater doctor`)"
+        );
     }
 }
