@@ -50,6 +50,16 @@ impl AdminRouter {
         (self.stale_ms)().is_some()
     }
 
+    /// After a pause of the process, a probe can come before the node has updated its state.
+    fn health(&self) -> HealthState {
+        let state = self.ready.borrow().clone();
+        if state.is_ready() && self.is_stale() {
+            HealthState::Starting("this node has no quorum".into())
+        } else {
+            state
+        }
+    }
+
     /// Sets the checks behind the pages below `/readyz/`, which fail until then.
     pub fn with_probes(self, probes: Probes) -> AdminRouter {
         AdminRouter { probes: Some(Arc::new(probes)), ..self }
@@ -132,7 +142,7 @@ impl Service<Request<Body>> for AdminRouter {
             });
         }
         if let Some(probe) = Probe::at(path) {
-            let (probes, health) = (self.probes.clone(), self.ready.borrow().clone());
+            let (probes, health) = (self.probes.clone(), self.health());
             return Box::pin(async move {
                 let outcome = match probes {
                     Some(probes) => probes.check(probe, &health).await,
@@ -165,7 +175,7 @@ impl Service<Request<Body>> for AdminRouter {
             },
             "/healthz/cluster" => return Box::pin(verdict_page(self.examiner.clone())),
             "/healthz" => page(StatusCode::OK, PLAIN, format!("ok\n{}", (self.disk_troubles)())),
-            "/readyz" => match &*self.ready.borrow() {
+            "/readyz" => match self.health() {
                 HealthState::Ready => page(StatusCode::OK, PLAIN, "ready\n"),
                 other => page(StatusCode::SERVICE_UNAVAILABLE, PLAIN, format!("{other}\n")),
             },
@@ -257,6 +267,7 @@ mod tests {
         assert_eq!(ask(&router, "/readyz", "").await.status(), 503);
         ready.send_replace(HealthState::Ready);
         assert_eq!(ask(&router, "/readyz", "").await.status(), 200);
+        assert_eq!(ask(&router.clone().with_stale_ms(|| Some(6_000)), "/readyz", "").await.status(), 503);
         assert_eq!(ask(&router, "/nothing", "").await.status(), 404);
         let grpc = ask(&router, "/some.Service/Call", "application/grpc").await;
         assert_eq!((grpc.status().as_u16(), grpc.headers()["grpc-status"].as_bytes()), (200, &b"12"[..]));
