@@ -99,10 +99,16 @@ fn nodes_that_fall_behind_fail_the_probe_but_one_stays_for_bootstrapping() {
 
 #[test]
 fn the_decision_counts_only_nodes_that_are_live_and_caught_up() {
-    // A word for each node from 1 on: `v`oter, in the `i`SR, `s`ilent, `f`enced or stopping, `l`ags, only `c`ontroller.
+    // A word for each node from 1 on: `v`oter, in the `i`SR, `s`ilent, `f`enced or stopping, `l`ags, only `c`ontroller,
+    // with `u`nknown disks, with a disk that `r`efuses.
     for (nodes, replicas, min_isr, expected) in [
         ("vi vi vi", 3, 2, "yes"),
         ("vi vi v", 3, 2, "not now"),
+        ("vi vi viu", 3, 2, "not now"),
+        ("viu vi viu", 3, 2, "not now"),
+        ("viu vi vi", 3, 2, "yes"),
+        ("vi vi vir", 3, 2, "not now"),
+        ("vir vi vir", 3, 2, "yes"),
         ("v vi v", 3, 2, "yes"),
         ("vi vi v is", 3, 2, "not now"),
         ("vi vi v if", 3, 2, "not now"),
@@ -132,6 +138,8 @@ fn the_decision_counts_only_nodes_that_are_live_and_caught_up() {
         let brokers = words().filter(|(_, word)| !word.contains('c')).map(|(node, word)| (node, !word.contains('f')));
         let isr: Vec<_> = words().filter(|(_, word)| word.contains('i')).map(|(node, _)| BrokerId(node)).collect();
         let mut decision = StopDecision::new(&report, &brokers.collect());
+        let sound: Vec<_> = words().filter(|(_, word)| !word.contains(['u', 'r'])).map(|(node, _)| node).collect();
+        decision.consider_disks(&sound, words().filter(|(_, word)| word.contains('r')).map(|(node, _)| node).collect());
         decision.add(&LedPartition { topic: "orders", number: 0, isr: &isr, replicas, min_isr });
         let text = page::write(&decision.verdicts());
         assert_eq!(

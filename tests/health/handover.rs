@@ -2,9 +2,9 @@
 
 use super::{Alerts, DEADLINE, wait_for_verdict, wait_until_leading};
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::metrics::scrape;
+use crate::support::metrics::{get, scrape};
 use crate::support::powered::{PowerCutCluster, Under};
-use crate::support::{Cluster, leaders};
+use crate::support::{Cluster, leaders, wait_for};
 use powercut::Fault;
 use std::time::Duration;
 
@@ -155,4 +155,26 @@ fn a_hanging_disk_that_has_lost_its_leaderships_keeps_no_only_copy() {
     let moved = powered.cluster.cli(1, &["topic", "reassign", "t", "--replicas", "2", "--dry-run"]);
     powered.set_faults(2, &[]);
     assert!(moved.stderr().contains("all its replicas on failing disks"), "{}{}", moved.stdout(), moved.stderr());
+}
+
+#[test]
+fn a_hanging_disk_is_not_trusted_when_its_broker_returns_from_a_fence() {
+    let mut powered = PowerCutCluster::new("frozen-fenced", 3);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 3);
+    let cluster = &powered.cluster;
+    powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions/.canary") }]);
+    wait_for_verdict(cluster, "degraded", "A test record fails");
+    powered.signal(2, "-STOP");
+    wait_for("the fence", DEADLINE, || cluster.cli(1, &["broker", "list"]).stdout().contains("fenced").then_some(()));
+    // Each of these leaves an examination without facts of broker 2.
+    assert!([1, 3].iter().all(|node| get(cluster, *node, "/healthz/cluster").is_some()));
+    powered.signal(2, "-CONT");
+    powered.wait_in_sync("t");
+    let moved = cluster.cli(1, &["topic", "reassign", "t", "--replicas", "2", "--dry-run"]);
+    let stopped = cluster.cli(3, &["broker", "can-stop", "1"]);
+    powered.set_faults(2, &[]);
+    assert_eq!((moved.ok(), stopped.ok()), (false, false), "{}{}", moved.stdout(), stopped.stdout());
+    assert!(moved.stderr().contains("all its replicas on failing disks"), "{}", moved.stderr());
+    cluster.cli(1, &["broker", "can-stop", "1", "--wait", "1m"]).assert_ok("the disk works again");
 }

@@ -167,11 +167,14 @@ impl PowerCutCluster {
         child.wait().expect("reaped");
     }
 
+    pub fn signal(&self, node: u16, signal: &str) {
+        let child = self.running.get(&node).expect("the node runs");
+        assert!(Command::new("kill").args([signal, &child.id().to_string()]).status().expect("kill runs").success());
+    }
+
     /// Stops a node with SIGTERM, and waits until it has stopped cleanly.
     pub fn stop(&mut self, node: u16) {
-        let child = self.running.get(&node).expect("the node runs");
-        let stopped = Command::new("kill").args(["-TERM", &child.id().to_string()]).status().expect("kill runs");
-        assert!(stopped.success());
+        self.signal(node, "-TERM");
         assert!(self.wait_end(node).success(), "node {node} stops cleanly");
     }
 

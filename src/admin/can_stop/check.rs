@@ -3,7 +3,7 @@
 use super::decision::{LedPartition, StopDecision};
 use super::roll_call;
 use crate::admin::doctor::examiner::Examiner;
-use crate::admin::proto::DescribeQuorumResponse;
+use crate::admin::proto::{DescribeQuorumResponse, FindProblemsResponse};
 use crate::admin::quorum::describe;
 use crate::ids::RaftIndex;
 use crate::metadata::image::Image;
@@ -53,12 +53,13 @@ impl StopCheck {
     }
 
     async fn gather(&self) -> Outcome {
-        let health = self.examiner.examine(false).await.ok_or_else(|| Status::unavailable("the node is stopping"))?;
+        let health =
+            self.examiner.examine_anew(false).await.ok_or_else(|| Status::unavailable("the node is stopping"))?;
         let report = roll_call::take(|| self.report()).await?;
         if !self.quorum.await_applied(RaftIndex(report.committed_index), STEP_TIMEOUT).await {
             return Err(Status::unavailable("this node's metadata is behind the controller's"));
         }
-        Ok(Arc::new(threads::blocking(|| decision(&report, &self.quorum.image(), health.refusing_brokers))))
+        Ok(Arc::new(threads::blocking(|| decision(&report, &self.quorum.image(), health))))
     }
 
     async fn report(&self) -> Option<DescribeQuorumResponse> {
@@ -69,10 +70,10 @@ impl StopCheck {
     }
 }
 
-fn decision(report: &DescribeQuorumResponse, image: &Image, refusing_brokers: Vec<i32>) -> StopDecision {
+fn decision(report: &DescribeQuorumResponse, image: &Image, health: FindProblemsResponse) -> StopDecision {
     let brokers = image.brokers.iter().map(|(id, broker)| (id.0, broker.is_active())).collect();
     let mut decision = StopDecision::new(report, &brokers);
-    decision.refusing_brokers = refusing_brokers;
+    decision.consider_disks(&health.sound_brokers, health.refusing_brokers);
     for topic in image.topics.values() {
         for (number, partition) in (0..).zip(topic.partitions.iter()).filter(|(_, state)| state.leader.is_some()) {
             let replicas = partition.counted_replicas();

@@ -43,8 +43,8 @@ pub struct LedPartition<'a> {
 
 /// The obstacles to the stop of each node. Complete once all partitions are added.
 pub struct StopDecision {
-    /// Brokers whose replicas would leave the ISR with the next record. Set this before partitions are added.
-    pub refusing_brokers: Vec<i32>,
+    /// Brokers whose replicas would leave the ISR with the next record.
+    refusing_brokers: Vec<i32>,
     live_nodes: BTreeSet<i32>,
     nodes: BTreeMap<i32, Obstacles>,
 }
@@ -85,6 +85,12 @@ impl StopDecision {
             nodes,
             refusing_brokers: Vec::new(),
         }
+    }
+
+    /// Call this before partitions are added. A broker in neither list was not examined, and stands in for nobody.
+    pub fn consider_disks(&mut self, sound_brokers: &[i32], refusing_brokers: Vec<i32>) {
+        self.live_nodes.retain(|node| sound_brokers.contains(node) || refusing_brokers.contains(node));
+        self.refusing_brokers = refusing_brokers;
     }
 
     pub fn add(&mut self, partition: &LedPartition<'_>) {

@@ -54,20 +54,19 @@ const CHECKS: [(&str, Needs, Check); 19] = [
 
 /// The most findings of one check. A last one counts the others.
 const FINDINGS_MAX: usize = 10;
-/// No other copy is stopped or dropped in favour of a disk whose canary has waited this long, although it has not failed.
-const MAY_HANG_AFTER_MS: u64 = 4_000;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
     let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
     let refusing = facts.of_nodes().filter(|node| {
         let mut working = node.directories.iter().filter(|one| one.state() != LogFolderState::Offline);
-        working.any(|one| one.refuses_records() || one.canary_ms >= Some(MAY_HANG_AFTER_MS))
+        working.any(|one| one.refuses_records() || one.may_hang())
     });
     let blocked = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Blocked));
     let mut response = FindProblemsResponse {
         checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
         cluster_id: facts.image.cluster_id.to_string(),
         refusing_brokers: refusing.map(|node| node.node).chain(blocked.map(|(id, _)| id.0)).collect(),
+        sound_brokers: facts.image.brokers.keys().filter(|id| facts.is_sound(**id)).map(|id| id.0).collect(),
         has_silent_leader: silent.clone().any(|(id, _)| facts.leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()
@@ -91,7 +90,8 @@ pub fn examine(facts: &Facts) -> FindProblemsResponse {
 }
 
 fn incomplete_checks(facts: &Facts) -> Vec<String> {
-    let is_old = facts.stale_ms.is_some() || facts.report.is_none();
+    let is_old =
+        facts.stale_ms.is_some() || facts.report.as_ref().is_none_or(|report| facts.image.index < report.committed);
     let lacks_nodes = facts
         .nodes
         .values()

@@ -67,13 +67,22 @@ impl Examiner {
         })
     }
 
-    /// A thorough examination begins after this call. Returns `None` if the node stops meanwhile.
+    /// A thorough examination begins after this call, and a brief one may be older. Returns `None` if the node stops
+    /// meanwhile.
     pub async fn examine(self: &Arc<Self>, thorough: bool) -> Option<FindProblemsResponse> {
+        match thorough {
+            true => self.examine_anew(thorough).await,
+            false => self.join_or_begin(thorough, clock::now(), SHARED_FOR).1.await,
+        }
+    }
+
+    /// Returns an examination that begins after this call. Decisions need that, because they also use newer facts.
+    pub async fn examine_anew(self: &Arc<Self>, thorough: bool) -> Option<FindProblemsResponse> {
         let asked = clock::now();
         loop {
-            let (began, result) = self.join_or_begin(thorough, asked);
+            let (began, result) = self.join_or_begin(thorough, asked, Duration::ZERO);
             let result = result.await;
-            if !thorough || began >= asked {
+            if began >= asked {
                 return result;
             }
         }
@@ -91,9 +100,8 @@ impl Examiner {
         fresh.or_else(last).unwrap_or_default()
     }
 
-    fn join_or_begin(self: &Arc<Self>, thorough: bool, asked: Instant) -> Examination {
-        let (newest, age_max) = if thorough { (&self.thorough, Duration::ZERO) } else { (&self.brief, SHARED_FOR) };
-        let mut newest = newest.lock();
+    fn join_or_begin(self: &Arc<Self>, thorough: bool, asked: Instant, age_max: Duration) -> Examination {
+        let mut newest = if thorough { self.thorough.lock() } else { self.brief.lock() };
         newest.take_if(|(began, result)| result.peek().is_some() && *began + age_max < asked);
         let begin = || {
             let result = self.clone().run(thorough).boxed().shared();

@@ -10,6 +10,9 @@ use crate::platform::address::is_loopback;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// No other copy is stopped or dropped in favour of a disk whose canary has waited this long, although it has not failed.
+const MAY_HANG_AFTER_MS: u64 = 4_000;
+
 #[derive(Default)]
 pub struct Facts {
     /// The node that examines, and its clock.
@@ -30,7 +33,7 @@ pub struct Facts {
 
 pub enum NodeState {
     Examined(Box<Examined>),
-    /// The broker is fenced, so it was not asked.
+    /// The broker was fenced when the examination began, so it was not asked.
     Fenced,
     /// The node runs a release without the doctor.
     Older,
@@ -67,6 +70,18 @@ impl Facts {
         matches!(self.nodes.get(&node), Some(NodeState::Examined(_) | NodeState::Older))
     }
 
+    /// Tells whether other copies may be stopped or dropped in favour of this broker's.
+    pub fn is_sound(&self, broker: BrokerId) -> bool {
+        match self.nodes.get(&broker) {
+            Some(NodeState::Examined(examined)) => !examined.facts.directories.iter().any(DirectoryFacts::is_failing),
+            // An older release tells nothing over its cluster port, and must not hold up its own upgrade.
+            Some(NodeState::Older | NodeState::Silent { .. }) => {
+                self.image.brokers.get(&broker).is_some_and(|broker| broker.registration.release() < Some((0, 5)))
+            }
+            Some(NodeState::Fenced | NodeState::Blocked) | None => false,
+        }
+    }
+
     pub fn leads(&self, node: BrokerId) -> bool {
         self.image.partitions_on(node).any(|id| self.image.partition(id).is_some_and(|one| one.leader == Some(node)))
     }
@@ -85,5 +100,19 @@ impl Facts {
 impl DirectoryFacts {
     pub(super) fn refuses_records(&self) -> bool {
         matches!(self.state(), LogFolderState::Full | LogFolderState::Offline) || !self.canary_failure.is_empty()
+    }
+
+    pub(super) fn may_hang(&self) -> bool {
+        self.canary_ms >= Some(MAY_HANG_AFTER_MS)
+    }
+
+    /// Tells whether replicas that count as in sync may be lost here.
+    fn is_failing(&self) -> bool {
+        match self.state() {
+            LogFolderState::Offline => false,
+            // A full disk keeps its records, and dropping replicas is a way to make room.
+            LogFolderState::Full => self.may_hang(),
+            _ => self.may_hang() || self.refuses_records(),
+        }
     }
 }

@@ -51,6 +51,10 @@ impl Gatherer {
         let states = join_all(states).await;
         // The rest comes last, because a failure that began just before the wait has shown by now.
         let report = self.report(wait).await;
+        if let Some(report) = &report {
+            // A node that was paused or cut off may not know of its own fence yet. The checks notice if it stays behind.
+            self.quorum.await_applied(report.committed, wait).await;
+        }
         Facts {
             me: self.nodes.me.0,
             now_ms: clock::wall_ms(),

@@ -21,7 +21,7 @@ pub struct Survey {
     pub sizes: BTreeMap<(TopicPartition, BrokerId), u64>,
     /// Brokers that are not fenced, but do not respond or have no space.
     pub unfit: BTreeSet<BrokerId>,
-    /// Brokers whose disks may be failing. Their copies do not count as whole.
+    /// Brokers whose disks may be failing, or could not be examined. Their copies do not count as whole.
     pub failing: BTreeSet<BrokerId>,
 }
 
@@ -32,7 +32,7 @@ impl Survey {
         examiner: &Arc<Examiner>,
         partitions: &[TopicPartition],
     ) -> Survey {
-        let health = examiner.examine(false).await.unwrap_or_default();
+        let health = examiner.examine_anew(false).await.unwrap_or_default();
         let mut calls = Vec::new();
         for (&broker, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let is_in_sync = |id: &TopicPartition| image.partition(*id).is_some_and(|it| it.isr.contains(&broker));
@@ -41,9 +41,7 @@ impl Survey {
         }
         let mut survey = Survey::default();
         for (broker, (states, folders)) in join_all(calls).await {
-            // A disk that is merely full keeps its records, and dropping replicas is a way to make room.
-            let has_full_disk = folders.iter().flatten().any(|folder| folder.is_full);
-            if health.refusing_brokers.contains(&broker.0) && !has_full_disk {
+            if !health.sound_brokers.contains(&broker.0) {
                 survey.failing.insert(broker);
                 survey.unfit.insert(broker);
                 continue;

@@ -46,7 +46,7 @@ pub(super) fn plan(
     };
     if let Some((id, _)) = targets.iter().find(|(_, to)| to.iter().all(|broker| survey.failing.contains(broker))) {
         return Err(Status::failed_precondition(format!(
-            "{}-{} would have all its replicas on failing disks; see `highwater doctor`",
+            "{}-{} would have all its replicas on failing disks or silent brokers; see `highwater doctor`",
             topic.name, id.partition
         )));
     }

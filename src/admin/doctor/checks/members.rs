@@ -103,7 +103,7 @@ pub fn nodes(facts: &Facts) -> Vec<Finding> {
         let broker = facts.image.brokers.get(id);
         let command = || dev_start(facts, *id).unwrap_or_else(|| "highwater cluster status".into());
         match (broker, state) {
-            (Some(broker), _) if broker.fenced => found.push(
+            (Some(broker), _) if broker.fenced || matches!(state, NodeState::Fenced) => found.push(
                 Finding::new(
                     Warning,
                     format!("Broker {id} is fenced: it is down, starting, or cut off from the controller."),

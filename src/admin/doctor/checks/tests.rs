@@ -259,6 +259,8 @@ fn missing_facts_never_make_a_healthy_verdict() {
     };
     assert_eq!(verdict(|_| {}), ("healthy", false));
     assert_eq!(verdict(|facts| drop(facts.nodes.insert(BrokerId(3), NodeState::Older))), ("unknown", true));
+    assert_eq!(verdict(|facts| drop(facts.nodes.insert(BrokerId(3), NodeState::Fenced))), ("degraded", false));
+    assert_eq!(verdict(|facts| facts.report.as_mut().unwrap().committed = RaftIndex(9)), ("unknown", true));
     assert_eq!(verdict(|facts| facts.report = None), ("degraded", true));
     assert_eq!(verdict(|facts| facts.stale_ms = Some(1)), ("critical", true));
     assert_eq!(
@@ -298,4 +300,33 @@ fn a_node_without_a_quorum_gives_no_advice_on_balance_and_has_no_listener_dialle
         assert_eq!(response.incomplete_checks.iter().all(|check| check != "balance"), is_judged);
         assert_eq!(!response.listeners.is_empty(), is_judged);
     }
+}
+
+#[test]
+fn a_broker_without_facts_is_sound_only_if_its_release_has_no_canary() {
+    let silent = || Some(NodeState::Silent { reason: "its disks did not respond".into() });
+    for (version, state, is_sound) in [
+        ("0.5.0", silent(), false),
+        ("0.5.0", Some(NodeState::Fenced), false),
+        ("0.5.0", Some(NodeState::Blocked), false),
+        ("0.5.0", None, false),
+        ("0.4.0", silent(), true),
+        ("0.2.0", Some(NodeState::Older), true),
+    ] {
+        let mut facts = healthy();
+        broker(&mut facts, 2).registration.version = version.into();
+        facts.nodes.remove(&BrokerId(2));
+        facts.nodes.extend(state.map(|state| (BrokerId(2), state)));
+        assert_eq!(examine(&facts).sound_brokers, if is_sound { vec![1, 2, 3] } else { vec![1, 3] }, "{version}");
+    }
+}
+
+#[test]
+fn a_full_disk_is_sound_and_does_not_hide_a_hanging_one() {
+    let mut facts = healthy();
+    let hanging = DirectoryFacts { canary_ms: Some(5_000), ..node(&mut facts).directories[0].clone() };
+    node(&mut facts).directories[0].set_state(LogFolderState::Full);
+    assert_eq!(examine(&facts).sound_brokers, [1, 2, 3]);
+    node(&mut facts).directories.push(hanging);
+    assert_eq!(examine(&facts).sound_brokers, [1, 3]);
 }
