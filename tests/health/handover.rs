@@ -166,14 +166,26 @@ fn a_hanging_disk_is_not_trusted_when_its_broker_returns_from_a_fence() {
     powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions/.canary") }]);
     wait_for_verdict(cluster, "degraded", "A test record fails");
     powered.signal(2, "-STOP");
-    wait_for("the fence", DEADLINE, || cluster.cli(1, &["broker", "list"]).stdout().contains("fenced").then_some(()));
+    // Clients may ask broker 2, which at first still shows the metadata from before its pause.
+    let wait_for_state = |state: &str| {
+        wait_for(&format!("node 1 sees broker 2 {state}"), DEADLINE, || {
+            let list = cluster.cli(1, &["broker", "list"]).stdout();
+            list.lines().any(|line| line.split_whitespace().take(2).eq(["2", state])).then_some(())
+        });
+    };
+    let plan = |replicas| cluster.cli(1, &["topic", "reassign", "t", "--replicas", replicas, "--dry-run"]);
+    wait_for_state("fenced");
+    let (alone, beside_another) = (plan("2"), plan("2,3"));
     // Each of these leaves an examination without facts of broker 2.
     assert!([1, 3].iter().all(|node| get(cluster, *node, "/healthz/cluster").is_some()));
     powered.signal(2, "-CONT");
+    wait_for_state("alive");
     powered.wait_in_sync("t");
-    let moved = cluster.cli(1, &["topic", "reassign", "t", "--replicas", "2", "--dry-run"]);
+    let moved = plan("2");
     let stopped = cluster.cli(3, &["broker", "can-stop", "1"]);
     powered.set_faults(2, &[]);
+    assert!(alone.stderr().contains("all its replicas on failing disks"), "{}{}", alone.stdout(), alone.stderr());
+    assert!(beside_another.stdout().contains("Broker 2 is down"), "{}", beside_another.stdout());
     assert_eq!((moved.ok(), stopped.ok()), (false, false), "{}{}", moved.stdout(), stopped.stdout());
     assert!(moved.stderr().contains("all its replicas on failing disks"), "{}", moved.stderr());
     cluster.cli(1, &["broker", "can-stop", "1", "--wait", "1m"]).assert_ok("the disk works again");

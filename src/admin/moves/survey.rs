@@ -6,6 +6,7 @@ use crate::controller::placement::Load;
 use crate::controller::replica_states::ReplicaStates;
 use crate::ids::{BrokerId, TopicPartition};
 use crate::metadata::image::Image;
+use crate::metadata::image::topics::Partition;
 use futures::future::join_all;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,16 +56,27 @@ impl Survey {
         survey
     }
 
+    /// Tells whether a move to `target` would drop a copy, and keep none that is known to be whole.
+    pub fn risks_last_copy(&self, image: &Image, id: TopicPartition, target: &[BrokerId]) -> bool {
+        let Some(partition) = image.partition(id) else { return false };
+        // A fenced broker's replica can rejoin the ISR without a write. A new one proves its disk by copying.
+        let is_untested = |broker: &BrokerId| !image.is_alive(*broker) && partition.replicas.contains(broker);
+        partition.replicas.iter().any(|broker| !target.contains(broker))
+            && target.iter().all(|broker| self.failing.contains(broker) || is_untested(broker))
+    }
+
     /// Describes the moves to `targets`. `loads` counts the replicas that the brokers have now.
     pub fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
         let mut plan = MovePlan { bytes: Some(0), ..MovePlan::default() };
         let (mut gains, mut hasher, mut leaderless) = (BTreeMap::<BrokerId, i64>::new(), DefaultHasher::new(), 0);
+        let mut awaited = BTreeSet::new();
         for (id, to) in targets {
             let found = image.topic(id.topic).zip(image.partition(*id));
             let Some((topic, partition)) = found.filter(|(_, partition)| partition.replicas != *to) else { continue };
             partition.replicas.iter().for_each(|broker| *gains.entry(*broker).or_default() -= 1);
             to.iter().for_each(|broker| *gains.entry(*broker).or_default() += 1);
+            awaited.extend(awaited_brokers(partition, to, image.effective_min_isr(&topic.name, to.len())));
             let size = partition.leader.and_then(|leader| self.sizes.get(&(*id, leader)));
             for _ in to.iter().filter(|broker| !partition.original().contains(broker)) {
                 plan.bytes = plan.bytes.zip(size).map(|(sum, size)| sum.saturating_add(*size));
@@ -82,7 +94,7 @@ impl Survey {
         }
         for (id, broker) in &image.brokers {
             let (now, gain) = (loads.get(id).map_or(0, |load| load.replicas), gains.get(id).copied().unwrap_or(0));
-            if gain > 0 && (broker.fenced || self.unfit.contains(id)) {
+            if awaited.contains(id) && (broker.fenced || self.unfit.contains(id)) {
                 plan.remarks.push(format!(
                     "Broker {id} is down, full or failing. The moves to it wait until it takes records."
                 ));
@@ -92,4 +104,13 @@ impl Survey {
         }
         plan
     }
+}
+
+/// Returns the brokers that a move waits for: the new ones, and those out of sync if the others are too few (rule 12).
+fn awaited_brokers(partition: &Partition, target: &[BrokerId], min_isr: usize) -> Vec<BrokerId> {
+    let is_new = |broker: &BrokerId| !partition.original().contains(broker);
+    let in_sync_before = partition.isr.iter().filter(|broker| !is_new(broker)).count();
+    let in_sync_after = target.iter().filter(|broker| is_new(broker) || partition.isr.contains(broker)).count();
+    let is_short = in_sync_after < target.len().min(in_sync_before).max(min_isr);
+    target.iter().copied().filter(|broker| is_new(broker) || (is_short && !partition.isr.contains(broker))).collect()
 }

@@ -44,9 +44,10 @@ pub(super) fn plan(
             )));
         }
     };
-    if let Some((id, _)) = targets.iter().find(|(_, to)| to.iter().all(|broker| survey.failing.contains(broker))) {
+    if let Some((id, _)) = targets.iter().find(|(id, to)| survey.risks_last_copy(image, *id, to)) {
         return Err(Status::failed_precondition(format!(
-            "{}-{} would have all its replicas on failing disks or silent brokers; see `highwater doctor`",
+            "{}-{} would have all its replicas on failing disks, or on brokers that are silent or down; \
+             see `highwater doctor`",
             topic.name, id.partition
         )));
     }
