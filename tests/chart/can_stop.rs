@@ -4,7 +4,7 @@ use crate::support::metrics::get;
 use crate::support::{Cluster, HIGHWATER, shell, wait_for};
 use highwater::admin::can_stop::decision::{LedPartition, StopDecision};
 use highwater::admin::can_stop::page;
-use highwater::admin::proto::{DescribeQuorumResponse, QuorumReplica};
+use highwater::admin::proto::{DescribeQuorumResponse, FindProblemsResponse, QuorumReplica};
 use highwater::ids::BrokerId;
 use serde_json::Value;
 use std::time::Duration;
@@ -100,7 +100,7 @@ fn nodes_that_fall_behind_fail_the_probe_but_one_stays_for_bootstrapping() {
 #[test]
 fn the_decision_counts_only_nodes_that_are_live_and_caught_up() {
     // A word for each node from 1 on: `v`oter, in the `i`SR, `s`ilent, `f`enced or stopping, `l`ags, only `c`ontroller,
-    // with `u`nknown disks, with a disk that `r`efuses.
+    // with `u`nknown disks, with a disk that `r`efuses, and with a `g`ood one beside it.
     for (nodes, replicas, min_isr, expected) in [
         ("vi vi vi", 3, 2, "yes"),
         ("vi vi v", 3, 2, "not now"),
@@ -109,6 +109,8 @@ fn the_decision_counts_only_nodes_that_are_live_and_caught_up() {
         ("viu vi vi", 3, 2, "yes"),
         ("vi vi vir", 3, 2, "not now"),
         ("vir vi vir", 3, 2, "yes"),
+        ("virg vi vir", 3, 2, "not now"),
+        ("virg vi vi", 3, 2, "yes"),
         ("v vi v", 3, 2, "yes"),
         ("vi vi v is", 3, 2, "not now"),
         ("vi vi v if", 3, 2, "not now"),
@@ -138,8 +140,13 @@ fn the_decision_counts_only_nodes_that_are_live_and_caught_up() {
         let brokers = words().filter(|(_, word)| !word.contains('c')).map(|(node, word)| (node, !word.contains('f')));
         let isr: Vec<_> = words().filter(|(_, word)| word.contains('i')).map(|(node, _)| BrokerId(node)).collect();
         let mut decision = StopDecision::new(&report, &brokers.collect());
-        let sound: Vec<_> = words().filter(|(_, word)| !word.contains(['u', 'r'])).map(|(node, _)| node).collect();
-        decision.consider_disks(&sound, words().filter(|(_, word)| word.contains('r')).map(|(node, _)| node).collect());
+        let those = |is_it: fn(&str) -> bool| words().filter(|(_, word)| is_it(word)).map(|(node, _)| node).collect();
+        decision.consider_disks(FindProblemsResponse {
+            sound_brokers: those(|word| !word.contains(['u', 'r'])),
+            refusing_brokers: those(|word| word.contains('r')),
+            wholly_refusing_brokers: those(|word| word.contains('r') && !word.contains('g')),
+            ..FindProblemsResponse::default()
+        });
         decision.add(&LedPartition { topic: "orders", number: 0, isr: &isr, replicas, min_isr });
         let text = page::write(&decision.verdicts());
         assert_eq!(

@@ -73,7 +73,7 @@ impl StopCheck {
 fn decision(report: &DescribeQuorumResponse, image: &Image, health: FindProblemsResponse) -> StopDecision {
     let brokers = image.brokers.iter().map(|(id, broker)| (id.0, broker.is_active())).collect();
     let mut decision = StopDecision::new(report, &brokers);
-    decision.consider_disks(&health.sound_brokers, health.refusing_brokers);
+    decision.consider_disks(health);
     for topic in image.topics.values() {
         for (number, partition) in (0..).zip(topic.partitions.iter()).filter(|(_, state)| state.leader.is_some()) {
             let replicas = partition.counted_replicas();

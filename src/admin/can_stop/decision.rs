@@ -1,7 +1,7 @@
 //! Decides for each node whether it can stop. Each verdict assumes that no other node stops.
 
 use super::roll_call::is_silent;
-use crate::admin::proto::{CanStopResponse, DescribeQuorumResponse};
+use crate::admin::proto::{CanStopResponse, DescribeQuorumResponse, FindProblemsResponse};
 use crate::ids::BrokerId;
 use crate::metadata::voters::rules::LEARNER_LAG_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,8 +43,9 @@ pub struct LedPartition<'a> {
 
 /// The obstacles to the stop of each node. Complete once all partitions are added.
 pub struct StopDecision {
-    /// Brokers whose replicas would leave the ISR with the next record.
+    /// Brokers with replicas that would leave the ISR with the next record, and those with only such replicas.
     refusing_brokers: Vec<i32>,
+    wholly_refusing_brokers: Vec<i32>,
     live_nodes: BTreeSet<i32>,
     nodes: BTreeMap<i32, Obstacles>,
 }
@@ -84,21 +85,23 @@ impl StopDecision {
             live_nodes: live.iter().map(|member| member.node).collect(),
             nodes,
             refusing_brokers: Vec::new(),
+            wholly_refusing_brokers: Vec::new(),
         }
     }
 
-    /// Call this before partitions are added. A broker in neither list was not examined, and stands in for nobody.
-    pub fn consider_disks(&mut self, sound_brokers: &[i32], refusing_brokers: Vec<i32>) {
+    /// Call this before partitions are added. A broker that was not examined stands in for nobody.
+    pub fn consider_disks(&mut self, health: FindProblemsResponse) {
+        let FindProblemsResponse { sound_brokers, refusing_brokers, wholly_refusing_brokers, .. } = health;
         self.live_nodes.retain(|node| sound_brokers.contains(node) || refusing_brokers.contains(node));
-        self.refusing_brokers = refusing_brokers;
+        (self.refusing_brokers, self.wholly_refusing_brokers) = (refusing_brokers, wholly_refusing_brokers);
     }
 
     pub fn add(&mut self, partition: &LedPartition<'_>) {
         for broker in partition.isr {
             let others = partition.isr.iter().filter(|other| *other != broker && self.live_nodes.contains(&other.0));
-            // A broker that refuses records may stop beside others that do, because its repair may need a restart.
-            let refuses = |id: &BrokerId| self.refusing_brokers.contains(&id.0);
-            let others = others.filter(|other| refuses(broker) || !refuses(other));
+            // A broker that takes no record may stop beside others that refuse, because its repair may need a restart.
+            let takes_nothing = self.wholly_refusing_brokers.contains(&broker.0);
+            let others = others.filter(|other| takes_nothing || !self.refusing_brokers.contains(&other.0));
             let verdict = StopVerdict::of(partition.replicas, partition.min_isr, others.count());
             if verdict.must_wait {
                 self.nodes.entry(broker.0).or_default().degraded.add(partition);

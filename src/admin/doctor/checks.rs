@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, NodeState};
 use super::finding;
-use crate::admin::proto::{FindProblemsResponse, Finding, LogFolderState, Severity};
+use crate::admin::proto::{DirectoryFacts, FindProblemsResponse, Finding, LogFolderState, Severity};
 
 mod addresses;
 mod balance;
@@ -57,15 +57,18 @@ const FINDINGS_MAX: usize = 10;
 
 pub fn examine(facts: &Facts) -> FindProblemsResponse {
     let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
-    let refusing = facts.of_nodes().filter(|node| {
-        let mut working = node.directories.iter().filter(|one| one.state() != LogFolderState::Offline);
-        working.any(|one| one.refuses_records() || one.may_hang())
-    });
-    let blocked = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Blocked));
+    let refuses = |one: &DirectoryFacts| one.refuses_records() || one.may_hang();
+    let refusing = || {
+        let is_online = |one: &&DirectoryFacts| one.state() != LogFolderState::Offline;
+        facts.of_nodes().filter(move |node| node.directories.iter().filter(is_online).any(refuses))
+    };
+    let wholly_refusing = refusing().filter(|node| node.directories.iter().filter(|one| one.holds_logs).all(refuses));
+    let blocked = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Blocked)).map(|(id, _)| id.0);
     let mut response = FindProblemsResponse {
         checks: CHECKS.iter().map(|(name, ..)| name.to_string()).collect(),
         cluster_id: facts.image.cluster_id.to_string(),
-        refusing_brokers: refusing.map(|node| node.node).chain(blocked.map(|(id, _)| id.0)).collect(),
+        refusing_brokers: refusing().map(|node| node.node).chain(blocked.clone()).collect(),
+        wholly_refusing_brokers: wholly_refusing.map(|node| node.node).chain(blocked).collect(),
         sound_brokers: facts.image.brokers.keys().filter(|id| facts.is_sound(**id)).map(|id| id.0).collect(),
         has_silent_leader: silent.clone().any(|(id, _)| facts.leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),

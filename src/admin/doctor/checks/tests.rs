@@ -322,6 +322,17 @@ fn a_broker_without_facts_is_sound_only_if_its_release_has_no_canary() {
 }
 
 #[test]
+fn a_broker_with_one_good_disk_does_not_refuse_wholly() {
+    let mut facts = healthy();
+    let good = DirectoryFacts { holds_logs: true, ..node(&mut facts).directories[0].clone() };
+    node(&mut facts).directories = vec![DirectoryFacts { canary_failure: "no space".into(), ..good.clone() }];
+    let refusing = |facts: &Facts| (examine(facts).refusing_brokers, examine(facts).wholly_refusing_brokers);
+    assert_eq!(refusing(&facts), (vec![2], vec![2]));
+    node(&mut facts).directories.push(good);
+    assert_eq!(refusing(&facts), (vec![2], vec![]));
+}
+
+#[test]
 fn a_full_disk_is_sound_and_does_not_hide_a_hanging_one() {
     let mut facts = healthy();
     let hanging = DirectoryFacts { canary_ms: Some(5_000), ..node(&mut facts).directories[0].clone() };
