@@ -163,12 +163,18 @@ impl Controller {
                 let plan = |image: &Image, wishes| moves::alter(image, wishes, keep_replication_factor);
                 self.commit_with_retries(wishes, plan).await
             }
-            Intent::MoveAway { broker } => match self.with_loads(&image, |loads, _| moves::away(&image, loads, broker))
-            {
-                Ok(plan) => self.commit_results(&image, plan).await,
-                Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
-            },
+            Intent::MoveAway { broker } => {
+                // A removal drains the broker too, and must not be refused after its moves have begun.
+                let allowed = election::check_drain(&image, &self.fitness.handicaps(), broker);
+                match allowed.and_then(|()| self.with_loads(&image, |loads, _| moves::away(&image, loads, broker))) {
+                    Ok(plan) => self.commit_results(&image, plan).await,
+                    Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
+                }
+            }
             Intent::SetDraining { broker, draining } => {
+                if draining && let Err(error) = election::check_drain(&image, &self.fitness.handicaps(), broker) {
+                    return Ok((image.index, IntentAnswer::Results(vec![Err(error)])));
+                }
                 let (index, answer) = self.propose(Command::SetDraining { broker, draining }).await?;
                 Ok((index, one_result(answer)))
             }

@@ -122,8 +122,7 @@ fn better_leader(
     partition: &Partition,
 ) -> Option<(BrokerId, ElectionReason)> {
     let leader = partition.leader?;
-    let may_lead =
-        |id: &BrokerId| partition.isr.contains(id) && image.brokers.get(id).is_some_and(|b| b.takes_replicas());
+    let may_lead = |broker: &BrokerId| may_lead(image, partition, *broker);
     if image.brokers.get(&leader).is_some_and(|b| b.shutting_down) {
         let mut others = partition.replicas.iter().filter(|id| **id != leader && partition.isr.contains(id));
         // The same choice as in `apply`: a drained broker is better than no leader, and the current leader is about to
@@ -144,6 +143,31 @@ fn better_leader(
     let preferred = partition.replicas.first().filter(|_| !rules.ignores_preference)?;
     (*preferred != leader && may_lead(preferred) && handicap(preferred) <= handicap(&leader))
         .then_some((*preferred, ElectionReason::Preferred))
+}
+
+fn may_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
+    partition.isr.contains(&broker) && image.brokers.get(&broker).is_some_and(|b| b.takes_replicas())
+}
+
+/// Refuses to drain a broker if one of its partitions would get a leader that refuses records. That could not be
+/// corrected later, because `apply` elects no drained broker in place of a live one.
+pub fn check_drain(image: &Image, handicaps: &ClusterHandicaps, broker: BrokerId) -> Result<(), IntentError> {
+    for id in image.partitions_on(broker).filter(|_| !image.is_draining(broker)) {
+        let Some((topic, partition)) = image.topic(id.topic).zip(image.partition(id)) else { continue };
+        let refuses = |replica: &BrokerId| handicaps.of(*replica, id) == Some(Handicap::RefusesWrites);
+        let others = partition.replicas.iter().copied().filter(|b| *b != broker && may_lead(image, partition, *b));
+        let Some(next) = others.min_by_key(refuses).filter(refuses) else { continue };
+        if partition.leader == Some(broker) && !refuses(&broker) {
+            return Err(IntentError::NotRemovable(format!(
+                "broker {broker} cannot be drained: {}-{} would be led by broker {next}, which {}; repair or remove \
+                 broker {next} first",
+                topic.name,
+                id.partition,
+                Handicap::RefusesWrites.words()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses an operator's election that the controller would undo a second later.
@@ -179,9 +203,7 @@ pub fn plan_preferred(image: &Image, id: TopicPartition) -> Result<Election, Int
     if partition.leader == Some(preferred) {
         return Err(IntentError::ElectionNotNeeded);
     }
-    let eligible =
-        partition.isr.contains(&preferred) && image.brokers.get(&preferred).is_some_and(|b| b.takes_replicas());
-    if !eligible {
+    if !may_lead(image, partition, preferred) {
         return Err(IntentError::PreferredLeaderNotAvailable(format!(
             "broker {preferred} is not in sync, not alive, or being drained"
         )));
@@ -290,6 +312,26 @@ mod tests {
         edit(&mut image, id, |p| p.leader = Some(BrokerId(2)));
         elections.observe(&image, [id], now);
         assert!(elections.due(&image, now + STABLE * 2).is_empty(), "a drained broker gets no leadership back");
+    }
+
+    #[test]
+    fn a_drain_is_refused_only_if_it_would_leave_a_leader_that_refuses_records() {
+        use crate::metadata::handicap::Handicaps;
+        let refusing = |brokers: &[i32]| {
+            let all = Handicaps { of_all: Some(Handicap::RefusesWrites), ..Handicaps::default() };
+            ClusterHandicaps(brokers.iter().map(|broker| (BrokerId(*broker), all.clone().into())).collect())
+        };
+        let mut image = image_with(&[1, 2, 3]);
+        let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2, 3]]), 0);
+        let allows = |image: &Image, broker, bad: &[i32]| check_drain(image, &refusing(bad), BrokerId(broker)).is_ok();
+        assert!(allows(&image, 1, &[2]), "broker 3 can lead");
+        assert!(!allows(&image, 1, &[2, 3]));
+        assert!(allows(&image, 1, &[1, 2, 3]), "the leader is no better");
+        assert!(allows(&image, 2, &[1, 3]), "it leads nothing");
+        edit(&mut image, id, |p| p.isr.retain(|b| *b != BrokerId(3)));
+        assert!(!allows(&image, 1, &[2]));
+        image.brokers.get_mut(&BrokerId(1)).unwrap().draining = true;
+        assert!(allows(&image, 1, &[2]), "a removal that is under way goes on");
     }
 
     #[test]

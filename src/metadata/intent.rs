@@ -215,7 +215,7 @@ pub enum IntentError {
     PreferredLeaderNotAvailable(String),
     #[error("{0}")]
     EligibleLeadersNotAvailable(String),
-    /// The broker cannot be removed yet.
+    /// The broker cannot be drained or removed yet.
     #[error("{0}")]
     NotRemovable(String),
 }

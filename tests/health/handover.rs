@@ -59,6 +59,24 @@ fn an_idle_cluster_with_all_disks_full_is_critical() {
     cluster.cli(1, &["broker", "can-stop", "3", "--wait", "1m"]).assert_ok("the full broker can stop");
 }
 
+#[test]
+fn a_broker_is_not_drained_in_favour_of_one_that_refuses_records() {
+    let cluster = Cluster::start("drain-to-full", 3, &[]);
+    cluster.create_topic("t", 2, 2, &[]);
+    cluster.cli(1, &["topic", "reassign", "t", "--replicas", "1,2"]).assert_ok("topic reassign");
+    wait_for("both preferred replicas lead", DEADLINE, || {
+        (leaders::partitions(&cluster, "t")? == [(1, 2), (2, 2)]).then_some(())
+    });
+    set_full(&cluster, "2", true);
+    wait_until_leading(&cluster, 1, 2);
+    for command in [&["broker", "drain", "1"][..], &["broker", "remove", "1", "--empty-only"]] {
+        let refused = cluster.cli(1, command);
+        assert!(refused.stderr().contains("repair or remove broker 2 first"), "{command:?}: {}", refused.stdout());
+    }
+    cluster.cli(1, &["broker", "remove", "2", "--empty-only"]).assert_ok("the advice works");
+    cluster.cli(1, &["broker", "drain", "1", "--wait"]).assert_ok("broker drain");
+}
+
 /// The free space does not show an exhausted quota, and no client writes.
 #[test]
 fn the_canary_finds_a_disk_that_refuses_records_and_only_its_leaders_move() {
