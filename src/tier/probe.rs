@@ -13,7 +13,7 @@ use crate::metadata::image::Image;
 use crate::metadata::image::bucket::{Ownership, READ_ONLY_STORE};
 use crate::metadata::quorum::Quorum;
 use crate::platform::random;
-use crate::platform::store::{Store, StoreError, StoreErrorKind};
+use crate::platform::store::{Location, Store, StoreError, StoreErrorKind};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -36,6 +36,17 @@ pub async fn read(store: &Store) -> Result<Option<Uuid>, StoreError> {
         Err(error) if matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::WrongSize) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Reads the probe object now, if the store is a directory. Call it before new objects are written, and before they
+/// are committed. After an unmount the same path is an empty directory that takes writes, and [`follow`] may need a
+/// whole checkpoint interval to notice.
+pub async fn confirm_directory(bucket: &Bucket, expected: Uuid) -> Result<(), BucketError> {
+    let is_directory = matches!(bucket.config().store.location, Location::Directory(_));
+    if is_directory && !expected.is_nil() && read(bucket.store()).await? != Some(expected) {
+        return Err(bucket.other_store());
+    }
+    Ok(())
 }
 
 /// Gives the store an id, unless it has one. Returns `None` if the store overwrites objects despite a conditional

@@ -178,3 +178,30 @@ fn a_cluster_whose_bucket_is_gone_fills_an_empty_one_from_its_disks() {
     json(&restored, "cluster restore --yes");
     assert_eq!(consume(&restored, "t --from-beginning"), Vec::from_iter(0..50));
 }
+
+/// The node's own probe is an hour away, and the topic drops local records as soon as they are uploaded.
+#[test]
+fn nothing_is_uploaded_into_the_directory_that_an_unmount_leaves() {
+    let directory = tempfile::tempdir().unwrap();
+    let [bucket, mounted] = ["bucket", "mounted"].map(|name| directory.path().join(name));
+    let cluster = start("tier-unmounted", 1, &[url(&bucket)], &["highwater.tier.checkpoint.interval.ms=3600000"]);
+    cluster.create_topic("t", 1, 1, &TIERED);
+    produce(&cluster, "t", 0..50);
+    json(&cluster, "tier sync");
+    // A node also probes after each checkpoint, so the last step here is an upload without one.
+    produce(&cluster, "t", 50..100);
+    wait_for("the upload", DEADLINE, || (first_partition(&cluster, "t", "tiered_end") == 100).then_some(()));
+
+    fs::rename(&bucket, &mounted).and_then(|()| fs::create_dir(&bucket)).unwrap();
+    produce(&cluster, "t", 100..200);
+    wait_for("the upload has failed or ended", DEADLINE, || {
+        let has_failed = cli(&cluster, "tier status t").stdout().contains("lacks this cluster's probe object");
+        (has_failed || first_partition(&cluster, "t", "tiered_end") > 100).then_some(())
+    });
+    assert!(!bucket.join("topics").exists());
+
+    fs::rename(&mounted, &bucket).unwrap();
+    wait_for("uploads go on", DEADLINE, || cli(&cluster, "tier sync").ok().then_some(()));
+    json(&cluster, "tier verify --deep");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..200));
+}

@@ -12,6 +12,7 @@ use crate::metadata::intent::ControllerChannel;
 use crate::metadata::quorum::Quorum;
 use crate::platform::clock;
 use crate::tier::bucket::BucketError;
+use crate::tier::probe;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -49,12 +50,14 @@ impl TierCluster {
     pub async fn until_writable(&self) -> Result<(), Status> {
         let deadline = clock::now() + PROBE_WAIT;
         loop {
-            match self.local.bucket()?.check_writable(&self.quorum.image()) {
+            let (bucket, image) = (self.local.bucket()?, self.quorum.image());
+            match bucket.check_writable(&image) {
                 Err(BucketError::NotProbed) if clock::now() < deadline => tokio::time::sleep(PROBE_POLL).await,
                 Err(error @ BucketError::NotProbed) => {
                     return Err(refused(format!("{error}; `highwater tier status` tells why")));
                 }
-                checked => return checked.map_err(refused),
+                Err(error) => return Err(refused(error)),
+                Ok(()) => return probe::confirm_directory(bucket, image.tiers.bucket.store_id).await.map_err(refused),
             }
         }
     }

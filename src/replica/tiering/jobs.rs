@@ -13,6 +13,7 @@ use crate::replica::registry::PartitionRegistry;
 use crate::tier::attempt::{AbandonedObjects, Attempt};
 use crate::tier::bucket::{Bucket, BucketError};
 use crate::tier::error::TierError;
+use crate::tier::probe;
 use crate::tier::remote::CachedObjects;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -140,10 +141,17 @@ impl Jobs {
         let room = self.uploads.acquire_many(shares).await;
         remote.bucket.check_writable(&self.registry.quorum.image())?;
         let (epoch, revision) = (step.epoch, step.entry.revision);
+        let writing = async {
+            let store_id = self.registry.quorum.image().tiers.bucket.store_id;
+            probe::confirm_directory(&remote.bucket, store_id).await?;
+            let change = changes::write(partition, objects.clone(), step, map_bytes_max).await?;
+            probe::confirm_directory(&remote.bucket, store_id).await?;
+            Ok(change)
+        };
         let written = tokio::select! {
             biased;
             () = self.until_outdated(partition.id, epoch, revision) => Err(StepError::Outdated),
-            written = changes::write(partition, objects.clone(), step, map_bytes_max) => written,
+            written = writing => written,
         };
         drop(room);
         if let Err(StepError::Tier(error)) = &written {
