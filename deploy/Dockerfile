@@ -6,13 +6,14 @@ ARG BINARY_STAGE=build
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
-COPY Cargo.toml Cargo.lock build.rs ./
+COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo
 COPY proto proto
 COPY src src
 COPY benches benches
 COPY tests/main.rs tests/
 # Members of the workspace: cargo wants to see them, and builds nothing of them.
+COPY tests/features tests/features
 COPY chaos chaos
 COPY fuzz fuzz
 # jemalloc fixes the largest page size when it is built, and arm64 kernels have pages of up to 64 KiB.

@@ -1,23 +1,28 @@
 //! Highwater: a Kafka-compatible clustered event-streaming broker. Below the high watermark nothing is lost.
 //!
-//! This library is internal. Only the `highwater` program and its tests use it, and it promises nothing to others.
+//! Each directory of `src/` is a crate. All are internal, and promise nothing to other programs. This crate only gathers
+//! those that `main.rs`, the integration tests, the benchmarks and the fuzz targets need.
 //!
-//! # Floors
+//! # Layers
 //!
-//! Imports go only downward; rooms on one floor never import each other (`tests/floors.rs`).
+//! A crate imports only from lower layers, never from its own. `tests/floors.rs` reads this drawing and checks that.
 //!
 //! ```text
-//! 9 cli                      one file per noun; `serve` runs the broker, the rest are clients
-//! 8 broker                   builds every room, starts upward, stops in reverse
-//! 7 kafka  admin  cluster    Kafka clients · operators (gRPC) · other nodes (gRPC)
-//! 6 group  transaction       consumer groups and their offsets · transactions
-//!   mirror  share            links that copy other clusters · the records of share groups
-//! 5 replica  controller      copies of a partition · elections, voters and placement
-//! 4 security  quota  tier    logins and ACLs · throttling of clients · objects in the bucket
-//!   client_metrics           metrics that clients push
-//! 3 metadata  log            metadata that every broker agrees on (Raft, image) · bytes on one disk
-//! 2 wire  records  config  telemetry
-//! 1 platform  ids            clock, disk, network, random numbers · newtypes
+//! 14 program                                    · parses the command line; `serve` runs a node
+//! 13 broker                                     · builds all parts, starts them upward, stops them in reverse
+//! 13 bench dev kafka_tools kubernetes top       · commands that are programs of their own
+//! 12 console cli                                · web pages and commands over the admin API
+//! 11 admin                                      · the operators' port and most of its services
+//! 10 backup doctor traffic                      · backup and restore; the verdict on health; figures over time
+//!  9 kafka cluster admin_context                · Kafka's clients; other nodes; what admin services share
+//!  8 group share transaction mirror             · groups; records of share groups; transactions; links
+//!  7 replica controller                         · copies of a partition; decisions for the whole cluster
+//!  6 client admin_api                           · the Kafka client; rules for both ends of the admin API
+//!  5 security quota tier client_metrics         · logins and ACLs; throttling; the bucket; pushed metrics
+//!  4 metadata log                               · facts that all nodes share (Raft, image); bytes on one disk
+//!  3 wire records config telemetry              · Kafka's messages; batches; settings; metrics
+//!  2 platform                                   · clock, disk, network, threads, random numbers
+//!  1 ids text logging proto                     · newtypes; text for people; log macros; generated gRPC code
 //! ```
 //!
 //! # Where a produce request goes, and why it is safe
@@ -35,29 +40,27 @@
 //! The next leader is chosen from the in-sync replicas, in one Raft commit ([`metadata::image`]). Each of them has
 //! every record below the high watermark. A deposed leader cannot answer, because its followers fetch in another epoch.
 
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
-
-pub mod admin;
-pub mod broker;
-pub mod cli;
-pub mod client_metrics;
-pub mod cluster;
-pub mod config;
-pub mod console;
-pub mod controller;
-pub mod group;
-pub mod ids;
-pub mod kafka;
-pub mod log;
-pub mod metadata;
-pub mod mirror;
-pub mod platform;
-pub mod quota;
-pub mod records;
-pub mod replica;
-pub mod security;
-pub mod share;
-pub mod telemetry;
-pub mod tier;
-pub mod transaction;
-pub mod wire;
+pub use highwater_admin as admin;
+pub use highwater_admin_api as admin_api;
+pub use highwater_cli as cli;
+pub use highwater_client_metrics as client_metrics;
+pub use highwater_cluster as cluster;
+pub use highwater_config as config;
+pub use highwater_controller as controller;
+pub use highwater_group as group;
+pub use highwater_ids as ids;
+pub use highwater_kafka as kafka;
+pub use highwater_log as log;
+pub use highwater_metadata as metadata;
+pub use highwater_mirror as mirror;
+pub use highwater_platform as platform;
+pub use highwater_program as program;
+pub use highwater_proto as proto;
+pub use highwater_records as records;
+pub use highwater_replica as replica;
+pub use highwater_security as security;
+pub use highwater_telemetry as telemetry;
+pub use highwater_text as text;
+pub use highwater_tier as tier;
+pub use highwater_transaction as transaction;
+pub use highwater_wire as wire;

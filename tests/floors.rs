@@ -1,26 +1,56 @@
-//! Checks that imports go only downward. A room may name only itself and rooms on lower floors in `crate::…` paths.
-//! Inside a room, no files import each other in a circle.
+//! Checks that imports go only downward. A crate may depend only on crates of lower layers, which `src/lib.rs` draws.
+//! Inside a crate, no files import each other in a circle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The rooms of each floor, from the highest to the lowest. Rooms on one floor must not import each other.
-const FLOORS: [&[&str]; 10] = [
-    &["cli"],
-    &["broker"],
-    &["console"],
-    &["kafka", "admin", "cluster"],
-    &["group", "transaction", "mirror", "share"],
-    &["replica", "controller"],
-    &["security", "quota", "tier", "client_metrics"],
-    &["metadata", "log"],
-    &["wire", "records", "config", "telemetry"],
-    &["platform", "ids"],
-];
+/// Reads the layer of each crate from the drawing. Its lines are a number, names, and after a `·` their subjects.
+fn layers() -> BTreeMap<String, u32> {
+    let lines = include_str!("../src/lib.rs").lines().filter_map(|line| line.strip_prefix("//! "));
+    let rows = lines.filter_map(|line| {
+        let mut words = line.split_once('·')?.0.split_whitespace();
+        let layer = words.next()?.parse().ok()?;
+        Some(words.map(move |name| (name.to_string(), layer)))
+    });
+    rows.flatten().collect()
+}
 
-fn floor_of(room: &str) -> Option<usize> {
-    FLOORS.iter().position(|rooms| rooms.contains(&room))
+fn manifest(directory: &str) -> toml::Table {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory).join("Cargo.toml");
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display())).parse().expect("TOML")
+}
+
+fn names(table: Option<&toml::Value>) -> BTreeSet<String> {
+    table.and_then(toml::Value::as_table).into_iter().flat_map(|table| table.keys().cloned()).collect()
+}
+
+#[test]
+fn imports_go_only_downward() {
+    let layers = layers();
+    let known = names(manifest(".")["workspace"].get("dependencies"));
+    let crate_of = |name: &String| Some(name.strip_prefix("highwater-")?.replace('-', "_"));
+    let crates: BTreeSet<String> = known.iter().filter_map(crate_of).filter(|name| name != "test_features").collect();
+    assert_eq!(layers.keys().cloned().collect::<BTreeSet<_>>(), crates, "src/lib.rs must draw each crate");
+    let mut wrong = Vec::new();
+    for (name, layer) in &layers {
+        let manifest = manifest(&format!("src/{name}"));
+        let used = [names(manifest.get("dependencies")), names(manifest.get("dev-dependencies"))];
+        for other in used.iter().flatten().filter_map(crate_of) {
+            if layers.get(&other).is_some_and(|of_other| of_other >= layer) {
+                wrong.push(format!("{name} (layer {layer}) imports {other} (layer {})", layers[&other]));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "imports that go up or sideways:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_tests_of_one_crate_get_the_features_of_all_libraries() {
+    let listed = names(manifest("tests/features").get("dependencies"));
+    let libraries = names(manifest(".")["workspace"].get("dependencies"));
+    let missing: Vec<_> = libraries.difference(&listed).filter(|name| !name.starts_with("highwater-")).collect();
+    assert!(missing.is_empty(), "add {missing:?} to tests/features/Cargo.toml");
 }
 
 fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -32,71 +62,6 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
             found.push(path);
         }
     }
-}
-
-/// Returns the room of a file: its first folder below `src`, or its own name if it lies directly in `src`.
-fn room_of(path: &Path, src: &Path) -> String {
-    let relative = path.strip_prefix(src).expect("below src");
-    let first = relative.components().next().expect("a component").as_os_str().to_string_lossy().into_owned();
-    first.trim_end_matches(".rs").to_string()
-}
-
-fn imports(text: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    for (number, line) in text.lines().enumerate() {
-        let code = line.split("//").next().unwrap_or("");
-        let mut rest = code;
-        while let Some(at) = rest.find("crate::") {
-            let after = &rest[at + "crate::".len()..];
-            if after.starts_with('{') {
-                for item in after.trim_start_matches('{').split(',') {
-                    let name: String = item.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-                    found.push((number + 1, name));
-                }
-            } else {
-                let name: String = after.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-                found.push((number + 1, name));
-            }
-            rest = after;
-        }
-    }
-    found
-}
-
-#[test]
-fn imports_go_only_downward() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut files = Vec::new();
-    rust_files(&src, &mut files);
-    assert!(files.len() > 20, "found only {} files: is the test looking in the right place?", files.len());
-    let mut wrong = Vec::new();
-    for file in files {
-        let room = room_of(&file, &src);
-        if room == "main" || room == "lib" {
-            continue;
-        }
-        let floor = floor_of(&room)
-            .unwrap_or_else(|| panic!("{}: room {room} is on no floor; add it to FLOORS", file.display()));
-        for (line, name) in imports(&fs::read_to_string(&file).expect("readable")) {
-            let Some(other) = floor_of(&name) else { continue };
-            if name != room && other <= floor && name != "ids" {
-                wrong.push(format!(
-                    "{}:{line}: {room} (floor {}) imports {name} (floor {})",
-                    file.display(),
-                    9 - floor,
-                    9 - other
-                ));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "imports that go up or sideways:\n{}", wrong.join("\n"));
-}
-
-#[test]
-fn the_check_finds_all_imports_of_a_line() {
-    assert_eq!(imports("use crate::kafka::errors;"), vec![(1, "kafka".to_string())]);
-    assert_eq!(imports("use crate::{ids::Offset, log::Log};").len(), 2);
-    assert!(floor_of("kafka") < floor_of("replica"), "kafka stands above replica");
 }
 
 /// Adds the paths of a `use` tree such as `super::{a::B, c}` to `found`.
@@ -150,7 +115,7 @@ fn paths(text: &str) -> Vec<String> {
 fn target(path: &str, from: &[String], files: &BTreeMap<Vec<String>, PathBuf>) -> Option<Vec<String>> {
     let mut words = path.split("::").map(str::trim).peekable();
     let mut place = match words.peek()? {
-        &"crate" => Vec::new(),
+        &"crate" => from[..1].to_vec(),
         &"super" | &"self" => from.to_vec(),
         _ => return None,
     };
@@ -168,20 +133,23 @@ fn target(path: &str, from: &[String], files: &BTreeMap<Vec<String>, PathBuf>) -
 }
 
 #[test]
-fn the_files_of_a_room_do_not_import_each_other_in_circles() {
+fn the_files_of_a_crate_do_not_import_each_other_in_circles() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut found = Vec::new();
     rust_files(&src, &mut found);
     let modules = |path: &PathBuf| -> Vec<String> {
         let path = path.strip_prefix(&src).expect("below src").with_extension("");
         let names = path.iter().map(|name| name.to_string_lossy().into_owned());
-        names.filter(|name| name != "mod").collect()
+        names.filter(|name| name != "mod" && name != "lib").collect()
     };
     let is_test = |names: &Vec<String>| {
         names.iter().any(|name| ["test", "golden", "stories"].iter().any(|word| name.contains(word)))
     };
-    let files: BTreeMap<Vec<String>, PathBuf> =
-        found.into_iter().map(|path| (modules(&path), path)).filter(|(names, _)| !is_test(names)).collect();
+    let files: BTreeMap<Vec<String>, PathBuf> = found
+        .into_iter()
+        .map(|path| (modules(&path), path))
+        .filter(|(names, _)| !names.is_empty() && !is_test(names))
+        .collect();
     let mut imports: BTreeMap<&Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
     for (names, path) in &files {
         let text = fs::read_to_string(path).expect("readable");

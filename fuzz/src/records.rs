@@ -6,6 +6,7 @@ use crate::batches;
 use bytes::Bytes;
 use highwater::records::batch::{BatchHeader, HEADER_BYTES};
 use highwater::records::builder::BatchBuilder;
+use highwater::wire::embedded;
 use highwater::{group, transaction};
 
 pub fn run(input: &[u8]) {
@@ -21,7 +22,7 @@ pub fn run(input: &[u8]) {
     let _ = (group::share::records::decode_key(body), group::share::records::decode_value(body));
     let _ = (transaction::decode_key(body), transaction::decode_value(body));
     let body = Bytes::copy_from_slice(body);
-    let _ = (group::subscription(&body), group::read_assignment(&body));
+    let _ = (embedded::subscription(&body), embedded::read_assignment(&body));
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {

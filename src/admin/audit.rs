@@ -1,16 +1,16 @@
 //! The `Audit` service: each node searches its own files, and the node that was asked merges their entries.
 
 use super::gate::methods;
-use super::nodes::{BRIEF_WAIT, Nodes};
-use super::parts::AdminParts;
-use super::peers::MESSAGE_BYTES_MAX;
-use super::proto::audit_client::AuditClient;
-use super::proto::audit_server::Audit;
-use super::proto::{AuditEntry, ListAuditRequest, ListAuditResponse};
-use crate::ids::BrokerId;
-use crate::platform::{clock, threads};
-use crate::security::audit::reader;
 use futures::future::join_all;
+use highwater_admin_context::nodes::{BRIEF_WAIT, Nodes};
+use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_ids::BrokerId;
+use highwater_platform::{clock, threads};
+use highwater_proto::admin::audit_client::AuditClient;
+use highwater_proto::admin::audit_server::Audit;
+use highwater_proto::admin::{AuditEntry, ListAuditRequest, ListAuditResponse};
+use highwater_security::audit::reader;
 use prost::Message;
 use serde_json::Value;
 use std::cmp::Reverse;

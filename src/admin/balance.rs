@@ -1,19 +1,19 @@
 //! The `Balance` service. The controller answers every call, because the balancer runs there.
 
-use super::proto::balance_server::Balance;
-use super::proto::{
-    self, ApplyBalanceRequest, ApplyBalanceResponse, DescribeBalanceRequest, DescribeBalanceResponse,
-    SetBalancerEnabledRequest, SetBalancerEnabledResponse, SetTopicPinnedRequest, SetTopicPinnedResponse,
-};
-use super::{errors, intents};
-use crate::config::balance::PINNED;
-use crate::ids::BrokerId;
-use crate::metadata::balance::{
+use highwater_admin_context::{errors, intents};
+use highwater_config::balance::PINNED;
+use highwater_ids::BrokerId;
+use highwater_metadata::balance::{
     BalanceMove, BalanceReport, BalanceRequest, BrokerBalance, LISTED_MOVES_MAX, LoadReport,
 };
-use crate::metadata::command::{ConfigChange, ConfigResource, MetadataError};
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use crate::metadata::quorum::Quorum;
+use highwater_metadata::command::{ConfigChange, ConfigResource, MetadataError};
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_metadata::quorum::Quorum;
+use highwater_proto::admin::balance_server::Balance;
+use highwater_proto::admin::{
+    self as proto, ApplyBalanceRequest, ApplyBalanceResponse, DescribeBalanceRequest, DescribeBalanceResponse,
+    SetBalancerEnabledRequest, SetBalancerEnabledResponse, SetTopicPinnedRequest, SetTopicPinnedResponse,
+};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

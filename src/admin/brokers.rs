@@ -1,22 +1,22 @@
 //! The `Brokers` service: drains brokers and removes them from the cluster.
 
-use super::can_stop::check::StopCheck;
-use super::proto::brokers_server::Brokers;
-use super::proto::{
+use super::can_stop::StopCheck;
+use highwater_admin_context::{errors, intents, log_folders};
+use highwater_ids::BrokerId;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::process;
+use highwater_proto::admin::brokers_server::Brokers;
+use highwater_proto::admin::{
     BrokerSummary, ListBrokersRequest, ListBrokersResponse, ListLogFoldersRequest, ListLogFoldersResponse, Liveness,
     MoveAwayRequest, MoveAwayResponse, SetDrainingRequest, SetDrainingResponse, StopBrokerRequest, StopBrokerResponse,
     UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
-use super::proto::{CanStopRequest, CanStopResponse};
-use super::{errors, intents, log_folders};
-use crate::ids::BrokerId;
-use crate::log::disk::folder_set::FolderSet;
-use crate::metadata::command::MetadataError;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use crate::metadata::quorum::Quorum;
-use crate::platform::process;
+use highwater_proto::admin::{CanStopRequest, CanStopResponse};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -95,7 +95,7 @@ impl Brokers for BrokersService {
             let reasons = verdict.reasons.join("; ");
             return Err(Status::failed_precondition(format!("broker {broker} cannot stop: {reasons}")));
         }
-        tracing::info!("an operator removes this broker, which is empty; the node stops");
+        logging::info!("an operator removes this broker, which is empty; the node stops");
         process::request_stop();
         Ok(Response::new(StopBrokerResponse {}))
     }

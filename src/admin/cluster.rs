@@ -2,18 +2,20 @@
 
 use super::brokers::liveness;
 use super::partition_map;
-use super::proto::cluster_server::Cluster;
-use super::proto::{DescribeClusterRequest, DescribeClusterResponse, Listener, Node, PartitionCounts, QuorumMember};
-use super::proto::{ListPartitionsRequest, ListPartitionsResponse};
-use crate::ids::BrokerId;
-use crate::metadata::command::Endpoint;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::quorum::Quorum;
-use crate::metadata::quorum::status::QuorumStatus;
-use crate::platform::address::host_and_port;
-use crate::platform::threads;
-use crate::replica::local_partitions::LocalPartitions;
+use highwater_ids::BrokerId;
+use highwater_metadata::command::Endpoint;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::status::QuorumStatus;
+use highwater_platform::address::host_and_port;
+use highwater_platform::threads;
+use highwater_proto::admin::cluster_server::Cluster;
+use highwater_proto::admin::{
+    DescribeClusterRequest, DescribeClusterResponse, Listener, Node, PartitionCounts, QuorumMember,
+};
+use highwater_proto::admin::{ListPartitionsRequest, ListPartitionsResponse};
+use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use tonic::{Request, Response, Status};
 
@@ -139,12 +141,12 @@ fn count_partitions(image: &Image, nodes: &mut BTreeMap<BrokerId, Node>) -> Part
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::Liveness;
-    use crate::ids::*;
-    use crate::metadata::command::BrokerRegistration;
-    use crate::metadata::image::topics::{Partition, Topic};
-    use crate::metadata::quorum::status::{Leadership, QuorumMember};
-    use crate::metadata::raft::types::RaftNodeId;
+    use highwater_ids::*;
+    use highwater_metadata::command::BrokerRegistration;
+    use highwater_metadata::image::topics::{Partition, Topic};
+    use highwater_metadata::quorum::status::{Leadership, QuorumMember};
+    use highwater_metadata::raft::types::RaftNodeId;
+    use highwater_proto::admin::Liveness;
     use std::sync::Arc;
 
     fn endpoint(port: u16) -> Endpoint {

@@ -1,22 +1,24 @@
 //! The `Configs` service. It describes and checks configs with the same functions as Kafka's requests.
 
-use super::gate::role::{CallerRole, Role};
-use super::nodes::{self, Nodes};
-use super::parts::{AdminParts, LocalGroups};
-use super::proto::configs_client::ConfigsClient;
-use super::proto::configs_server::Configs;
-use super::proto::{AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse};
-use super::{errors, intents};
-use crate::config::definition::Kind;
-use crate::config::dynamic::PER_BROKER;
-use crate::config::node::NodeConfig;
-use crate::ids::BrokerId;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::config_edit::{self, ConfigEdit, Operation};
-use crate::metadata::config_view::{self, DescribedConfig, Source};
-use crate::metadata::image::Image;
-use crate::metadata::intent::{ControllerChannel, Intent};
-use crate::metadata::quorum::Quorum;
+use highwater_admin_api::role::{CallerRole, Role};
+use highwater_admin_context::nodes::{self, Nodes};
+use highwater_admin_context::parts::{AdminParts, LocalGroups};
+use highwater_admin_context::{errors, intents};
+use highwater_config::definition::Kind;
+use highwater_config::dynamic::PER_BROKER;
+use highwater_config::node::NodeConfig;
+use highwater_ids::BrokerId;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
+use highwater_metadata::config_view::{self, DescribedConfig, Source};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::quorum::Quorum;
+use highwater_proto::admin::configs_client::ConfigsClient;
+use highwater_proto::admin::configs_server::Configs;
+use highwater_proto::admin::{
+    AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};

@@ -1,9 +1,9 @@
 //! Counts events of the metadata log since this node started to follow it.
 
-use crate::ids::RaftIndex;
-use crate::metadata::command::{ElectionReason, FenceReason};
-use crate::metadata::event::{Event, IndexedEvent};
-use crate::metadata::quorum::Quorum;
+use highwater_ids::RaftIndex;
+use highwater_metadata::command::{ElectionReason, FenceReason};
+use highwater_metadata::event::{Event, IndexedEvent};
+use highwater_metadata::quorum::Quorum;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -125,8 +125,8 @@ pub async fn follow(quorum: Quorum, counts: Counts, mut stop: watch::Receiver<bo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::telemetry::metrics::{BROKER_FENCINGS, LEADER_ELECTIONS, Metric};
+    use highwater_ids::*;
+    use highwater_telemetry::metrics::{BROKER_FENCINGS, LEADER_ELECTIONS, Metric};
 
     fn at(index: u64, event: Event) -> IndexedEvent {
         IndexedEvent { index: RaftIndex(index), at_ms: None, event }

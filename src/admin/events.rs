@@ -3,17 +3,17 @@
 //! Nothing is queued for a watcher: a message is made when its connection has room. If the node's bounded channel of
 //! updates overflows, the watcher continues from the kept history. If that is gone too, it is told where to resume.
 
-use super::errors;
 use super::gate::service::Recheck;
-use super::proto::events_server::Events;
-use super::proto::{WatchRequest, WatchResponse};
-use crate::ids::RaftIndex;
-use crate::metadata::event::{Event, IndexedEvent};
-use crate::metadata::quorum::Quorum;
-use crate::metadata::update::Update;
-use crate::platform::stop::stopped;
 use futures::stream;
 use futures::{Stream, StreamExt};
+use highwater_admin_context::errors;
+use highwater_ids::RaftIndex;
+use highwater_metadata::event::{Event, IndexedEvent};
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::update::Update;
+use highwater_platform::stop::stopped;
+use highwater_proto::admin::events_server::Events;
+use highwater_proto::admin::{WatchRequest, WatchResponse};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -190,8 +190,8 @@ impl WatcherStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{BrokerEpoch, BrokerId};
-    use crate::metadata::image::Image;
+    use highwater_ids::{BrokerEpoch, BrokerId};
+    use highwater_metadata::image::Image;
 
     fn fact(index: u64, broker: i32) -> IndexedEvent {
         let event = Event::BrokerUnfenced { broker: BrokerId(broker), epoch: BrokerEpoch(1) };

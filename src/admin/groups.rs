@@ -2,29 +2,28 @@
 //! call is forwarded.
 
 use self::queues::{Queues, SHARE};
-use super::errors;
-use super::parts::LocalGroups;
-use super::peers::{self, forwarded};
-use super::proto::groups_client::GroupsClient;
-use super::proto::groups_server::Groups;
-use super::proto::*;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::ids::BrokerId;
-use crate::metadata::group_partition::OFFSETS_TOPIC;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::platform::tls::connector::Connector;
 use futures::future::join_all;
+use highwater_admin_context::errors;
+use highwater_admin_context::group_views;
+use highwater_admin_context::parts::LocalGroups;
+use highwater_admin_context::peers::{self, forwarded};
+use highwater_group::coordinator::Coordinator;
+use highwater_group::error::GroupError;
+use highwater_ids::BrokerId;
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::tls::connector::Connector;
+use highwater_proto::admin::groups_client::GroupsClient;
+use highwater_proto::admin::groups_server::Groups;
+use highwater_proto::admin::*;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 pub(super) mod queues;
 mod reset_offsets;
-mod streams;
-pub(super) mod views;
 
 /// How long the other coordinators may take to list their groups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +81,7 @@ impl Groups for GroupsService {
         let request = request.into_inner();
         let image = self.quorum.image();
         let mut told = match self.groups.get() {
-            Some(groups) => views::local(groups, &image, self.node, clock::wall_ms()),
+            Some(groups) => group_views::local(groups, &image, self.node, clock::wall_ms()),
             None => Vec::new(),
         };
         let (mut silent, mut incomplete) = (Vec::new(), false);
@@ -114,9 +113,9 @@ impl Groups for GroupsService {
             }
             let offsets_topic = image.topic_by_name(OFFSETS_TOPIC);
             incomplete |= offsets_topic.is_some_and(|topic| topic.partitions.iter().any(|one| one.leader.is_none()));
-            views::add_unanswered(&mut told, &image);
+            group_views::add_unanswered(&mut told, &image);
         }
-        let mut groups = views::filtered(told, &request.states, &request.types);
+        let mut groups = group_views::filtered(told, &request.states, &request.types);
         if !request.local_only {
             self.queues.add_to_list(&mut groups, &image).await;
         }
@@ -135,7 +134,7 @@ impl Groups for GroupsService {
             }
             CoordinatorLocation::Here(groups) => {
                 let image = self.quorum.image();
-                let told = views::describe(groups, &image, self.node, &request.name).await;
+                let told = group_views::describe(groups, &image, self.node, &request.name).await;
                 let mut told = told.map_err(|error| errors::of_group(&request.name, &error))?;
                 if told.r#type == SHARE {
                     self.queues.add_to_description(&mut told, groups, &image).await;

@@ -1,13 +1,13 @@
 //! The probes below `/readyz/`, which judge a node by the in-sync replicas and the voters.
 
-use super::can_stop::check::StopCheck;
-use super::can_stop::page;
-use crate::ids::BrokerId;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::quorum::Quorum;
-use crate::platform::threads;
-use crate::telemetry::health::HealthState;
+use super::can_stop::StopCheck;
+use highwater_admin_api::can_stop::page;
+use highwater_ids::BrokerId;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::threads;
+use highwater_telemetry::health::HealthState;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Probe {
@@ -89,8 +89,8 @@ fn is_behind(partition: &Partition, broker: BrokerId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LeaderEpoch, PartitionEpoch};
-    use crate::metadata::image::topics::Reassignment;
+    use highwater_ids::{LeaderEpoch, PartitionEpoch};
+    use highwater_metadata::image::topics::Reassignment;
 
     #[test]
     fn only_replicas_that_can_and_must_catch_up_are_behind() {

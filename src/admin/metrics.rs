@@ -11,29 +11,29 @@ mod top;
 use self::top::TopTraffic;
 use super::brokers::liveness;
 use super::counts::{ByReason, Counts, Totals};
-use super::doctor::examiner::Examiner;
-use super::parts::{AdminParts, LocalGroups, LocalShares, LocalTransactions, TransactionParts};
-use super::proto::{FindProblemsResponse, Liveness};
-use super::tier::local::LocalTier;
-use crate::group::coordinator::Coordinator;
-use crate::group::counts::Gauges;
-use crate::group::lag::Lags;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::quorum::Quorum;
-use crate::metadata::quorum::status::QuorumStatus;
-use crate::metadata::voters::rules::is_reachable;
-use crate::mirror::sync::copier::Copier;
-use crate::platform::process::{self, Usage};
-use crate::platform::{clock, threads};
-use crate::replica::local_partitions::LocalPartitions;
-use crate::security::sasl;
-use crate::security::tls::node::NodeTls;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics::Metric;
-use crate::telemetry::metrics_page::Page;
-use crate::telemetry::traffic::totals::are_client_listeners_closed;
+use highwater_admin_context::local_tier::LocalTier;
+use highwater_admin_context::parts::{AdminParts, LocalGroups, LocalShares, LocalTransactions, TransactionParts};
+use highwater_doctor::examiner::Examiner;
+use highwater_group::coordinator::Coordinator;
+use highwater_group::counts::Gauges;
+use highwater_group::lag::Lags;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::status::QuorumStatus;
+use highwater_metadata::voters::rules::is_reachable;
+use highwater_mirror::sync::copier::Copier;
+use highwater_platform::process::{self, Usage};
+use highwater_platform::{clock, threads};
+use highwater_proto::admin::{FindProblemsResponse, Liveness};
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_security::sasl;
+use highwater_security::tls::node::NodeTls;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics::Metric;
+use highwater_telemetry::metrics_page::Page;
+use highwater_telemetry::traffic::totals::are_client_listeners_closed;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -92,7 +92,7 @@ impl Metrics {
         if let Some(remote) = self.local_partitions.remote() {
             tiering::write(&page, remote);
         }
-        page.set(&names::ACL_DENIALS, crate::security::acl::denials::total());
+        page.set(&names::ACL_DENIALS, highwater_security::acl::denials::total());
         self.tls.write_metrics(&page);
         health::write(&page, examination, &self.local_partitions);
         // Without a quorum the image is old. A missing line is better than a wrong one.
@@ -114,14 +114,14 @@ impl Metrics {
         queues::write(&page, self.shares.get(), &image, self.lag_lines_max);
         write_transactions(&page, self.transactions.get());
         mirrors::write(&page, &self.mirror_copier, &image);
-        crate::quota::counts::write(&page);
+        highwater_quota::counts::write(&page);
         image.access.note_usage();
-        crate::telemetry::limits::write(&page);
+        highwater_telemetry::limits::write(&page);
         write_quorum(&page, &self.quorum.status(), self.quorum.stale_ms());
         match process::usage() {
             Ok(usage) => write_process(&page, usage),
             // This kernel does not tell. A missing line is better than a wrong one.
-            Err(error) => tracing::debug!(%error, "the process's memory and CPU time are not known"),
+            Err(error) => logging::debug!(%error, "the process's memory and CPU time are not known"),
         }
         page.render()
     }
@@ -190,7 +190,7 @@ fn write_node(page: &Page, local_partitions: &LocalPartitions) {
     page.set(&names::COMPACTION_FAILURES, gauges.compaction_failures());
     page.set(&names::COMPACTED_BYTES, gauges.compacted_bytes());
     page.set(&names::DAMAGE_FOUND, gauges.damage_found());
-    super::log_folders::write_metrics(page, local_partitions.folders());
+    highwater_admin_context::log_folders::write_metrics(page, local_partitions.folders());
     let strays = local_partitions.stray_totals();
     page.set(&names::STRAYS, strays.folders as u64);
     page.set(&names::STRAY_BYTES, strays.bytes);
@@ -329,9 +329,9 @@ fn write_process(page: &Page, usage: Usage) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::classic::Phase;
-    use crate::metadata::group_change::RebalanceReason;
-    use crate::metadata::image::topics::{Reassignment, Topic};
+    use highwater_group::classic::Phase;
+    use highwater_metadata::group_change::RebalanceReason;
+    use highwater_metadata::image::topics::{Reassignment, Topic};
 
     fn partition(leader: Option<i32>, isr: &[i32], adding: &[i32]) -> Partition {
         let ids = |brokers: &[i32]| brokers.iter().copied().map(BrokerId).collect::<Vec<_>>();

@@ -1,9 +1,9 @@
 //! Chooses the partitions for a map of the cluster.
 
-use super::proto::{ListPartitionsResponse, PartitionPlacement};
-use crate::group::topic::is_internal;
-use crate::ids::BrokerId;
-use crate::metadata::image::Image;
+use highwater_group::topic::is_internal;
+use highwater_ids::BrokerId;
+use highwater_metadata::image::Image;
+use highwater_proto::admin::{ListPartitionsResponse, PartitionPlacement};
 
 const LIMIT_DEFAULT: usize = 500;
 const LIMIT_MAX: usize = 10_000;

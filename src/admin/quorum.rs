@@ -1,13 +1,13 @@
 //! The `Quorum` service: shows and changes the voters of the metadata quorum.
 
-use super::errors;
-use super::proto::quorum_server::Quorum;
-use super::proto::*;
-use crate::ids::*;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use crate::metadata::voters;
-use crate::metadata::voters::report::{MemberReport, QuorumReport};
-use crate::metadata::voters::request::{VoterChange, VoterOutcome};
+use highwater_admin_context::errors;
+use highwater_ids::*;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::voters;
+use highwater_metadata::voters::report::{MemberReport, QuorumReport};
+use highwater_metadata::voters::request::{VoterChange, VoterOutcome};
+use highwater_proto::admin::quorum_server::Quorum;
+use highwater_proto::admin::*;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -72,7 +72,7 @@ fn directory(text: &str) -> Result<Option<DirectoryId>, Status> {
 }
 
 fn answer(outcome: VoterOutcome) -> VotersResponse {
-    let voter = |id: &crate::metadata::raft::types::RaftNodeId| Voter {
+    let voter = |id: &highwater_metadata::raft::types::RaftNodeId| Voter {
         node: id.node.0,
         directory_id: id.directory.to_string(),
     };
@@ -107,7 +107,7 @@ pub(super) fn describe(report: &QuorumReport) -> DescribeQuorumResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::raft::types::RaftNodeId;
+    use highwater_metadata::raft::types::RaftNodeId;
 
     #[test]
     fn voters_come_first_each_with_its_lag() {

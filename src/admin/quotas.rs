@@ -1,15 +1,15 @@
 //! The `Quotas` service. It checks entities and values with the same functions as Kafka's requests.
 
-use super::proto::quotas_server::Quotas;
-use super::proto::{
+use highwater_admin_context::{errors, intents};
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::access::quota::EntityName;
+use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::quorum::Quorum;
+use highwater_proto::admin::quotas_server::Quotas;
+use highwater_proto::admin::{
     AlterQuotasRequest, AlterQuotasResponse, ListQuotasRequest, ListQuotasResponse, Quota, QuotaEntity,
 };
-use super::{errors, intents};
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::quota::EntityName;
-use crate::metadata::intent::{ControllerChannel, Intent};
-use crate::metadata::quorum::Quorum;
-use crate::quota::entity::{self, CLIENT_ID, IP, InvalidQuota, USER};
+use highwater_quota::entity::{self, CLIENT_ID, IP, InvalidQuota, USER};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

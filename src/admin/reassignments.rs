@@ -1,19 +1,19 @@
 //! The `Reassignments` service: begins, cancels and lists moves of partitions, with their progress.
 
-use super::gate::refused_items::RefusedItems;
-use super::proto::reassignments_server::Reassignments;
-use super::proto::{
-    self, AlterReassignmentsRequest, AlterReassignmentsResponse, ListReassignmentsRequest, ListReassignmentsResponse,
-    ReassignmentResult,
-};
-use super::{errors, intents};
-use crate::controller::replica_states::{ReplicaState, ReplicaStates};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, ReassignmentWish};
-use crate::metadata::quorum::Quorum;
 use futures::future::join_all;
+use highwater_admin_context::refused_items::RefusedItems;
+use highwater_admin_context::{errors, intents};
+use highwater_controller::replica_states::{ReplicaState, ReplicaStates};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, ReassignmentWish};
+use highwater_metadata::quorum::Quorum;
+use highwater_proto::admin::reassignments_server::Reassignments;
+use highwater_proto::admin::{
+    self as proto, AlterReassignmentsRequest, AlterReassignmentsResponse, ListReassignmentsRequest,
+    ListReassignmentsResponse, ReassignmentResult,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};

@@ -1,9 +1,9 @@
 //! Routes a request on the admin port by its path.
 
-use super::doctor::examiner::Examiner;
 use super::in_sync::{Probe, Probes};
-use super::proto::{STALE_HEADER, Verdict};
-use crate::telemetry::health::HealthState;
+use highwater_doctor::examiner::Examiner;
+use highwater_proto::admin::{STALE_HEADER, Verdict};
+use highwater_telemetry::health::HealthState;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,23 +1,26 @@
 //! The `Topics` service.
 
-use super::gate::refused_items::RefusedItems;
-use super::proto::topics_client::TopicsClient;
-use super::proto::topics_server::Topics;
-use super::proto::{
-    self, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicRequest, CreateTopicResponse,
-    DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, DescribeTopicResponse, ElectLeadersRequest,
-    ElectLeadersResponse, ListTopicsRequest, ListTopicsResponse, PartitionOffsets, TopicSummary,
-};
-use super::{errors, intents, peers};
-use crate::group::topic::is_internal;
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Topic};
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome};
-use crate::metadata::quorum::Quorum;
-use crate::platform::tls::connector::Connector;
-use crate::replica::local_partitions::LocalPartitions;
 use futures::future::join_all;
+use highwater_admin_context::refused_items::RefusedItems;
+use highwater_admin_context::topic_views::{number, remote_bytes, summary};
+use highwater_admin_context::{errors, intents, peers};
+use highwater_group::topic::is_internal;
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_metadata::intent::{
+    ControllerChannel, Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome,
+};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::tls::connector::Connector;
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::topics_server::Topics;
+use highwater_proto::admin::{
+    self as proto, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicRequest, CreateTopicResponse,
+    DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, DescribeTopicResponse, ElectLeadersRequest,
+    ElectLeadersResponse, ListTopicsRequest, ListTopicsResponse, PartitionOffsets,
+};
+use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -227,31 +230,6 @@ fn merge(answer: &mut DescribeTopicResponse, told: DescribeTopicResponse) {
             partition.offsets = Some(offsets);
         }
     }
-}
-
-fn number(count: usize) -> i32 {
-    i32::try_from(count).unwrap_or(i32::MAX)
-}
-
-pub(super) fn summary(topic: &Topic, image: &Image) -> TopicSummary {
-    let count = |wanted: fn(&Partition) -> bool| number(topic.partitions.iter().filter(|p| wanted(p)).count());
-    TopicSummary {
-        name: topic.name.clone(),
-        id: topic.id.to_string(),
-        internal: is_internal(&topic.name),
-        partitions: number(topic.partitions.len()),
-        replication_factor: number(topic.partitions.front().map_or(0, |partition| partition.replicas.len())),
-        without_leader: count(|partition| partition.leader.is_none()),
-        under_replicated: count(Partition::is_under_replicated),
-        remote_bytes: remote_bytes(topic, image, 0..=i32::MAX),
-    }
-}
-
-/// Returns the size of these partitions in the bucket, or `None` if the topic is not tiered.
-fn remote_bytes(topic: &Topic, image: &Image, numbers: std::ops::RangeInclusive<i32>) -> Option<u64> {
-    let ids = TopicPartition::new(topic.id, *numbers.start())..=TopicPartition::new(topic.id, *numbers.end());
-    let is_tiered = !image.tiers.is_unused() && image.configs.is_tiered(&topic.name);
-    is_tiered.then(|| image.tiers.partitions.range(ids).map(|(_, entry)| entry.bytes()).sum())
 }
 
 fn describe(topic: &Topic, image: &Image) -> DescribeTopicResponse {

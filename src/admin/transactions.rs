@@ -1,24 +1,23 @@
 //! The `Transactions` service. Any broker can ask all coordinators, but only a partition's leader knows the
 //! transactions that are open in its log.
 
-use super::errors;
-use super::parts::{LocalTransactions, TransactionParts};
-use super::peers::{self, forwarded};
-use super::proto::transactions_client::TransactionsClient;
-use super::proto::transactions_server::Transactions;
-use super::proto::*;
-use crate::ids::{self, BrokerId, Offset, RaftIndex};
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::platform::tls::connector::Connector;
 use futures::future::join_all;
+use highwater_admin_context::errors;
+use highwater_admin_context::parts::{LocalTransactions, TransactionParts};
+use highwater_admin_context::peers::{self, forwarded};
+use highwater_admin_context::transaction_views;
+use highwater_ids::{BrokerId, Offset, RaftIndex};
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::tls::connector::Connector;
+use highwater_proto::admin::transactions_client::TransactionsClient;
+use highwater_proto::admin::transactions_server::Transactions;
+use highwater_proto::admin::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-
-pub(super) mod views;
 
 const SILENCE: &str = "the broker did not answer in time; retry";
 /// How long a search waits for the metadata that the asking node has.
@@ -58,7 +57,7 @@ impl TransactionsService {
             return Err(Status::unavailable("the broker's metadata is behind the controller's; retry"));
         }
         let report = self.local()?.hanging.find(Duration::from_millis(request.older_than_ms)).await;
-        Ok(views::report(&report.map_err(|error| errors::of_hanging(&error))?, broker))
+        Ok(transaction_views::report(&report.map_err(|error| errors::of_hanging(&error))?, broker))
     }
 }
 
@@ -74,12 +73,12 @@ impl Transactions for TransactionsService {
         request: Request<ListTransactionsRequest>,
     ) -> Result<Response<ListTransactionsResponse>, Status> {
         let request = request.into_inner();
-        let filter = views::Filter::of(&request)?;
+        let filter = transaction_views::Filter::of(&request)?;
         if let Some(mut broker) = self.substitute(request.forwarded)? {
             return forwarded(broker.list(ListTransactionsRequest { forwarded: true, ..request }), SILENCE).await;
         }
         let listing = self.local()?.coordinator.list_all().await;
-        Ok(Response::new(views::list(&listing, &filter, clock::wall_ms())))
+        Ok(Response::new(transaction_views::list(&listing, &filter, clock::wall_ms())))
     }
 
     async fn describe(
@@ -93,7 +92,10 @@ impl Transactions for TransactionsService {
         }
         let id = &request.transactional_id;
         let found = self.local()?.coordinator.describe_anywhere(id).await;
-        Ok(Response::new(views::describe(&found.map_err(|error| errors::of_transaction(id, error))?, clock::wall_ms())))
+        Ok(Response::new(transaction_views::describe(
+            &found.map_err(|error| errors::of_transaction(id, error))?,
+            clock::wall_ms(),
+        )))
     }
 
     async fn find_hanging(
@@ -138,9 +140,9 @@ impl Transactions for TransactionsService {
         let partition = usize::try_from(request.partition).ok().and_then(|number| topic.partitions.get(number));
         match partition.ok_or_else(unknown)?.leader {
             Some(leader) if leader == self.node => {
-                let partition = ids::TopicPartition::new(topic.id, request.partition);
+                let partition = highwater_ids::TopicPartition::new(topic.id, request.partition);
                 let aborted = self.local()?.hanging.abort(partition, Offset(request.start_offset)).await;
-                let aborted = views::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
+                let aborted = transaction_views::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
                 Ok(Response::new(AbortTransactionResponse { aborted: Some(aborted) }))
             }
             Some(leader) if !request.forwarded => {

@@ -1,12 +1,12 @@
-//! Opens the listeners for clients, and closes them while [`crate::cluster::isolation`] asks for that.
+//! Opens the listeners for clients, and closes them while [`highwater_cluster::isolation`] asks for that.
 
 use super::error::{BrokerError, port_error};
-use crate::cluster::isolation::Isolation;
-use crate::kafka::context::Services;
-use crate::kafka::listener;
-use crate::platform::clock;
-use crate::security::tls::node::NodeTls;
-use crate::telemetry::traffic::totals;
+use highwater_cluster::isolation::Isolation;
+use highwater_kafka::context::Services;
+use highwater_kafka::listener;
+use highwater_platform::clock;
+use highwater_security::tls::node::NodeTls;
+use highwater_telemetry::traffic::totals;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -44,7 +44,7 @@ impl ClientPorts {
             let serving =
                 listener::serve(self.services.clone(), self.tls.clone(), config.clone(), false, self.stop.subscribe());
             let (address, task) = serving.await.map_err(|source| port_error(config, source))?;
-            tracing::info!(listener = config.name, %address, "listening");
+            logging::info!(listener = config.name, %address, "listening");
             self.tasks.push(task);
         }
         totals::set_client_listeners_closed(false);
@@ -76,7 +76,7 @@ impl ClientPorts {
                 if let Err(error) = self.open().await
                     && !std::mem::replace(&mut self.has_warned_of_port, true)
                 {
-                    tracing::warn!("{error}; trying again");
+                    logging::warn!("{error}; trying again");
                 }
             }
         }
@@ -86,11 +86,11 @@ impl ClientPorts {
 
 fn report(isolation: Isolation) {
     match isolation {
-        Isolation::Fenced { witness } => tracing::warn!(
+        Isolation::Fenced { witness } => logging::warn!(
             "closing the client listeners, because node {witness} reports that this broker is fenced; check the \
              network between this node and the controller"
         ),
-        Isolation::MajoritySilent { until } => tracing::warn!(
+        Isolation::MajoritySilent { until } => logging::warn!(
             "closing the client listeners for {:.0?}, so that clients look for other brokers: most nodes are silent, \
              and may have elected other leaders; check the network",
             until.saturating_duration_since(clock::now())

@@ -2,8 +2,8 @@
 //!
 //! The marker of a clean stop would not do: it is also missing after an orderly stop that left a log unopened.
 
-use crate::platform::{clock, disk};
-use crate::replica::canary::judge::count_recent;
+use highwater_platform::{clock, disk};
+use highwater_replica::canary::judge::count_recent;
 use std::path::Path;
 
 const RUNNING: &str = "running";
@@ -22,7 +22,7 @@ pub fn note_start(data_dir: &Path) -> Vec<i64> {
     let times: Vec<i64> = has_crashed.then_some(now_ms).into_iter().chain(earlier).take(KEPT_MAX).collect();
     let lines = Vec::from_iter(times.iter().map(i64::to_string)).join("\n");
     if has_crashed && let Err(error) = disk::write_atomic_unsynced(&path, lines.as_bytes()) {
-        tracing::warn!(path = %path.display(), %error, "cannot note that the last run ended in a crash");
+        logging::warn!(path = %path.display(), %error, "cannot note that the last run ended in a crash");
     }
     times
 }

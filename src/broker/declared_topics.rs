@@ -1,13 +1,13 @@
 //! Creates the topics that the node's configuration declares. A topic that exists stays as it is.
 
-use crate::config::node::NodeConfig;
-use crate::metadata::command::MetadataError;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::platform::stop::stopped;
-use crate::telemetry::health::Health;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
+use highwater_telemetry::health::Health;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -50,7 +50,7 @@ fn warn_of_other_configs(config: &NodeConfig, image: &Image) {
         let actual = image.configs.of_topic(topic);
         for (name, value) in &declared.configs {
             if actual.get(name) != Some(value) {
-                tracing::warn!(
+                logging::warn!(
                     %topic,
                     "the declared {name}={value} does not apply, because the topic exists; use `highwater topic config set`"
                 );
@@ -103,8 +103,8 @@ async fn create(mut topics: Vec<TopicIntent>, brokers: usize, quorum: &Quorum, c
                 });
                 is_first = false;
             }
-            Ok(_) => tracing::debug!("the controller's response does not match the request for the declared topics"),
-            Err(error) => tracing::debug!(%error, "cannot create the declared topics yet"),
+            Ok(_) => logging::debug!("the controller's response does not match the request for the declared topics"),
+            Err(error) => logging::debug!(%error, "cannot create the declared topics yet"),
         }
         if topics.is_empty() {
             return;
@@ -116,15 +116,15 @@ async fn create(mut topics: Vec<TopicIntent>, brokers: usize, quorum: &Quorum, c
 /// Logs the outcome for one topic, and tells whether more brokers would help.
 fn needs_retry(topic: &str, error: Option<IntentError>, is_first: bool) -> bool {
     match error {
-        None => tracing::info!(topic, "created the declared topic"),
+        None => logging::info!(topic, "created the declared topic"),
         Some(IntentError::Metadata(MetadataError::TopicExists(_))) => {}
         Some(error @ IntentError::InvalidReplicationFactor(_)) => {
             if is_first {
-                tracing::warn!(topic, %error, "cannot create the declared topic yet; this broker keeps trying");
+                logging::warn!(topic, %error, "cannot create the declared topic yet; this broker keeps trying");
             }
             return true;
         }
-        Some(error) => tracing::error!(topic, %error, "cannot create the declared topic"),
+        Some(error) => logging::error!(topic, %error, "cannot create the declared topic"),
     }
     false
 }

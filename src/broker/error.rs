@@ -1,14 +1,14 @@
 //! The errors that end a node.
 
-use crate::admin::gate::protection::ProtectionError;
-use crate::cluster::formation::FormationError;
-use crate::config::definition::ConfigError;
-use crate::config::node::ListenerConfig;
-use crate::ids::*;
-use crate::log::error::FolderError;
-use crate::metadata::quorum::error::StartError;
-use crate::platform::store::StoreError;
-use crate::platform::tls::error::TlsError;
+use highwater_admin::gate::protection::ProtectionError;
+use highwater_cluster::formation::FormationError;
+use highwater_config::definition::ConfigError;
+use highwater_config::node::ListenerConfig;
+use highwater_ids::*;
+use highwater_log::error::FolderError;
+use highwater_metadata::quorum::error::StartError;
+use highwater_platform::store::StoreError;
+use highwater_platform::tls::error::TlsError;
 use std::io;
 use std::path::PathBuf;
 

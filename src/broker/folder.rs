@@ -12,10 +12,10 @@
 
 use super::error::BrokerError;
 use super::format::Format;
-use crate::ids::*;
-use crate::log::error::FolderError;
-use crate::platform::{disk, random};
-use crate::telemetry::health::Health;
+use highwater_ids::*;
+use highwater_log::error::FolderError;
+use highwater_platform::{disk, random};
+use highwater_telemetry::health::Health;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};

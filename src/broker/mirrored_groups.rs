@@ -1,16 +1,16 @@
 //! Connects the links of `mirror` to the group coordinator, which is in the same layer.
 
-use crate::admin::parts::LocalGroups;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::log_ends::Question;
-use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
-use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use crate::metadata::quorum::Quorum;
-use crate::metadata::share_state::NO_START;
-use crate::mirror::sync::groups::{GroupOffset, MirroredGroups, OffsetCopy};
-use crate::platform::clock;
 use futures::future::BoxFuture;
+use highwater_admin_context::parts::LocalGroups;
+use highwater_group::coordinator::Coordinator;
+use highwater_group::error::GroupError;
+use highwater_group::log_ends::Question;
+use highwater_group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
+use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::share_state::NO_START;
+use highwater_mirror::sync::groups::{GroupOffset, MirroredGroups, OffsetCopy};
+use highwater_platform::clock;
 use std::collections::BTreeMap;
 use std::ops::Range;
 

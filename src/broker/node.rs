@@ -3,9 +3,9 @@
 use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::parts::StartedParts;
-use crate::config::node::NodeConfig;
-use crate::telemetry::health::Health;
-use crate::telemetry::traffic::totals::are_client_listeners_closed;
+use highwater_config::node::NodeConfig;
+use highwater_telemetry::health::Health;
+use highwater_telemetry::traffic::totals::are_client_listeners_closed;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;

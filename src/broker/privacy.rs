@@ -1,8 +1,8 @@
 //! Keeps other users of the machine out of the folders of a secure node.
 
-use crate::config::node::NodeConfig;
-use crate::config::tls::{BetweenNodes, SecurityProtocol};
-use crate::platform::disk::private;
+use highwater_config::node::NodeConfig;
+use highwater_config::tls::{BetweenNodes, SecurityProtocol};
+use highwater_platform::disk::private;
 use std::io::ErrorKind;
 
 /// Closes the folders, because they hold records and SCRAM keys. Their group keeps its rights, for backups. A node
@@ -16,7 +16,7 @@ pub fn protect_folders(config: &NodeConfig) {
         if let Err(error) = private::close_to_others(folder)
             && error.kind() != ErrorKind::NotFound
         {
-            tracing::warn!(folder = %folder.display(), %error, "every local user can read this folder; run `chmod o=` on it");
+            logging::warn!(folder = %folder.display(), %error, "every local user can read this folder; run `chmod o=` on it");
         }
     }
 }

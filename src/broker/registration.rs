@@ -2,11 +2,11 @@
 
 use super::error::BrokerError;
 use super::folder::DataFolder;
-use crate::config::node::{ListenerConfig, NodeConfig};
-use crate::ids::*;
-use crate::log::disk::folder_set::FolderSet;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::platform::{disk, random};
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_ids::*;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_platform::{disk, random};
 
 /// A registration that lacks one fact: whether the log folder has lost data. It can be sent only after
 /// [`complete`](Self::complete).
@@ -55,7 +55,7 @@ fn endpoint(listener: &ListenerConfig) -> Result<Endpoint, BrokerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::disk::folder_set::opening::FolderSetConfig;
+    use highwater_log::disk::folder_set::opening::FolderSetConfig;
 
     #[test]
     fn a_folder_whose_disk_failed_is_registered_as_lossy_until_that_was_told() {

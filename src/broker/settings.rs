@@ -1,9 +1,9 @@
 //! Reads settings of the node's parts from its broker configs.
 
-use crate::config::node::NodeConfig;
-use crate::platform::tls::connector::Connector;
-use crate::replica::config::ReplicaConfig;
-use crate::tier::bucket::Bucket;
+use highwater_config::node::NodeConfig;
+use highwater_platform::tls::connector::Connector;
+use highwater_replica::config::ReplicaConfig;
+use highwater_tier::bucket::Bucket;
 use std::time::Duration;
 
 /// Returns a broker config that is a time in milliseconds.

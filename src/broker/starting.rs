@@ -6,46 +6,49 @@ use super::mirrored_groups::CoordinatedGroups;
 use super::parts::{ClusterParts, StartedParts};
 use super::settings::{millis, replica_config, session_timeout};
 use super::{declared_topics, folder, registration};
-use crate::admin::gate::protection::Protection;
-use crate::admin::parts::LocalGroups;
-use crate::admin::parts::{AdminAddressLookup, AdminParts, LocalTransactions, TransactionParts};
-use crate::admin::server::AdminPort;
-use crate::client_metrics::collector::Collector;
-use crate::cluster::channel::Channel;
-use crate::cluster::isolation::IsolationWatch;
-use crate::cluster::node::ClusterMember;
-use crate::cluster::session::{self, SessionParts};
-use crate::cluster::states::ReplicaClient;
-use crate::cluster::{formation, joining, peers, refill, server, share_loads};
-use crate::config::node::ListenerConfig;
-use crate::controller::bucket::keeper::Keeper;
-use crate::controller::controller::Controller;
-use crate::controller::liveness::Timing;
-use crate::group::coordinator::{Coordinator, CoordinatorParts};
-use crate::ids::*;
-use crate::kafka::audit::channel::AuditedChannel;
-use crate::kafka::context::Services;
-use crate::kafka::listener as kafka;
-use crate::kafka::state::KafkaState;
-use crate::log::disk::flusher_set::FlusherSet;
-use crate::log::disk::folder_set::FolderSet;
-use crate::log::disk::folder_set::opening::FolderSetConfig;
-use crate::metadata::command::BrokerRegistration;
-use crate::metadata::intent::ControllerChannel;
-use crate::metadata::leadership_proof::LeadershipProof;
-use crate::metadata::quorum::{Quorum, QuorumConfig};
-use crate::metadata::raft::types::RaftNodeId;
-use crate::mirror::engine::Engine;
-use crate::mirror::sync::{context::SyncContext, copier::Copier};
-use crate::platform::{clock, network, threads};
-use crate::replica::canary::report::Canary;
-use crate::replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
-use crate::security::sasl::{self, logins::Logins};
-use crate::share::dead_letters::writer::DeadLetterWriter;
-use crate::share::manager::{ShareParts, Shares};
-use crate::tier::probe;
-use crate::transaction::coordinator as transactions;
-use crate::transaction::hanging::Hanging;
+use highwater_admin::gate::protection::Protection;
+use highwater_admin::server::AdminPort;
+use highwater_admin_context::parts::LocalGroups;
+use highwater_admin_context::parts::{AdminAddressLookup, AdminParts, LocalTransactions, TransactionParts};
+use highwater_client::peers;
+use highwater_client_metrics::collector::Collector;
+use highwater_cluster::channel::Channel;
+use highwater_cluster::isolation::IsolationWatch;
+use highwater_cluster::node::ClusterMember;
+use highwater_cluster::session::{self, SessionParts};
+use highwater_cluster::states::ReplicaClient;
+use highwater_cluster::{formation, joining, refill, server, share_loads};
+use highwater_config::node::ListenerConfig;
+use highwater_controller::bucket::keeper::Keeper;
+use highwater_controller::controller::Controller;
+use highwater_controller::liveness::Timing;
+use highwater_group::coordinator::{Coordinator, CoordinatorParts};
+use highwater_ids::*;
+use highwater_kafka::audit::channel::AuditedChannel;
+use highwater_kafka::context::Services;
+use highwater_kafka::listener as kafka;
+use highwater_kafka::state::KafkaState;
+use highwater_log::disk::flusher_set::FlusherSet;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_log::disk::folder_set::opening::FolderSetConfig;
+use highwater_metadata::command::BrokerRegistration;
+use highwater_metadata::intent::ControllerChannel;
+use highwater_metadata::leadership_proof::LeadershipProof;
+use highwater_metadata::quorum::{Quorum, QuorumConfig};
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_mirror::engine::Engine;
+use highwater_mirror::sync::context::SyncContext;
+use highwater_mirror::sync::copier::Copier;
+use highwater_platform::{clock, network, threads};
+use highwater_replica::canary::report::Canary;
+use highwater_replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
+use highwater_security::sasl;
+use highwater_security::sasl::logins::Logins;
+use highwater_share::dead_letters::writer::DeadLetterWriter;
+use highwater_share::manager::{ShareParts, Shares};
+use highwater_tier::probe;
+use highwater_transaction::coordinator as transactions;
+use highwater_transaction::hanging::Hanging;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -190,7 +193,7 @@ impl StartedParts {
         // Forget the loss only now. If a process ends while it recovers logs, the next one must distrust them as well.
         // It then reports the loss again, which costs a catch-up at most.
         if !log_folders.forget_loss() {
-            tracing::warn!(
+            logging::warn!(
                 "not every log could be recovered from a disk error: the next start will report the loss again"
             );
         }
@@ -234,7 +237,7 @@ impl StartedParts {
 
     async fn open_admin_port(&mut self, protection: Protection) -> Result<AdminPort, BrokerError> {
         let (listener, stop) = (self.config.admin_listener.clone(), self.ports_stop.subscribe());
-        let website = crate::console::server::website(&self.config, stop.clone());
+        let website = highwater_console::server::website(&self.config, stop.clone());
         let opened = AdminPort::open(&listener, &self.tls, protection, website, stop, self.health.watch()).await;
         let (port, address, task) = opened.map_err(|source| port_error(&listener, source))?;
         self.keep_port(&listener, Ok((address, task)))?;
@@ -282,7 +285,7 @@ impl StartedParts {
         self.control.handle().spawn(joining::announce(node.clone(), self.config.clone(), stop()));
         self.control.handle().spawn(refill::follow(node.clone(), lost, stop()));
         let (node, directory) = (self.config.node_id, self.folder.directory_id());
-        tracing::info!(%cluster, %node, %directory, "in the cluster");
+        logging::info!(%cluster, %node, %directory, "in the cluster");
         Ok(())
     }
 
@@ -410,7 +413,7 @@ impl StartedParts {
         serving: io::Result<(SocketAddr, JoinHandle<()>)>,
     ) -> Result<(), BrokerError> {
         let (address, task) = serving.map_err(|source| port_error(listener, source))?;
-        tracing::info!(listener = listener.name, %address, "listening");
+        logging::info!(listener = listener.name, %address, "listening");
         self.ports.push(task);
         Ok(())
     }
@@ -425,7 +428,7 @@ impl StartedParts {
             self.health.starting(format!("{work} the logs: {open} of {} are open", open + left));
             pause = PROGRESS_INTERVAL;
         }
-        tracing::info!(logs = partitions.count(), took = ?clock::now().duration_since(began), "the logs are open");
+        logging::info!(logs = partitions.count(), took = ?clock::now().duration_since(began), "the logs are open");
     }
 }
 

@@ -5,15 +5,15 @@ use super::client_ports::close_ports;
 use super::folder::DataFolder;
 use super::format::Format;
 use super::parts::StartedParts;
-use crate::cluster::session;
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::log::disk::flusher_set::FlusherSet;
-use crate::log::disk::folder::LogFolder;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{ControllerChannel, Intent};
-use crate::metadata::quorum::Quorum;
-use crate::platform::threads;
+use highwater_cluster::session;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_log::disk::flusher_set::FlusherSet;
+use highwater_log::disk::folder::LogFolder;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
@@ -52,7 +52,7 @@ impl StartedParts {
                 let closed = local_partitions.close();
                 flusher.inspect(FlusherSet::stop);
                 for error in local_partitions.folders().online().filter_map(|folder| folder.stop_journal().err()) {
-                    tracing::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
+                    logging::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
                 }
                 closed
             });
@@ -69,9 +69,9 @@ impl StartedParts {
         self.control.stop().await;
         admit_older_releases(&self.config, &mut self.folder);
         if closed && let Err(error) = self.folder.end_use() {
-            tracing::warn!(%error, "cannot mark this stop as clean; the next start will recover the logs");
+            logging::warn!(%error, "cannot mark this stop as clean; the next start will recover the logs");
         }
-        tracing::info!("stopped");
+        logging::info!("stopped");
     }
 
     /// Ends the tasks at once, without a clean stop.
@@ -87,12 +87,12 @@ impl StartedParts {
 /// Lowers the format of the data folder, unless a journal is left.
 fn admit_older_releases(config: &NodeConfig, folder: &mut DataFolder) {
     if let Some(directory) = config.log_folders().iter().find(|path| LogFolder::has_journal(path)) {
-        tracing::warn!(
+        logging::warn!(
             directory = %directory.display(),
             "a journal is left, so older releases refuse this node's data; before a rollback, start and stop it again"
         );
     } else if let Err(error) = folder.set_format(Format::PLAIN) {
-        tracing::warn!(%error, "older releases refuse this node's data; before a rollback, start and stop it again");
+        logging::warn!(%error, "older releases refuse this node's data; before a rollback, start and stop it again");
     }
 }
 
@@ -110,7 +110,7 @@ fn has_leaders_to_hand_over(image: &Image, me: BrokerId) -> bool {
 async fn hand_over(quorum: &Quorum, channel: &Arc<dyn ControllerChannel>, me: BrokerId, epoch: BrokerEpoch) {
     let mut updates = quorum.subscribe();
     if let Err(error) = channel.submit(Intent::BeginShutdown { broker: me, epoch }, ASK_TIMEOUT).await {
-        tracing::warn!(%error, "cannot ask the controller to move this broker's leaders; stopping without that");
+        logging::warn!(%error, "cannot ask the controller to move this broker's leaders; stopping without that");
         return;
     }
     let handed_over = async {
@@ -121,23 +121,23 @@ async fn hand_over(quorum: &Quorum, channel: &Arc<dyn ControllerChannel>, me: Br
         }
     };
     if tokio::time::timeout(HAND_OVER_TIMEOUT, handed_over).await.is_err() {
-        tracing::warn!("this broker still leads some partitions after {HAND_OVER_TIMEOUT:?}; stopping anyway");
+        logging::warn!("this broker still leads some partitions after {HAND_OVER_TIMEOUT:?}; stopping anyway");
     }
 }
 
 /// Tells the controller that this process ends, so that the cluster does not wait for its session to expire.
 async fn fence_self(channel: &Arc<dyn ControllerChannel>, me: BrokerId, epoch: BrokerEpoch) {
     if let Err(error) = channel.submit(Intent::FenceSelf { broker: me, epoch }, FENCE_TIMEOUT).await {
-        tracing::warn!(%error, "cannot tell the controller that this broker stops; its session will expire instead");
+        logging::warn!(%error, "cannot tell the controller that this broker stops; its session will expire instead");
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::command::{BrokerRegistration, Endpoint};
-    use crate::metadata::image::brokers::Broker;
-    use crate::metadata::image::topics::{Partition, Topic};
+    use highwater_metadata::command::{BrokerRegistration, Endpoint};
+    use highwater_metadata::image::brokers::Broker;
+    use highwater_metadata::image::topics::{Partition, Topic};
 
     fn broker(id: i32) -> Broker {
         let endpoint = Endpoint { listener: "x".into(), host: "h".into(), port: 1 };

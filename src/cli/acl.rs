@@ -2,11 +2,12 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format};
-use crate::admin::access::{acl_message, quoting, sentence};
-use crate::admin::proto::{self, ChangeAclsRequest, ListAclsRequest};
-use crate::metadata::access::acl::Acl;
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
+use highwater_admin_api::access::{acl_message, sentence};
+use highwater_metadata::access::acl::Acl;
+use highwater_proto::admin::{self as proto, ChangeAclsRequest, ListAclsRequest};
+use highwater_text::quoting;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

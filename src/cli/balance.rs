@@ -5,12 +5,12 @@ mod views;
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use super::output::{self, Format};
 use super::progress::CountProgress;
-use crate::admin::proto::balance_client::BalanceClient;
-use crate::admin::proto::{
+use clap::{Args, Subcommand, value_parser};
+use highwater_proto::admin::balance_client::BalanceClient;
+use highwater_proto::admin::{
     ApplyBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, SetBalancerEnabledRequest,
     SetTopicPinnedRequest,
 };
-use clap::{Args, Subcommand, value_parser};
 use serde_json::json;
 use std::io::IsTerminal;
 use std::time::Duration;

@@ -11,8 +11,8 @@ use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use super::dynamic_configs;
 use super::output::{self, Format, Table, or_dash};
 use super::reassignments;
-use crate::admin::proto::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
 use clap::{Args, Subcommand};
+use highwater_proto::admin::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
 use serde_json::json;
 
 /// List, drain and remove brokers.

@@ -4,13 +4,13 @@ mod views;
 
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use super::output::{self, Format};
-use super::times;
-use crate::admin::access::quoting::quote;
-use crate::admin::proto::client_metrics_client::ClientMetricsClient;
-use crate::admin::proto::*;
 use anyhow::{Context, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use highwater_proto::admin::client_metrics_client::ClientMetricsClient;
+use highwater_proto::admin::*;
+use highwater_text::quoting::quote;
+use highwater_text::times;
 use serde_json::json;
 use tonic::{Code, Status};
 

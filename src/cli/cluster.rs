@@ -8,8 +8,8 @@ use super::events::watcher::Watcher;
 use super::events::{self, EventLines};
 use super::output::{self, Format};
 use super::staleness;
-use crate::platform::clock;
 use clap::{Args, Subcommand};
+use highwater_platform::clock;
 use serde_json::json;
 use std::time::Duration;
 

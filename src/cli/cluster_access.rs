@@ -1,18 +1,18 @@
 //! Finds the addresses of the cluster, and the first node that answers.
 
 use super::addresses::{self, AddressSource, Origin, Port};
-use super::client_settings::ClientSettings;
-use super::config::load::load;
-use super::dev::folder::{ClusterFile, DEFAULT_FOLDER};
-use super::dev::secure;
+use super::dev_cluster::folder::{ClusterFile, DEFAULT_FOLDER};
+use super::dev_cluster::secure;
 use super::options::{ADMIN_VARIABLE, BOOTSTRAP_VARIABLE, GlobalOptions};
 use super::profile_file::{ClusterProfile, ProfileFile};
 use super::staleness::{ObservedChannel, Staleness};
-use crate::admin::proto;
-use crate::cluster::peers;
-use crate::platform::tls::grpc;
-use crate::telemetry::escape::escaped;
-use crate::wire::grpc_error;
+use highwater_client::peers;
+use highwater_config::load::load;
+use highwater_platform::tls::grpc;
+use highwater_proto::admin as proto;
+use highwater_security::client_settings::ClientSettings;
+use highwater_text::escape::escaped;
+use highwater_wire::grpc_error;
 use std::path::Path;
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;

@@ -2,7 +2,7 @@
 
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash, thousands};
-use crate::admin::proto::{
+use highwater_proto::admin::{
     DescribeClusterRequest, ListLogFoldersRequest, ListLogFoldersResponse, LogFolder, LogFolderState,
 };
 use serde_json::json;

@@ -3,12 +3,12 @@
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use super::options;
 use super::output::{self, Format};
-use crate::admin::doctor::finding::counted;
-use crate::admin::proto::doctor_client::DoctorClient;
-use crate::admin::proto::{FindProblemsRequest, FindProblemsResponse, Finding, Severity, Verdict};
-use crate::wire::grpc_error;
 use anyhow::ensure;
 use clap::{Args, ValueEnum};
+use highwater_proto::admin::doctor_client::DoctorClient;
+use highwater_proto::admin::{FindProblemsRequest, FindProblemsResponse, Finding, Severity, Verdict};
+use highwater_text::words::counted;
+use highwater_wire::grpc_error;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use super::cluster_access::{AdminChannel, ClusterAccess, call_error};
 use super::options::name_and_value;
 use super::output::{self, Format, Table};
-use crate::admin::proto::configs_client::ConfigsClient;
-use crate::admin::proto::{AlterConfigsRequest, ConfigEntry, ListConfigsRequest};
-use crate::config::{broker, definition, group, topic};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use highwater_config::{broker, definition, group, topic};
+use highwater_proto::admin::configs_client::ConfigsClient;
+use highwater_proto::admin::{AlterConfigsRequest, ConfigEntry, ListConfigsRequest};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::fmt;

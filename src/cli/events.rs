@@ -1,10 +1,10 @@
 //! Events in words for people and as JSON for programs.
 
 use super::output::list;
-use super::times;
-use crate::admin::proto::event::Kind;
-use crate::admin::proto::{ElectionReason, Event, FenceReason};
-use crate::telemetry::escape::escaped;
+use highwater_proto::admin::event::Kind;
+use highwater_proto::admin::{ElectionReason, Event, FenceReason};
+use highwater_text::escape::escaped;
+use highwater_text::times;
 use serde_json::{Value, json};
 
 pub mod watcher;
@@ -227,7 +227,7 @@ pub fn to_json(index: u64, event: &Event) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::{BrokerUnfenced, LeaderElected};
+    use highwater_proto::admin::{BrokerUnfenced, LeaderElected};
 
     #[test]
     fn an_election_shows_old_and_new_leader_and_the_reason() {

@@ -3,8 +3,8 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::group_lag;
 use super::output::{self, Format, Table, or_dash};
-use crate::admin::proto::{GroupSummary, ListGroupsRequest};
 use clap::{Args, Subcommand};
+use highwater_proto::admin::{GroupSummary, ListGroupsRequest};
 use serde_json::{Value, json};
 
 mod config;
@@ -136,7 +136,7 @@ fn to_json(group: &GroupSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::GroupLag;
+    use highwater_proto::admin::GroupLag;
 
     #[test]
     fn a_group_is_listed_even_if_its_coordinator_does_not_answer() {

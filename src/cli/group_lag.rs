@@ -1,7 +1,7 @@
 //! Formats a group's lag for `group` and `top`.
 
-use super::times;
-use crate::admin::proto::{GroupLag, GroupSummary};
+use highwater_proto::admin::{GroupLag, GroupSummary};
+use highwater_text::times;
 
 const UNKNOWN: &str = "unknown";
 

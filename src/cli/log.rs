@@ -1,8 +1,8 @@
 //! `highwater log`: dump and verify the files that a broker has on its disk. Needs no cluster.
 
 use super::output::{self, Format};
-use crate::log::inspect::unreplayed::incomplete_segments;
 use clap::{Args, Subcommand};
+use highwater_log::inspect::unreplayed::incomplete_segments;
 use std::path::PathBuf;
 
 mod dump;

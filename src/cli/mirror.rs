@@ -14,7 +14,7 @@ use self::calls::{client, mirror_error};
 pub use self::last_copy::confirm_deletion;
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
-use crate::admin::proto::{ChangeMirrorRequest, CreateMirrorRequest, DeleteMirrorRequest, ReverseMirrorRequest};
+use highwater_proto::admin::{ChangeMirrorRequest, CreateMirrorRequest, DeleteMirrorRequest, ReverseMirrorRequest};
 
 pub async fn run(mirror: Mirror, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let change = |Target { name, topics }: &Target| ChangeMirrorRequest { name: name.clone(), topics: topics.clone() };

@@ -1,8 +1,8 @@
 //! Options that several commands share.
 
 use super::output::Format;
-use crate::config::paths;
 use clap::Args;
+use highwater_config::paths;
 use std::path::PathBuf;
 
 pub const ADMIN_VARIABLE: &str = "HIGHWATER_ADMIN";

@@ -2,10 +2,10 @@
 //!
 //! Every function here escapes control characters, because clients choose many of the names that commands print.
 
-use crate::platform::clock;
-use crate::telemetry::escape::escaped;
-pub use crate::telemetry::escape::escaped_json;
 use clap::ValueEnum;
+use highwater_platform::clock;
+use highwater_text::escape::escaped;
+pub use highwater_text::escape::escaped_json;
 use serde_json::Value;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,13 +1,13 @@
 //! `highwater produce`: lines from standard input become records.
 
-use super::client::metadata::Metadata;
-use super::client::producer::{Acks, Options, Producer, RecordToSend};
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
 use super::record_json;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::Args;
+use highwater_client::metadata::Metadata;
+use highwater_client::producer::{Acks, Options, Producer, RecordToSend};
 use serde_json::json;
 use std::io::{self, BufRead, Read};
 use std::time::Duration;

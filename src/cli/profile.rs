@@ -1,12 +1,12 @@
 //! `highwater profile`: names for clusters.
 
-use super::client_settings::ClientSettings;
-use super::dev::folder::{ClusterFile, DEFAULT_FOLDER};
+use super::dev_cluster::folder::{ClusterFile, DEFAULT_FOLDER};
 use super::options::GlobalOptions;
 use super::output::{self, Format, Table, or_dash};
 use super::profile_file::{ClusterProfile, ProfileFile};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use highwater_security::client_settings::ClientSettings;
 use serde_json::{Value, json};
 use std::path::{Path, absolute};
 

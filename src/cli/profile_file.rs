@@ -1,9 +1,9 @@
 //! The file of profiles, which give names to clusters. It holds addresses and the paths of client settings, and no
 //! secrets.
 
-use crate::config::properties;
-use crate::platform::disk;
 use anyhow::Context;
+use highwater_config::properties;
+use highwater_platform::disk;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -2,9 +2,9 @@
 
 use super::output::{self, Format};
 use super::reassignments::RemainingData;
-use crate::admin::proto::Reassignment;
-use crate::platform::clock;
-use crate::telemetry::escape::escaped;
+use highwater_platform::clock;
+use highwater_proto::admin::Reassignment;
+use highwater_text::escape::escaped;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -2,11 +2,11 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
-use crate::admin::proto::{
+use clap::{Args, Subcommand, value_parser};
+use highwater_proto::admin::{
     AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveVoterRequest, ReplaceLostRequest, Voter,
     VotersResponse,
 };
-use clap::{Args, Subcommand, value_parser};
 use serde_json::{Value, json};
 
 /// Describe the metadata quorum, and add, remove and replace its voters.

@@ -3,12 +3,12 @@
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use super::options::name_and_value;
 use super::output::{self, Format, Table};
-use crate::admin::access::quoting::quote;
-use crate::admin::proto::quotas_client::QuotasClient;
-use crate::admin::proto::{AlterQuotasRequest, ListQuotasRequest, Quota, QuotaEntity};
 use anyhow::{Context, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use highwater_proto::admin::quotas_client::QuotasClient;
+use highwater_proto::admin::{AlterQuotasRequest, ListQuotasRequest, Quota, QuotaEntity};
+use highwater_text::quoting::quote;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;

@@ -3,7 +3,7 @@
 
 use super::cluster_access::{ReassignmentsClient, call_error};
 use super::output;
-use crate::admin::proto::{AlterReassignmentsRequest, Reassignment, ReassignmentChange};
+use highwater_proto::admin::{AlterReassignmentsRequest, Reassignment, ReassignmentChange};
 use std::fmt;
 
 /// The data that moves still have to copy.

@@ -1,8 +1,8 @@
 //! Shows keys, values and headers: as text where they are text, and otherwise as hexadecimal digits.
 
-use crate::records::json::hex;
-pub use crate::records::json::{put, put_headers};
-use crate::telemetry::escape::escaped;
+use highwater_records::json::hex;
+pub use highwater_records::json::{put, put_headers};
+use highwater_text::escape::escaped;
 
 /// Returns the bytes on one line. Control characters are escaped, because they could change the terminal.
 pub fn shown(bytes: Option<&[u8]>) -> String {

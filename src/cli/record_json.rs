@@ -1,10 +1,10 @@
 //! A record as a line of JSON: `consume -o json` writes it, and `produce --json` reads it back without loss.
 
-use super::client::consumer::ReceivedRecord;
-use super::client::producer::RecordToSend;
 use super::record_bytes;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
+use highwater_client::consumer::ReceivedRecord;
+use highwater_client::producer::RecordToSend;
 use serde_json::{Map, Value, json};
 
 const RECORD_FIELDS: [&str; 9] =
@@ -86,7 +86,7 @@ fn from_hex(digits: &str) -> Option<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::escaped_json;
+    use crate::output::escaped_json;
     use proptest::prelude::*;
     use proptest::{collection, option};
 

@@ -1,7 +1,8 @@
 //! Notices responses from a node without a quorum, so that every command can warn that its view is old.
 
-use super::{output, times};
-use crate::admin::proto::STALE_HEADER;
+use super::output;
+use highwater_proto::admin::STALE_HEADER;
+use highwater_text::times;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -3,11 +3,11 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::progress::StepProgress;
-use super::{amounts, times};
-use crate::admin::doctor::finding::counted;
-use crate::admin::proto::*;
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
+use highwater_proto::admin::*;
+use highwater_text::words::counted;
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -4,11 +4,11 @@ use super::cluster_access::{ClusterAccess, call_error};
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash, or_unknown};
 use super::{mirror, waiting_letters};
-use crate::admin::proto::{
+use clap::{Args, Subcommand};
+use highwater_proto::admin::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
 };
-use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 

@@ -2,10 +2,10 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
-use super::times;
-use crate::admin::proto::*;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use highwater_proto::admin::*;
+use highwater_text::times;
 use serde_json::{Value, json};
 
 /// List and describe transactions; find and abort hanging ones.

@@ -1,8 +1,8 @@
 //! Finds out which members of the metadata quorum answer the controller.
 
 use super::cluster_access::QuorumClient;
-pub use crate::admin::can_stop::roll_call::is_silent;
-use crate::admin::proto::{DescribeQuorumRequest, DescribeQuorumResponse};
+pub use highwater_admin_api::can_stop::roll_call::is_silent;
+use highwater_proto::admin::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::time::Duration;
 
 /// Several heartbeats of Raft pass between two requests.

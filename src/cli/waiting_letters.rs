@@ -3,11 +3,11 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::confirmation;
 use super::output::{self, thousands};
-use crate::admin::doctor::REDRIVE_GROUP_PREFIX;
-use crate::admin::proto::{
+use futures::future::join_all;
+use highwater_proto::admin::{
     DeadLetterTopic, DescribeGroupRequest, DescribeGroupResponse, GroupSummary, ListGroupsRequest,
 };
-use futures::future::join_all;
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use tonic::Code;
 
 const DESCRIPTIONS_AT_ONCE: usize = 16;

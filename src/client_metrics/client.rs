@@ -1,10 +1,10 @@
 //! The sender of a request about metrics.
 
-use crate::config::client_metrics::SELECTORS;
-use crate::platform::random;
-use crate::telemetry::traffic::clients::ConnectionTraffic;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use highwater_config::client_metrics::SELECTORS;
+use highwater_platform::random;
+use highwater_telemetry::traffic::clients::ConnectionTraffic;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};

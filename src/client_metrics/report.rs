@@ -3,9 +3,9 @@
 use super::error::TelemetryError;
 use super::otlp::{self, Labels, Point};
 use super::summary::{self, Summary};
-use crate::records::compression::Compression;
-use crate::records::decompress;
-use crate::records::error::RecordError;
+use highwater_records::compression::Compression;
+use highwater_records::decompress;
+use highwater_records::error::RecordError;
 use std::collections::HashMap;
 
 /// The memory for the points of one report.

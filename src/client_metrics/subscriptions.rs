@@ -1,8 +1,8 @@
 //! Merges the subscriptions that match a client into the terms of its pushes.
 
 use super::client::Client;
-use crate::config::client_metrics::{self, ALL_METRICS, INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS, SELECTORS};
-use crate::config::definition::items;
+use highwater_config::client_metrics::{self, ALL_METRICS, INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS, SELECTORS};
+use highwater_config::definition::items;
 use imbl::OrdMap;
 use regex::bytes::Regex;
 use std::collections::BTreeSet;

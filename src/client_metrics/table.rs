@@ -6,7 +6,7 @@ use super::client::{Client, InstanceId};
 use super::error::TelemetryError;
 use super::report::Report;
 use super::subscriptions::Terms;
-use crate::telemetry::limits;
+use highwater_telemetry::limits;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,17 +1,18 @@
 //! The controller's side of a join: admits nodes as learners of the metadata log, and follows members that move.
 
 use super::node::{ClusterMember, parse_uuid};
-use super::peers::{self, is_from};
-use super::proto::{JoinAnswer, JoinRequest, join_answer::Outcome};
 use super::sessions::Sessions;
-use crate::ids::*;
-use crate::metadata::command::BrokerRegistration;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::error::MembershipError;
-use crate::metadata::quorum::status::QuorumMember;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::address::host_and_port;
-use crate::wire::grpc_error;
+use highwater_client::peers::{self, is_from};
+use highwater_ids::*;
+use highwater_metadata::command::BrokerRegistration;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::error::MembershipError;
+use highwater_metadata::quorum::status::QuorumMember;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::address::host_and_port;
+use highwater_proto::cluster::join_answer::Outcome;
+use highwater_proto::cluster::{JoinAnswer, JoinRequest};
+use highwater_wire::grpc_error;
 use tonic::Status;
 
 /// Admits a node as a learner, or updates the address of a member. Safe to repeat.
@@ -72,12 +73,12 @@ async fn admit(
     }
     match node.quorum.add_learner(joiner, request.address.clone()).await {
         Ok(()) => {
-            tracing::info!(node = %joiner, address = request.address, "joined as a learner");
+            logging::info!(node = %joiner, address = request.address, "joined as a learner");
             forget_wiped_learners(node, &members, joiner).await;
             Ok(Outcome::Joined(true))
         }
         Err(error) if !node.leadership().is_controller => {
-            tracing::info!(node = %joiner, %error, "lost the leadership while a node joined");
+            logging::info!(node = %joiner, %error, "lost the leadership while a node joined");
             Ok(Outcome::NotController(node.not_controller()))
         }
         Err(error) => Err(Status::unavailable(format!("cannot add the node: {error}; it will ask again"))),
@@ -105,7 +106,7 @@ async fn update_address(
     }
     match node.quorum.set_address(member, address.clone()).await {
         Ok(()) => {
-            tracing::info!(node = %member, address, "a member is reached at another address from now on");
+            logging::info!(node = %member, address, "a member is reached at another address from now on");
             Ok(Outcome::Joined(true))
         }
         Err(error) => {
@@ -120,7 +121,7 @@ async fn forget_wiped_learners(node: &ClusterMember, members: &[QuorumMember], j
     let wiped = members.iter().filter(|m| !m.voter && m.node.node == joiner.node && m.node != joiner);
     for old in wiped {
         if let Err(error) = node.quorum.remove_learner(old.node).await {
-            tracing::warn!(old = %old.node, %error, "cannot remove a learner whose data folder was wiped");
+            logging::warn!(old = %old.node, %error, "cannot remove a learner whose data folder was wiped");
         }
     }
 }
@@ -152,7 +153,7 @@ fn check_join(members: &[QuorumMember], image: &Image, joiner: RaftNodeId, answe
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::testing::{id, member, registered};
+    use crate::testing::{id, member, registered};
 
     #[test]
     fn a_joiner_is_told_of_other_folders_of_its_id_only() {

@@ -4,7 +4,7 @@
 //! An image that differs from a majority is wrong, even if it is the controller's own. Without a majority no node is
 //! stopped. Nodes of different releases are not compared, because the encoding may have grown.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::collections::BTreeMap;
 
 /// The newest hash that one broker reported.

@@ -2,17 +2,18 @@
 //! and configs of nodes.
 
 use super::states::{LocalReplicas, ReplicaClient};
-use super::{peers, proto};
-use crate::controller::bucket::peers::BucketPeers;
-use crate::controller::replica_states::{ReplicaState, ReplicaStates};
-use crate::ids::*;
-use crate::metadata::raft::types::{decode_message, encode_message};
-use crate::platform::threads;
-use crate::tier::checkpoint::contents::TopicOffsets;
-use crate::tier::checkpoint::supplement::SavedConfigs;
-use crate::tier::probe;
-use crate::wire::grpc_error;
 use futures::future::BoxFuture;
+use highwater_client::peers;
+use highwater_controller::bucket::peers::BucketPeers;
+use highwater_controller::replica_states::{ReplicaState, ReplicaStates};
+use highwater_ids::*;
+use highwater_metadata::raft::types::{decode_message, encode_message};
+use highwater_platform::threads;
+use highwater_proto::cluster as proto;
+use highwater_tier::checkpoint::contents::TopicOffsets;
+use highwater_tier::checkpoint::supplement::SavedConfigs;
+use highwater_tier::probe;
+use highwater_wire::grpc_error;
 use std::time::Duration;
 use tonic::Status;
 

@@ -2,20 +2,21 @@
 
 use super::confirmation::{CONFIRMATION_WAIT, Change, Confirmation};
 use super::node::ClusterMember;
-use super::peers::{self, Pool};
-use super::proto::{SubmitRequest, submit_answer::Outcome};
 use super::split;
 use super::states::LocalReplicas;
 use super::upgrade_gate;
-use crate::controller::controller::Controller;
-use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
-use crate::controller::releases;
-use crate::ids::RaftIndex;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
-use crate::metadata::raft::types::{RaftNodeId, decode_message, encode_message};
-use crate::platform::clock;
-use crate::platform::stop::stopped;
-use crate::wire::grpc_error;
+use highwater_client::peers::{self, Pool};
+use highwater_controller::controller::Controller;
+use highwater_controller::error::{ControllerError, PROPOSE_TIMEOUT};
+use highwater_controller::releases;
+use highwater_ids::RaftIndex;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
+use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message};
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
+use highwater_proto::cluster::SubmitRequest;
+use highwater_proto::cluster::submit_answer::Outcome;
+use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -299,8 +300,8 @@ fn left(deadline: Instant) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::metadata::command::GroupChange;
+    use highwater_ids::*;
+    use highwater_metadata::command::GroupChange;
 
     #[test]
     fn only_safe_attempts_are_retried() {

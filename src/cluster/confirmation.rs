@@ -4,14 +4,14 @@
 //! topics and configs must hold on every broker before their change is answered.
 
 use super::node::ClusterMember;
-use super::peers::Pool;
-use super::proto::AwaitAppliedRequest;
 use super::states::LocalReplicas;
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::intent::Intent;
-use crate::metadata::mirror_change::MirrorChange;
-use crate::platform::address::host_and_port;
 use futures::future::join_all;
+use highwater_client::peers::Pool;
+use highwater_ids::{BrokerId, RaftIndex};
+use highwater_metadata::intent::Intent;
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_platform::address::host_and_port;
+use highwater_proto::cluster::AwaitAppliedRequest;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -65,13 +65,13 @@ impl Confirmation<'_> {
                 return;
             }
             match self.change {
-                Change::Access => tracing::warn!(
+                Change::Access => logging::warn!(
                     %broker,
                     "a broker has not confirmed a change of users, tokens, ACLs or quotas, and may still follow the \
                      old ones; check that it runs and reaches the controller"
                 ),
                 Change::Topics => {
-                    tracing::info!(%broker, "a broker has not confirmed a change of topics or configs yet")
+                    logging::info!(%broker, "a broker has not confirmed a change of topics or configs yet")
                 }
             }
         });

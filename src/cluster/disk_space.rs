@@ -1,9 +1,9 @@
 //! The space in a node's log folders, in the form in which nodes exchange it.
 
-use super::proto;
-use crate::controller::replica_states::FolderSpace;
-use crate::log::disk::folder_set::member::{FolderState, FolderStatus};
-use crate::replica::local_partitions::LocalPartitions;
+use highwater_controller::replica_states::FolderSpace;
+use highwater_log::disk::folder_set::member::{FolderState, FolderStatus};
+use highwater_proto::cluster as proto;
+use highwater_replica::local_partitions::LocalPartitions;
 use tonic::Status;
 
 /// The usable bytes of a file system that reports no size, as some FUSE mounts do.

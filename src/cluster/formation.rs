@@ -11,14 +11,14 @@
 use self::decision::{Decision, PeerState, decide};
 use super::joining::join;
 use super::node::{ClusterMember, parse_cluster};
-use super::peers;
 use super::refill::LostFolder;
 use super::wait_logger::WaitLogger;
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::random;
-use crate::wire::grpc_error;
+use highwater_client::peers;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::random;
+use highwater_wire::grpc_error;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
@@ -101,7 +101,7 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
                         .collect();
                     // A kill between storing the id and starting Raft leaves the id in the folder. Use it again.
                     let cluster = node.cluster.known().unwrap_or_else(|| ClusterId(random::uuid()));
-                    tracing::info!(%cluster, voters = voters.len(), "forming a new cluster");
+                    logging::info!(%cluster, voters = voters.len(), "forming a new cluster");
                     if let Err(error) = node.quorum.initialize(cluster, voters).await {
                         report.log_reason(&format!("cannot form the cluster yet: {error}"));
                     }

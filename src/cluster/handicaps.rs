@@ -1,8 +1,8 @@
 //! The handicaps of a broker's replicas, in the form in which heartbeats carry them.
 
-use super::proto;
 use super::states::{id_of, partition_of};
-use crate::metadata::handicap::{Handicap, Handicaps};
+use highwater_metadata::handicap::{Handicap, Handicaps};
+use highwater_proto::cluster as proto;
 
 const FORMS: [(Handicap, proto::Handicap); 4] = [
     (Handicap::Recovering, proto::Handicap::Recovering),

@@ -9,12 +9,12 @@
 //! ```
 
 use super::node::ClusterMember;
-use super::peers;
-use super::proto::CampaignRequest;
-use crate::metadata::quorum::status::{QuorumMember, QuorumStatus};
-use crate::metadata::raft::types::RaftNodeId;
-use crate::metadata::voters::rules::is_reachable;
-use crate::wire::grpc_error;
+use highwater_client::peers;
+use highwater_metadata::quorum::status::{QuorumMember, QuorumStatus};
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_metadata::voters::rules::is_reachable;
+use highwater_proto::cluster::CampaignRequest;
+use highwater_wire::grpc_error;
 use std::time::Duration;
 
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(800);
@@ -43,13 +43,13 @@ pub async fn hand_over(node: &ClusterMember) -> bool {
             client.campaign(request).await
         };
         match tokio::time::timeout(CAMPAIGN_TIMEOUT, asked).await {
-            Ok(Ok(_)) => tracing::info!(voter = %candidate.node,
+            Ok(Ok(_)) => logging::info!(voter = %candidate.node,
                 "asked another voter to lead, because this controller has lost its vote"),
             Ok(Err(status)) => {
-                tracing::warn!(voter = %candidate.node, error = grpc_error::reason(&status),
+                logging::warn!(voter = %candidate.node, error = grpc_error::reason(&status),
                     "cannot hand the leadership to another voter")
             }
-            Err(_) => tracing::warn!(voter = %candidate.node,
+            Err(_) => logging::warn!(voter = %candidate.node,
                 "cannot hand the leadership to another voter: it does not answer"),
         }
     }
@@ -59,7 +59,7 @@ pub async fn hand_over(node: &ClusterMember) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::RaftIndex;
+    use highwater_ids::RaftIndex;
 
     #[test]
     fn only_a_leader_without_a_vote_hands_over_and_the_highest_id_campaigns_last() {

@@ -1,8 +1,8 @@
 //! Carries the facts for the verdict on health between nodes whose admin ports are closed to each other.
 
-use super::proto::{HealthFactsAnswer, HealthFactsRequest};
 use super::states::{LocalReplicas, ReplicaClient};
-use crate::ids::BrokerId;
+use highwater_ids::BrokerId;
+use highwater_proto::cluster::{HealthFactsAnswer, HealthFactsRequest};
 use std::time::Duration;
 use tonic::Status;
 

@@ -10,11 +10,11 @@
 //! ```
 
 use super::node::ClusterMember;
-use super::peers;
-use crate::ids::BrokerId;
-use crate::platform::clock;
-use crate::platform::stop::stopped;
 use futures::future::join_all;
+use highwater_client::peers;
+use highwater_ids::BrokerId;
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;

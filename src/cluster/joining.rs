@@ -1,14 +1,15 @@
 //! The joining node's side of a join: finds the controller, and tells it this node's address.
 
 use super::node::ClusterMember;
-use super::peers;
-use super::proto::{JoinAnswer, JoinRequest, join_answer::Outcome};
 use super::refill::LostFolder;
 use super::wait_logger::WaitLogger;
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::platform::stop::stopped;
-use crate::wire::grpc_error;
+use highwater_client::peers;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_platform::stop::stopped;
+use highwater_proto::cluster::join_answer::Outcome;
+use highwater_proto::cluster::{JoinAnswer, JoinRequest};
+use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

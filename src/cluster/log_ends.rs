@@ -2,12 +2,12 @@
 //! others.
 
 use super::node::ClusterMember;
-use super::proto;
 use super::states::{LocalReplicas, ReplicaClient, id_of, partition_of};
-use crate::group::log_ends::{self, EndsFuture, LogEnds, LogEndsSource, Question};
-use crate::ids::*;
-use crate::platform::threads;
-use crate::wire::grpc_error;
+use highwater_group::log_ends::{self, EndsFuture, LogEnds, LogEndsSource, Question};
+use highwater_ids::*;
+use highwater_platform::threads;
+use highwater_proto::cluster as proto;
+use highwater_wire::grpc_error;
 use std::time::Duration;
 use tonic::Status;
 

@@ -3,14 +3,14 @@
 
 use super::handover;
 use super::node::ClusterMember;
-use super::peers::{self, is_from};
-use super::proto::DescribeAnswer;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::status::{QuorumMember, QuorumStatus};
-use crate::metadata::raft::types::RaftNodeId;
-use crate::metadata::voters::rules::is_caught_up;
-use crate::platform::stop::stopped;
+use highwater_client::peers::{self, is_from};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::status::{QuorumMember, QuorumStatus};
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_metadata::voters::rules::is_caught_up;
+use highwater_platform::stop::stopped;
+use highwater_proto::cluster::DescribeAnswer;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -66,8 +66,8 @@ pub async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
         };
         for old in forgotten {
             match node.quorum.remove_learner(old).await {
-                Ok(()) => tracing::info!(%old, "removed a learner, because its node has another data folder now"),
-                Err(error) => tracing::warn!(%old, %error,
+                Ok(()) => logging::info!(%old, "removed a learner, because its node has another data folder now"),
+                Err(error) => logging::warn!(%old, %error,
                     "cannot remove a learner whose data folder is lost; will try again"),
             }
         }
@@ -82,9 +82,9 @@ pub async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
         }
         seen = still;
         for ((old, new), _) in seen.iter().filter(|(_, count)| **count >= LOOKS_IN_A_ROW) {
-            tracing::warn!(%old, %new, "a controller's data folder was wiped; moving its vote to the new folder");
+            logging::warn!(%old, %new, "a controller's data folder was wiped; moving its vote to the new folder");
             if let Err(error) = node.quorum.replace_voter(*old, *new).await {
-                tracing::warn!(%old, %new, %error, "could not replace the voter; will try again");
+                logging::warn!(%old, %new, %error, "could not replace the voter; will try again");
             }
         }
     }
@@ -129,15 +129,15 @@ fn is_replaced(
 /// Finishes a change of voters whose second step is missing, because the controller that began it is gone.
 async fn finish_change(node: &ClusterMember) {
     match node.quorum.finish_change().await {
-        Ok(()) => tracing::info!("finished a change of the voters that an earlier controller had begun"),
-        Err(error) => tracing::warn!(%error, "could not finish a change of the voters; will try again"),
+        Ok(()) => logging::info!("finished a change of the voters that an earlier controller had begun"),
+        Err(error) => logging::warn!(%error, "could not finish a change of the voters; will try again"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::testing::{id, member, registered};
+    use crate::testing::{id, member, registered};
 
     fn answer(id: RaftNodeId) -> DescribeAnswer {
         DescribeAnswer { node_id: id.node.0, directory_id: id.directory.to_string(), ..Default::default() }

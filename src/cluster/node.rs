@@ -1,10 +1,10 @@
 //! This node as other nodes know it: its Raft identity, its cluster, and the current leader.
 
-use super::proto;
-use crate::ids::*;
-use crate::metadata::quorum::Quorum;
-use crate::metadata::quorum::status::Leadership;
-use crate::metadata::raft::types::RaftNodeId;
+use highwater_ids::*;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::status::Leadership;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_proto::cluster as proto;
 use tokio::sync::watch;
 use tonic::Status;
 use uuid::Uuid;

@@ -3,12 +3,12 @@
 
 use super::membership::REPLACED_AFTER;
 use super::node::ClusterMember;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::status::QuorumStatus;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::clock;
-use crate::platform::stop::stopped;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::status::QuorumStatus;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -75,11 +75,11 @@ pub async fn follow(node: ClusterMember, lost: LostFolder, mut stop: watch::Rece
     loop {
         let now = Progress::of(node.me, &node.quorum.image(), &node.quorum.status());
         if now.votes && !before.votes && lost.voter.is_some() {
-            tracing::info!("this data folder votes now, in place of the lost one");
+            logging::info!("this data folder votes now, in place of the lost one");
         }
         if now.is_refilled() && !before.is_refilled() && lost.broker.is_some() {
             let seconds = clock::now().saturating_duration_since(began).as_secs();
-            tracing::info!(replicas = now.replicas, seconds, "every replica of this node is in sync again");
+            logging::info!(replicas = now.replicas, seconds, "every replica of this node is in sync again");
         }
         if now.is_done(lost) {
             return;
@@ -97,14 +97,14 @@ pub async fn follow(node: ClusterMember, lost: LostFolder, mut stop: watch::Rece
 
 fn announce(id: BrokerId, lost: LostFolder) {
     if let Some(old) = lost.broker {
-        tracing::warn!(
+        logging::warn!(
             %old,
             "this data folder is empty, but node {id} had replicas in another one. They are out of sync now, and are \
              fetched again from their leaders. You need to do nothing for this"
         );
     }
     if let Some(old) = lost.voter {
-        tracing::warn!(
+        logging::warn!(
             %old,
             "this data folder is empty, but node {id} voted with another one. This folder gets the vote \
              {REPLACED_AFTER:?} after it has caught up, if a majority of the voters runs and the old folder is not in \
@@ -115,16 +115,16 @@ fn announce(id: BrokerId, lost: LostFolder) {
 
 fn report(id: BrokerId, lost: LostFolder, now: Progress) {
     if lost.voter.is_some() && !now.votes {
-        tracing::warn!(
+        logging::warn!(
             "this data folder has no vote yet. Run `highwater quorum replace {id}`: it passes the vote of the lost \
              folder to this one, or says why it cannot"
         );
     }
     if lost.broker.is_some() && !now.is_refilled() {
         let Progress { replicas, in_sync, stranded, .. } = now;
-        tracing::info!(replicas, in_sync, "this node fetches its lost replicas from their leaders");
+        logging::info!(replicas, in_sync, "this node fetches its lost replicas from their leaders");
         if stranded > 0 {
-            tracing::warn!(
+            logging::warn!(
                 stranded,
                 "some partitions of this node have no leader, so their records cannot be fetched. Start the nodes that \
                  have their other replicas. If there are none, the records were lost with the folder"

@@ -2,18 +2,18 @@
 
 use super::membership;
 use super::node::ClusterMember;
-use super::peers::CALL_BYTES_MAX;
-use super::proto::cluster_server::ClusterServer;
 use super::service::ClusterService;
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
-use crate::controller::controller::Controller;
-use crate::controller::liveness::Timing;
-use crate::metadata::raft::server::RaftService;
-use crate::platform::network::TcpListener;
-use crate::platform::stop::stopped;
-use crate::platform::tls::acceptor::Acceptor;
-use crate::platform::tls::grpc;
+use highwater_client::peers::CALL_BYTES_MAX;
+use highwater_controller::controller::Controller;
+use highwater_controller::liveness::Timing;
+use highwater_metadata::raft::server::RaftService;
+use highwater_platform::network::TcpListener;
+use highwater_platform::stop::stopped;
+use highwater_platform::tls::acceptor::Acceptor;
+use highwater_platform::tls::grpc;
+use highwater_proto::cluster::cluster_server::ClusterServer;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub fn start(
             () = stopped(&mut stop) => {}
             result = serving => {
                 if let Err(error) = result {
-                    tracing::error!(%error, "the cluster port stopped serving");
+                    logging::error!(%error, "the cluster port stopped serving");
                 }
             }
         }
@@ -75,7 +75,7 @@ pub fn start(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::network;
+    use highwater_platform::network;
     use tokio::sync::oneshot;
     use tonic::transport::server::TcpIncoming;
     use tonic_health::pb::HealthCheckRequest;

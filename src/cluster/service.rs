@@ -4,18 +4,18 @@ use super::admission;
 use super::agreement::{Agreement, Finding};
 use super::confirmation::has_applied;
 use super::node::{ClusterMember, parse_uuid};
-use super::proto::*;
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
 use super::{disk_space, handicaps};
-use crate::controller::controller::Controller;
-use crate::controller::error::ControllerError;
-use crate::controller::liveness::{self, Verdict};
-use crate::ids::*;
-use crate::metadata::command::{Answer, BrokerRegistration, MetadataError};
-use crate::metadata::intent::Intent;
-use crate::metadata::raft::types::{decode_message, encode_message};
-use crate::platform::tls::stream::Peer;
+use highwater_controller::controller::Controller;
+use highwater_controller::error::ControllerError;
+use highwater_controller::liveness::{self, Verdict};
+use highwater_ids::*;
+use highwater_metadata::command::{Answer, BrokerRegistration, MetadataError};
+use highwater_metadata::intent::Intent;
+use highwater_metadata::raft::types::{decode_message, encode_message};
+use highwater_platform::tls::stream::Peer;
+use highwater_proto::cluster::*;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -151,7 +151,7 @@ impl cluster_server::Cluster for ClusterService {
             while let Ok(Some(message)) = inbound.message().await {
                 let answer = match checked_beat(&node, &message, connection) {
                     Ok(_) if differs(&node, &agreement, &message) => {
-                        tracing::error!(
+                        logging::error!(
                             broker = message.broker_id,
                             index = message.hashed_index,
                             "the metadata of this broker differs from that of most other nodes; telling it to stop"
@@ -275,7 +275,7 @@ fn differs(node: &ClusterMember, agreement: &Mutex<Agreement>, beat: &Heartbeat)
         Finding::Differs => true,
         Finding::Disputed { is_new } => {
             if is_new {
-                tracing::error!(
+                logging::error!(
                     broker = beat.broker_id,
                     %index,
                     "two nodes hold different metadata, and no majority holds either"

@@ -1,18 +1,19 @@
 //! The broker's side of its session: registers this process, then sends heartbeats to the current controller.
 
+use super::handicaps;
 use super::node::ClusterMember;
-use super::proto::cluster_client::ClusterClient;
-use super::proto::{Heartbeat, HeartbeatAnswer, RegisterRequest, heartbeat_answer, register_answer};
-use super::{handicaps, peers};
-use crate::controller::error::PROPOSE_TIMEOUT;
-use crate::ids::*;
-use crate::metadata::command::BrokerRegistration;
-use crate::metadata::handicap::Handicaps;
-use crate::metadata::raft::types::{RaftNodeId, encode_message};
-use crate::platform::clock;
-use crate::platform::stop::stopped;
-use crate::replica::canary::report::Canary;
-use crate::wire::grpc_error;
+use highwater_client::peers;
+use highwater_controller::error::PROPOSE_TIMEOUT;
+use highwater_ids::*;
+use highwater_metadata::command::BrokerRegistration;
+use highwater_metadata::handicap::Handicaps;
+use highwater_metadata::raft::types::{RaftNodeId, encode_message};
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
+use highwater_proto::cluster::cluster_client::ClusterClient;
+use highwater_proto::cluster::{Heartbeat, HeartbeatAnswer, RegisterRequest, heartbeat_answer, register_answer};
+use highwater_replica::canary::report::Canary;
+use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
@@ -89,7 +90,7 @@ impl Session {
                     continue;
                 }
                 SessionEnd::UnknownEpoch => {
-                    tracing::warn!("the controller does not know this broker's epoch; registering again");
+                    logging::warn!("the controller does not know this broker's epoch; registering again");
                     self.registered = false;
                 }
                 SessionEnd::Broken(why) => self.warn_once(why),
@@ -122,7 +123,7 @@ impl Session {
             };
             match result {
                 Ok(epoch) => {
-                    tracing::info!(%epoch, controller = %leader.node, "registered");
+                    logging::info!(%epoch, controller = %leader.node, "registered");
                     self.registered = true;
                     self.parts.epoch.send_replace(epoch);
                 }
@@ -188,7 +189,7 @@ impl Session {
                 let why = "the metadata of this node differs from that of most other nodes at the same index: one of \
                            them applied a command differently. Move this node's metadata folder aside, so that it is \
                            fetched anew, and report this";
-                tracing::error!("{why}");
+                logging::error!("{why}");
                 self.parts.diverged.send_replace(Some(why.to_string()));
                 Some(SessionEnd::Stopping)
             }
@@ -227,7 +228,7 @@ impl Session {
         let now = clock::now();
         let repeated = self.last_warning.as_ref().is_some_and(|(said, at)| *said == why && now - *at < WARN_EVERY);
         if !repeated {
-            tracing::warn!("no session with the controller: {why}");
+            logging::warn!("no session with the controller: {why}");
             self.last_warning = Some((why, now));
         }
     }

@@ -1,12 +1,12 @@
 //! The controller's side of broker sessions: one task owns [`Liveness`] and performs its effects.
 
 use super::node::ClusterMember;
-use crate::controller::controller::Controller;
-use crate::controller::liveness::*;
-use crate::ids::*;
-use crate::metadata::quorum::status::Leadership;
-use crate::platform::stop::stopped;
-use crate::platform::{clock, probe};
+use highwater_controller::controller::Controller;
+use highwater_controller::liveness::*;
+use highwater_ids::*;
+use highwater_metadata::quorum::status::Leadership;
+use highwater_platform::stop::stopped;
+use highwater_platform::{clock, probe};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,12 +129,12 @@ impl SessionTask {
         if acting_in != self.acting_in {
             self.acting_in = acting_in;
             if acting_in.is_some() {
-                tracing::info!(term = leadership.term, "this node is the controller");
+                logging::info!(term = leadership.term, "this node is the controller");
                 let image = self.node.quorum.image();
                 let effects = self.liveness.became_controller(clock::now(), &image, self.last_other);
                 self.perform(effects);
             } else if self.liveness.is_active() {
-                tracing::info!(term = leadership.term, "this node is no longer the controller");
+                logging::info!(term = leadership.term, "this node is no longer the controller");
                 self.liveness.resigned();
             }
         }
@@ -178,12 +178,12 @@ impl SessionTask {
                 Effect::Dial { broker, epoch, target } => self.dial(broker, epoch, target),
                 Effect::Fence { brokers, reason } => {
                     for (broker, epoch) in &brokers {
-                        tracing::warn!(%broker, %epoch, ?reason, "fencing");
+                        logging::warn!(%broker, %epoch, ?reason, "fencing");
                     }
                     let controller = self.controller.clone();
                     tokio::spawn(async move {
                         if let Err(error) = controller.fence(brokers, reason).await {
-                            tracing::warn!(%error, "could not fence; will try again");
+                            logging::warn!(%error, "could not fence; will try again");
                         }
                     });
                 }
@@ -191,8 +191,8 @@ impl SessionTask {
                     let controller = self.controller.clone();
                     tokio::spawn(async move {
                         match controller.unfence(broker, epoch).await {
-                            Ok(_) => tracing::info!(%broker, %epoch, "unfenced"),
-                            Err(error) => tracing::warn!(%broker, %error, "could not unfence; will try again"),
+                            Ok(_) => logging::info!(%broker, %epoch, "unfenced"),
+                            Err(error) => logging::warn!(%broker, %error, "could not unfence; will try again"),
                         }
                     });
                 }
@@ -206,7 +206,7 @@ impl SessionTask {
         let timeout = self.timing.dial + round_trip * 2;
         tokio::spawn(async move {
             let outcome = probe::probe(&target, timeout).await;
-            tracing::debug!(%broker, ?target, ?outcome, "dialed");
+            logging::debug!(%broker, ?target, ?outcome, "dialed");
             if let Some(events) = events.upgrade() {
                 let _ = events.send(Event::Dialed { broker, epoch, outcome }).await;
             }

@@ -3,13 +3,13 @@
 //! Only a group's coordinator knows that dead letters wait, or that a partition needs its start. It asks the leader
 //! each second for as long as that lasts, so a lost call or a new leader needs no special care.
 
-use super::proto;
 use super::states::{LocalReplicas, ReplicaClient, id_of, partition_of};
-use crate::group::coordinator::Coordinator;
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::quorum::Quorum;
-use crate::platform::threads;
 use futures::future::join_all;
+use highwater_group::coordinator::Coordinator;
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::threads;
+use highwater_proto::cluster as proto;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub async fn run(groups: Coordinator, quorum: Quorum, client: ReplicaClient, mut
             let own = client.clone();
             client.runtime().spawn(async move {
                 if let Ok(Err(status)) = timeout(BROKER_TIMEOUT, own.load_shares(leader, shares)).await {
-                    tracing::debug!(%leader, %status, "a leader did not load share partitions; trying again");
+                    logging::debug!(%leader, %status, "a leader did not load share partitions; trying again");
                 }
             })
         });

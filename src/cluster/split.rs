@@ -3,9 +3,9 @@
 //! The controller answers each item separately, and commits a large intent in several commands anyway. So an intent in
 //! parts means the same as a whole one.
 
-use crate::controller::topics::PARTITIONS_PER_REQUEST_MAX;
-use crate::metadata::intent::{Intent, IntentAnswer, TopicIntent};
-use crate::metadata::raft::types::encoded_size;
+use highwater_controller::topics::PARTITIONS_PER_REQUEST_MAX;
+use highwater_metadata::intent::{Intent, IntentAnswer, TopicIntent};
+use highwater_metadata::raft::types::encoded_size;
 use serde::Serialize;
 
 /// Bytes in one part, well below the 4 MiB of a message. A single larger item gets a part of its own.
@@ -122,8 +122,8 @@ pub fn join(so_far: Option<IntentAnswer>, next: IntentAnswer) -> IntentAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::intent::IntentError;
-    use crate::metadata::raft::types::encode_message;
+    use highwater_metadata::intent::IntentError;
+    use highwater_metadata::raft::types::encode_message;
     use std::collections::BTreeMap;
 
     fn topic(number: usize, config_bytes: usize) -> TopicIntent {

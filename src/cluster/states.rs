@@ -2,22 +2,24 @@
 
 use super::disk_space;
 use super::node::{ClusterMember, parse_uuid};
-use super::peers::Pool;
-use super::proto;
-use super::proto::cluster_client::ClusterClient;
-use crate::config::broker::BrokerConfigs;
-use crate::controller::replica_states::{FoldersFuture, FollowerProgress, ReplicaState, ReplicaStates, StatesFuture};
-use crate::group::coordinator::Coordinator;
-use crate::ids::*;
-use crate::platform::address::host_and_port;
-use crate::platform::threads;
-use crate::platform::tls::connector::Connector;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::share::manager::Shares;
-use crate::telemetry::health::HealthFactsSource;
-use crate::tier::bucket::Bucket;
-use crate::tier::checkpoint::supplement::{self, SavedConfigs};
-use crate::wire::grpc_error;
+use highwater_client::peers::Pool;
+use highwater_config::broker::BrokerConfigs;
+use highwater_controller::replica_states::{
+    FoldersFuture, FollowerProgress, ReplicaState, ReplicaStates, StatesFuture,
+};
+use highwater_group::coordinator::Coordinator;
+use highwater_ids::*;
+use highwater_platform::address::host_and_port;
+use highwater_platform::threads;
+use highwater_platform::tls::connector::Connector;
+use highwater_proto::cluster as proto;
+use highwater_proto::cluster::cluster_client::ClusterClient;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_share::manager::Shares;
+use highwater_telemetry::health::HealthFactsSource;
+use highwater_tier::bucket::Bucket;
+use highwater_tier::checkpoint::supplement::{self, SavedConfigs};
+use highwater_wire::grpc_error;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::Handle;

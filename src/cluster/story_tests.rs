@@ -4,10 +4,10 @@
 //! Each node has a runtime of its own. Killing a node drops that runtime with its sockets, as the kernel would.
 
 use self::nodes::{Cluster, DEADLINE, SESSION, create};
-use crate::ids::*;
-use crate::metadata::intent::IntentAnswer;
-use crate::metadata::voters;
-use crate::metadata::voters::request::{VoterChange, VoterError};
+use highwater_ids::*;
+use highwater_metadata::intent::IntentAnswer;
+use highwater_metadata::voters;
+use highwater_metadata::voters::request::{VoterChange, VoterError};
 use std::time::Duration;
 
 mod nodes;
@@ -38,7 +38,7 @@ fn three_nodes_form_and_outlive_their_controller() {
     let took = cluster.wait("a new controller fenced the dead one and moved its leaders", |cluster| {
         let image = cluster.image(other);
         let fenced = image.brokers.get(&BrokerId(controller)).is_some_and(|b| b.fenced);
-        let moved = |p: &crate::metadata::image::topics::Partition| {
+        let moved = |p: &highwater_metadata::image::topics::Partition| {
             p.leader.is_some_and(|leader| leader.0 != controller) && !p.isr.contains(&BrokerId(controller))
         };
         fenced && image.topic_by_name("orders").unwrap().partitions.iter().all(moved)

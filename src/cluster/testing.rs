@@ -1,10 +1,10 @@
 //! Members and brokers for the tests of this room.
 
-use crate::ids::*;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::quorum::status::QuorumMember;
-use crate::metadata::raft::types::RaftNodeId;
+use highwater_ids::*;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::quorum::status::QuorumMember;
+use highwater_metadata::raft::types::RaftNodeId;
 use uuid::Uuid;
 
 pub fn id(node: i32, directory: u128) -> RaftNodeId {

@@ -3,12 +3,12 @@
 //! The image knows the release of each broker. A node that is only a controller does not register, so it is asked.
 
 use super::node::ClusterMember;
-use super::peers;
-use crate::config::topic_tiering::ENABLE;
-use crate::controller::releases;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::intent::{Intent, SubmitError};
 use futures::future::join_all;
+use highwater_client::peers;
+use highwater_config::topic_tiering::ENABLE;
+use highwater_controller::releases;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::intent::{Intent, SubmitError};
 
 /// Returns the feature of release 0.4 that an intent uses, in words.
 fn feature_of(intent: &Intent) -> Option<&'static str> {

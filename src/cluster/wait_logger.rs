@@ -1,6 +1,6 @@
 //! Logs why this node waits, without a line for every attempt.
 
-use crate::platform::clock;
+use highwater_platform::clock;
 use std::time::{Duration, Instant};
 
 /// Interval at which an unchanged reason is logged again.
@@ -20,7 +20,7 @@ impl WaitLogger {
             .as_ref()
             .is_none_or(|(said, at)| said != reason || now.saturating_duration_since(*at) >= REPORT_EVERY);
         if due {
-            tracing::info!("{reason}");
+            logging::info!("{reason}");
             self.last = Some((reason.to_string(), now));
         }
     }

@@ -154,7 +154,6 @@ impl BrokerConfigs {
     }
 
     /// Returns these values with others in place of them. Invalid ones are left out.
-    #[cfg(test)]
     pub fn with_overrides<'a>(&self, overrides: impl IntoIterator<Item = (&'a str, &'a str)>) -> BrokerConfigs {
         let mut merged = self.clone();
         for (name, value) in overrides {

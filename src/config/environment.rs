@@ -6,7 +6,7 @@ use super::listener::{FIELDS, MECHANISMS_FIELD};
 const OTHER_VARIABLES: [&str; 7] = ["ADMIN", "BOOTSTRAP", "LOG", "LOG_FORMAT", "CONFIG", "CLIENT_CONFIG", "PROFILE"];
 /// Without the feature this name is unknown and so an error. Otherwise a test of the deliberate bugs could run a binary
 /// without them and not notice.
-const CHAOS_VARIABLE: Option<&str> = if cfg!(feature = "chaos-bugs") { Some("CHAOS_BUG") } else { None };
+const CHAOS_VARIABLE: Option<&str> = if highwater_platform::bugs::ARE_BUILT_IN { Some("CHAOS_BUG") } else { None };
 
 /// Returns the key that a variable sets, such as `kafka.num.partitions` for `HIGHWATER_KAFKA_NUM_PARTITIONS`. Returns
 /// `None` if the variable is not meant for the node's configuration.

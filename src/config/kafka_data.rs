@@ -1,7 +1,7 @@
 //! Recognises directories of Apache Kafka, which a node must leave untouched.
 
 use super::definition::ConfigError;
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::path::Path;
 
 /// Refuses a directory that Kafka has formatted or written logs to, unless Highwater already uses it.

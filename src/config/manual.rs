@@ -3,7 +3,7 @@
 
 use super::definition::{Definition, Effect, Kind};
 use super::{broker, dynamic, group, topic};
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
@@ -84,7 +84,7 @@ fn the_manual_lists_every_config_as_it_is_defined() {
         current = format!("{before}{begin}\n{table}\n{END}{after}");
     }
     if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
         disk::write_atomic(&path, current.as_bytes()).expect("the page is written");
         return;
     }

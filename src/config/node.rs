@@ -9,7 +9,7 @@ use super::listener::secrets_below;
 use super::secret::Secret;
 use super::tier::TierConfig;
 use super::tls::{ClientAuth, FlatKeys, TlsConfig};
-use crate::ids::BrokerId;
+use highwater_ids::BrokerId;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 

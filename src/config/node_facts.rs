@@ -33,7 +33,7 @@ impl NodeConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::broker;
+    use crate::broker;
 
     #[test]
     fn kafkas_names_tell_the_nodes_addresses_and_folder() {

@@ -39,7 +39,7 @@ pub fn expand(path: &str, home: Option<&str>) -> Result<String, String> {
         return Ok(path.to_string());
     }
     if Path::new(path).exists() {
-        tracing::warn!("{path} exists below the working directory, so it is not expanded; write it as ./{path}");
+        logging::warn!("{path} exists below the working directory, so it is not expanded; write it as ./{path}");
         return Ok(path.to_string());
     }
     let below_home = path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));

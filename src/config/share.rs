@@ -54,7 +54,6 @@ pub struct MemberSessions {
 }
 
 impl MemberSessions {
-    #[cfg(test)]
     pub const FOR_TESTS: MemberSessions = MemberSessions {
         timeout_ms: Bounded { default: 45_000, min: 6_000, max: 60_000 },
         interval_ms: Bounded { default: 5_000, min: 1_000, max: 15_000 },

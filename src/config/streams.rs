@@ -68,7 +68,6 @@ impl StreamsDefaults {
     }
 }
 
-#[cfg(test)]
 impl StreamsDefaults {
     /// Kafka's defaults, but without an initial delay.
     pub const FOR_TESTS: StreamsDefaults = StreamsDefaults {

@@ -3,7 +3,7 @@
 use super::definition::{ConfigError, Definition, Effect, Kind};
 use super::secret::Secret;
 use super::without_effect::{INT, LONG};
-use crate::platform::store::{Cloud, Location, S3Settings, StoreSettings};
+use highwater_platform::store::{Cloud, Location, S3Settings, StoreSettings};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

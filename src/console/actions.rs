@@ -2,11 +2,12 @@
 
 use super::call::Call;
 use super::fields::Fields;
-use crate::admin::access::{acl_message, quoting, sentence};
-use crate::admin::proto::*;
-use crate::security::sasl::keys;
-use crate::security::sasl::mechanism::Mechanism;
-use crate::telemetry::escape::escaped;
+use highwater_admin_api::access::{acl_message, sentence};
+use highwater_proto::admin::*;
+use highwater_security::sasl::keys;
+use highwater_security::sasl::mechanism::Mechanism;
+use highwater_text::escape::escaped;
+use highwater_text::quoting;
 
 /// Leaves time for the refusal to arrive before the console gives up on the call.
 const PROMOTION_TIMEOUT_MS: u32 = 10_000;

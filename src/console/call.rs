@@ -1,7 +1,7 @@
 //! A call of the admin API, and its response.
 
-use crate::admin::gate::visitor::Visitor;
 use bytes::Bytes;
+use highwater_admin::gate::visitor::Visitor;
 use prost::Message;
 use tonic::Status;
 

@@ -1,8 +1,8 @@
 //! Kills, pauses and starts the nodes of `highwater dev`, by running that command.
 
 use super::fields::Fields;
-use crate::admin::gate::role::Role;
-use crate::admin::gate::visitor::Visitor;
+use highwater_admin::gate::visitor::Visitor;
+use highwater_admin_api::role::Role;
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::Stdio;

@@ -3,13 +3,13 @@
 use super::call::Call;
 use super::view::View;
 use super::{pages, record_tail};
-use crate::admin::proto::{ListRecordsRequest, Record};
-use crate::platform::threads;
-use crate::records::json::{put, put_headers};
-use crate::telemetry::escape::escaped_json;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use highwater_platform::threads;
+use highwater_proto::admin::{ListRecordsRequest, Record};
+use highwater_records::json::{put, put_headers};
+use highwater_text::escape::escaped_json;
 use prost::Message;
 use serde_json::json;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! The console's templates and assets, which are part of the binary.
 
-use crate::platform::disk;
+use highwater_platform::disk;
 use include_dir::{Dir, include_dir};
 use std::borrow::Cow;
 use std::path::PathBuf;
 
-static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/src/console/templates");
-static ASSETS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/src/console/assets");
+static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
+static ASSETS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/assets");
 
 /// Returns the directory in `CONSOLE_SOURCES`. A debug build reads the files from there, so that edits need no build.
 pub fn sources() -> Option<PathBuf> {

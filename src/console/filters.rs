@@ -1,9 +1,9 @@
 //! The filters by which templates show numbers, times and bytes. Each shows `none` as a dash.
 
-use crate::admin::access::{acl_message, sentence};
-use crate::admin::proto;
-use crate::platform::clock;
-use crate::telemetry::escape::{escaped, escaped_except, escaped_json};
+use highwater_admin_api::access::{acl_message, sentence};
+use highwater_platform::clock;
+use highwater_proto::admin as proto;
+use highwater_text::escape::{escaped, escaped_except, escaped_json};
 use minijinja::{Environment, HtmlEscape, Value};
 use time::OffsetDateTime;
 

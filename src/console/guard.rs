@@ -1,9 +1,9 @@
 //! Keeps other web sites from using a visitor's browser against the console.
 
-use crate::config::console::HOSTS;
-use crate::config::node::{NodeConfig, host_and_port};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, Request};
+use highwater_config::console::HOSTS;
+use highwater_config::node::{NodeConfig, host_and_port};
 use std::net::IpAddr;
 
 /// Every change must carry this header. A browser lets another site send it only after a preflight, which never passes.

@@ -4,10 +4,10 @@
 use super::pages::{Part, RECORD, RECORDS};
 use super::record_tail::RecordTail;
 use super::view::View;
-use crate::platform::clock;
 use axum::response::sse::Event;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
+use highwater_platform::clock;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

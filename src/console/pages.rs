@@ -5,7 +5,7 @@
 
 use super::call::Call;
 use super::fields::Fields;
-use crate::admin::proto::*;
+use highwater_proto::admin::*;
 use std::time::Duration;
 
 /// The rows of a list on one page.

@@ -3,7 +3,7 @@
 use super::call::{Call, Reply};
 use super::pages::ROWS;
 use super::view::View;
-use crate::admin::proto::{ListRecordsRequest, ListRecordsResponse};
+use highwater_proto::admin::{ListRecordsRequest, ListRecordsResponse};
 use prost::Message;
 use tonic::Status;
 

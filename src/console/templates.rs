@@ -2,8 +2,8 @@
 
 use super::call::Reply;
 use super::{files, filters, values};
-use crate::platform::threads;
-use crate::telemetry::escape::escaped;
+use highwater_platform::threads;
+use highwater_text::escape::escaped;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior, Value, escape_formatter};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ fn render(name: &str, mut context: Context, replies: Vec<Reply>) -> String {
         };
     }
     fill(name, context).unwrap_or_else(|error| {
-        tracing::debug!(template = name, "cannot render: {error:#}");
+        logging::debug!(template = name, "cannot render: {error:#}");
         failure(&Status::internal(format!("the console has a bug: {error}")))
     })
 }

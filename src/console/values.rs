@@ -3,7 +3,7 @@
 //! A message becomes a map by the names in its `.proto` file. An absent optional field is `none`, and a value of an
 //! enum is its name in lower case without the enum's prefix, such as `shutting_down`.
 
-use crate::admin::proto::DESCRIPTORS;
+use highwater_proto::DESCRIPTORS;
 use minijinja::Value;
 use prost_reflect::{DescriptorPool, DynamicMessage, EnumDescriptor, Kind, MethodDescriptor, ReflectMessage};
 use std::sync::LazyLock;
@@ -62,7 +62,7 @@ fn short_name(names: &EnumDescriptor, number: i32) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::{BrokerSummary, ListBrokersResponse, Liveness};
+    use highwater_proto::admin::{BrokerSummary, ListBrokersResponse, Liveness};
     use prost::Message;
 
     #[test]

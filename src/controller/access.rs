@@ -1,10 +1,10 @@
 //! Packs changes of users, delegation tokens, ACLs and quotas into commands.
 
 use super::plan::{Item, Packer, Plan};
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::command::Command;
-use crate::metadata::intent::IntentError;
-use crate::metadata::raft::types::encoded_size;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::command::Command;
+use highwater_metadata::intent::IntentError;
+use highwater_metadata::raft::types::encoded_size;
 
 const CHANGES_PER_COMMAND_MAX: usize = 1_000;
 /// With the counts that `apply` allows, this keeps a snapshot below its bound.

@@ -2,12 +2,12 @@
 
 use super::placement::{self, Load};
 use super::tiers::TierDefaults;
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::metadata::command::{MetadataError, NewPartitions};
-use crate::metadata::group_partition::has_fixed_partitions;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{IntentError, PartitionsIntent, TopicIntent};
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::command::{MetadataError, NewPartitions};
+use highwater_metadata::group_partition::has_fixed_partitions;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{IntentError, PartitionsIntent, TopicIntent};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions that one request may create for one topic. Their assignments must fit into one command.

@@ -1,12 +1,12 @@
 //! Checks changes of the subscriptions to client metrics.
 
 use super::releases;
-use crate::config::broker::BrokerConfigs;
-use crate::config::client_metrics::{self, SUBSCRIPTIONS_MAX};
-use crate::metadata::command::{ConfigChange, ConfigResource};
-use crate::metadata::image::Image;
-use crate::metadata::intent::IntentError;
-use crate::telemetry::limits;
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::client_metrics::{self, SUBSCRIPTIONS_MAX};
+use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::IntentError;
+use highwater_telemetry::limits;
 
 const NAME_BYTES_MAX: usize = 255;
 

@@ -3,16 +3,16 @@
 use super::client_metrics::check_subscription;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::tiers::{self, TierDefaults};
-use crate::config::balance::is_balancer_config;
-use crate::config::broker::{BrokerConfigs, CLUSTER_WIDE};
-use crate::config::dynamic::PER_BROKER;
-use crate::config::{assignment_interval, broker, dynamic, group, topic};
-use crate::metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
-use crate::metadata::image::Image;
-use crate::metadata::intent::IntentError;
-use crate::security::sasl::logins::{self, MECHANISMS};
-use crate::security::tls::algorithms;
-use crate::telemetry::limits;
+use highwater_config::balance::is_balancer_config;
+use highwater_config::broker::{BrokerConfigs, CLUSTER_WIDE};
+use highwater_config::dynamic::PER_BROKER;
+use highwater_config::{assignment_interval, broker, dynamic, group, topic};
+use highwater_metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::IntentError;
+use highwater_security::sasl::logins::{self, MECHANISMS};
+use highwater_security::tls::algorithms;
+use highwater_telemetry::limits;
 
 /// Returns the cluster-wide configs of this node's file for which the cluster has no value yet.
 pub fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
@@ -205,7 +205,7 @@ fn broker_config(name: &str, value: &str) -> Result<String, String> {
 mod tests {
     use super::super::testing::{image_with, topic};
     use super::*;
-    use crate::ids::BrokerId;
+    use highwater_ids::BrokerId;
     use std::collections::BTreeMap;
 
     fn change(resource: ConfigResource, name: &str, value: Option<&str>) -> ConfigChange {

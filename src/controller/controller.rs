@@ -12,15 +12,15 @@ use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
 use super::voters::{VoterChanges, warn_of_remaining_vote};
 use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, releases, tiers, topics, unclean};
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent, TopicOutcome};
-use crate::metadata::quorum::Quorum;
-use crate::metadata::voters::report::QuorumReport;
-use crate::platform::{clock, random};
 use futures::future::join_all;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::command::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent, TopicOutcome};
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::voters::report::QuorumReport;
+use highwater_platform::{clock, random};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -249,9 +249,9 @@ impl Controller {
         if changes.set.is_empty() {
             return;
         }
-        tracing::info!(configs = ?changes.set, "the cluster's defaults come from this node's configuration");
+        logging::info!(configs = ?changes.set, "the cluster's defaults come from this node's configuration");
         if let Err(error) = self.propose(Command::SetConfigs { changes: vec![changes] }).await {
-            tracing::warn!(%error, "the cluster's defaults were not set; the next controller tries again");
+            logging::warn!(%error, "the cluster's defaults were not set; the next controller tries again");
         }
     }
 
@@ -269,7 +269,7 @@ impl Controller {
             match self.replicas.ask(broker, ids).await {
                 Ok(states) => Some((broker, states)),
                 Err(error) => {
-                    tracing::warn!(%broker, error, "a broker did not report the state of its replicas");
+                    logging::warn!(%broker, error, "a broker did not report the state of its replicas");
                     None
                 }
             }

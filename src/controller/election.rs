@@ -4,13 +4,13 @@
 
 use super::fitness::ClusterHandicaps;
 use super::replica_states::ReplicaState;
-use crate::ids::*;
-use crate::metadata::command::{Election, ElectionReason, MetadataError};
-use crate::metadata::group_partition::OFFSETS_TOPIC;
-use crate::metadata::handicap::Handicap;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::intent::IntentError;
+use highwater_ids::*;
+use highwater_metadata::command::{Election, ElectionReason, MetadataError};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::handicap::Handicap;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::intent::IntentError;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn the_preferred_replica_leads_again_once_it_has_stayed_in_sync() {
-        let start = crate::platform::clock::now();
+        let start = highwater_platform::clock::now();
         let at = |s| start + Duration::from_secs(s);
         let mut image = image_with(&[1, 2]);
         let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2]]), 0);
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn coordinators_of_groups_stay_for_long_where_they_are() {
-        let now = crate::platform::clock::now();
+        let now = highwater_platform::clock::now();
         let mut image = image_with(&[1, 2]);
         let id = TopicPartition::new(topic(&mut image, OFFSETS_TOPIC, 1, &[&[1, 2]]), 0);
         edit(&mut image, id, |p| p.leader = Some(BrokerId(2)));
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_drained_broker_is_not_preferred_and_does_not_stay() {
-        let now = crate::platform::clock::now();
+        let now = highwater_platform::clock::now();
         let mut image = image_with(&[1, 2]);
         let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2]]), 0);
         image.brokers.get_mut(&BrokerId(1)).unwrap().draining = true;
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_drain_is_refused_only_if_it_would_leave_a_leader_that_refuses_records() {
-        use crate::metadata::handicap::Handicaps;
+        use highwater_metadata::handicap::Handicaps;
         let refusing = |brokers: &[i32]| {
             let all = Handicaps { of_all: Some(Handicap::RefusesWrites), ..Handicaps::default() };
             ClusterHandicaps(brokers.iter().map(|broker| (BrokerId(*broker), all.clone().into())).collect())
@@ -336,7 +336,8 @@ mod tests {
 
     #[test]
     fn with_any_handicaps_leadership_comes_to_rest_on_an_in_sync_replica_that_is_no_worse() {
-        use crate::metadata::handicap::{Handicap::*, Handicaps};
+        use highwater_metadata::handicap::Handicap::*;
+        use highwater_metadata::handicap::Handicaps;
         let all = [None, Some(Recovering), Some(SlowDisk), Some(Crashing), Some(RefusesWrites)];
         for (case, in_sync) in (0..375).flat_map(|case| (1..=3).map(move |count| (case, count))) {
             let of = |broker: BrokerId| all[case / [1, 5, 25][broker.0 as usize - 1] % 5];
@@ -358,7 +359,7 @@ mod tests {
 
     #[test]
     fn more_leaders_move_at_a_time_if_many_wait() {
-        let now = crate::platform::clock::now();
+        let now = highwater_platform::clock::now();
         let mut image = image_with(&[1, 2]);
         let replicas: Vec<&[i32]> = vec![&[1, 2]; 400];
         let id = topic(&mut image, "t", 1, &replicas);
@@ -372,7 +373,7 @@ mod tests {
 
     #[test]
     fn a_few_leaders_move_at_a_time_but_those_of_a_stopping_broker_at_once() {
-        let now = crate::platform::clock::now();
+        let now = highwater_platform::clock::now();
         let mut image = image_with(&[1, 2]);
         let replicas: Vec<&[i32]> = vec![&[1, 2]; 25];
         let id = topic(&mut image, "t", 1, &replicas);

@@ -4,8 +4,8 @@
 use super::super::replica_states::FollowerProgress;
 use super::super::testing::{image_with, topic};
 use super::*;
-use crate::metadata::command::{Answer, Command, FenceReason, IsrProposal};
-use crate::metadata::event::Event;
+use highwater_metadata::command::{Answer, Command, FenceReason, IsrProposal};
+use highwater_metadata::event::Event;
 
 struct Story {
     image: Image,
@@ -23,7 +23,7 @@ impl Story {
     fn new(brokers: &[i32], partitions: &[&[i32]]) -> Story {
         let mut image = image_with(brokers);
         let topic = topic(&mut image, "t", 1, partitions);
-        let start = crate::platform::clock::now();
+        let start = highwater_platform::clock::now();
         let mut elections = PreferredElections::default();
         elections.rebuild(&image, start);
         Story { image, index: 100, topic, elections, start, now: 0, behind: BTreeMap::new(), log: Vec::new() }

@@ -6,14 +6,14 @@
 use super::controller::Controller;
 use super::election::{self, PreferredElections};
 use super::unclean::Leaderless;
-use crate::ids::*;
-use crate::metadata::command::{Answer, Command, Election, ElectionReason};
-use crate::metadata::event::Event;
-use crate::metadata::update::Update;
-use crate::platform::clock;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use highwater_ids::*;
+use highwater_metadata::command::{Answer, Command, Election, ElectionReason};
+use highwater_metadata::event::Event;
+use highwater_metadata::update::Update;
+use highwater_platform::clock;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::watch;
 
@@ -117,7 +117,7 @@ impl Controller {
         let elections = self.unclean_elections(&image, &orphans).await;
         for (id, election) in orphans.iter().zip(&elections) {
             if let Err(error) = election {
-                tracing::warn!(partition = %id, %error, "no unclean election was possible; will try again");
+                logging::warn!(partition = %id, %error, "no unclean election was possible; will try again");
             }
         }
         self.elect(elections.into_iter().flatten().collect(), "leaders elected uncleanly").await;
@@ -130,10 +130,10 @@ impl Controller {
         match self.propose(Command::ElectLeaders { elections }).await {
             Ok((_, Answer::Elections(results))) => {
                 let done = results.iter().filter(|result| result.is_ok()).count();
-                tracing::info!(partitions = done, refused = results.len() - done, "{what}");
+                logging::info!(partitions = done, refused = results.len() - done, "{what}");
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "an election was not committed; will try again"),
+            Err(error) => logging::warn!(%error, "an election was not committed; will try again"),
         }
     }
 }
@@ -172,11 +172,11 @@ impl Watched {
 mod tests {
     use super::super::replica_states::{FoldersFuture, StatesFuture};
     use super::*;
-    use crate::config::broker::BrokerConfigs;
-    use crate::config::node::{ListenerConfig, NodeConfig};
-    use crate::metadata::quorum::{Quorum, QuorumConfig};
-    use crate::metadata::raft::types::RaftNodeId;
-    use crate::platform::random;
+    use highwater_config::broker::BrokerConfigs;
+    use highwater_config::node::{ListenerConfig, NodeConfig};
+    use highwater_metadata::quorum::{Quorum, QuorumConfig};
+    use highwater_metadata::raft::types::RaftNodeId;
+    use highwater_platform::random;
     use std::collections::BTreeMap;
     use std::sync::Arc;
     use std::time::Duration;
@@ -199,7 +199,7 @@ mod tests {
     async fn a_controller_that_led_before_its_task_started_acts_too() {
         let folder = tempfile::tempdir().unwrap();
         let me = RaftNodeId { node: BrokerId(1), directory: DirectoryId(random::uuid()) };
-        let free_space = crate::platform::disk::free_space::FreeSpace::of(folder.path());
+        let free_space = highwater_platform::disk::free_space::FreeSpace::of(folder.path());
         let config = QuorumConfig {
             dir: folder.path().join("metadata"),
             me,

@@ -1,10 +1,10 @@
 //! The errors of the controller as a whole. Refusals of single items are [`IntentError`]s.
 //!
-//! [`IntentError`]: crate::metadata::intent::IntentError
+//! [`IntentError`]: highwater_metadata::intent::IntentError
 
-use crate::metadata::quorum::Quorum;
-use crate::metadata::quorum::error::{ProposeError, not_controller};
-use crate::metadata::raft::types::RaftNodeId;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::error::{ProposeError, not_controller};
+use highwater_metadata::raft::types::RaftNodeId;
 use std::time::Duration;
 
 /// A commit takes a few milliseconds. After this time its outcome is reported as unknown.

@@ -1,9 +1,9 @@
 //! Keeps the brokers' reports on their fitness to lead. A new controller has them all after one heartbeat.
 
 use super::liveness::Heartbeat;
-use crate::ids::*;
-use crate::metadata::handicap::{Handicap, Handicaps};
-use crate::metadata::image::Image;
+use highwater_ids::*;
+use highwater_metadata::handicap::{Handicap, Handicaps};
+use highwater_metadata::image::Image;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! epochs.
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
-use crate::metadata::command::{Command, GroupChange};
-use crate::metadata::intent::IntentError;
+use highwater_metadata::command::{Command, GroupChange};
+use highwater_metadata::intent::IntentError;
 
 /// Plans one result for each change. Keeps their order, so that the parts of a write that needs several commands follow
 /// each other.
@@ -26,8 +26,8 @@ pub fn plan(changes: Vec<GroupChange>) -> Plan<()> {
 mod tests {
     use super::super::plan::PARTS_BYTES_MAX;
     use super::*;
-    use crate::ids::*;
-    use crate::metadata::group_change::{GroupHeader, GroupWrite};
+    use highwater_ids::*;
+    use highwater_metadata::group_change::{GroupHeader, GroupWrite};
 
     fn change(group: &str, bytes: usize) -> GroupChange {
         let header = GroupHeader::Classic {

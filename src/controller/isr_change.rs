@@ -2,10 +2,10 @@
 //! `apply` checks them against the current state.
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
-use crate::ids::{BrokerEpoch, BrokerId, PartitionEpoch};
-use crate::metadata::command::{Command, DamageReport, IsrProposal, MetadataError};
-use crate::metadata::image::Image;
-use crate::metadata::intent::IntentError;
+use highwater_ids::{BrokerEpoch, BrokerId, PartitionEpoch};
+use highwater_metadata::command::{Command, DamageReport, IsrProposal, MetadataError};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::IntentError;
 
 /// Packs the proposals of many partitions into commands. A broker with a stale epoch is refused without a commit: the
 /// controller's image always includes the registration that replaced that epoch.
@@ -48,7 +48,7 @@ pub fn plan_damage(reports: Vec<DamageReport>, command: impl Fn(Vec<DamageReport
 mod tests {
     use super::super::testing::image_with;
     use super::*;
-    use crate::ids::*;
+    use highwater_ids::*;
 
     #[test]
     fn a_stale_broker_is_refused_and_many_proposals_split() {

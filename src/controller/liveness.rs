@@ -13,13 +13,13 @@
 //! fences quickly. It is slow only where it may have been away itself: a late tick or a lost quorum restarts every
 //! session clock.
 
-use crate::ids::*;
-use crate::metadata::command::FenceReason;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::raft::contacts::CUT_OFF_AFTER;
-use crate::platform::address::host_and_port;
-use crate::platform::probe;
+use highwater_ids::*;
+use highwater_metadata::command::FenceReason;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::raft::contacts::CUT_OFF_AFTER;
+use highwater_platform::address::host_and_port;
+use highwater_platform::probe;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

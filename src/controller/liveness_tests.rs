@@ -20,7 +20,7 @@ impl Story {
         Story {
             image: image_with(brokers),
             liveness: Liveness::new(BrokerId(1), timing),
-            start: crate::platform::clock::now(),
+            start: highwater_platform::clock::now(),
             now: 0,
             log: Vec::new(),
             quorum: Some(Duration::ZERO),

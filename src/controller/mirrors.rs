@@ -2,14 +2,14 @@
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::producer_ids;
-use crate::ids::RaftIndex;
-use crate::metadata::command::Command;
-use crate::metadata::group_partition::has_fixed_partitions;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::LinkSettings;
-use crate::metadata::intent::{IntentError, TopicIntent, TopicOutcome};
-use crate::metadata::mirror_change::{MirrorChange, TopicOrigin};
-use crate::metadata::raft::types::encoded_size;
+use highwater_ids::RaftIndex;
+use highwater_metadata::command::Command;
+use highwater_metadata::group_partition::has_fixed_partitions;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_metadata::intent::{IntentError, TopicIntent, TopicOutcome};
+use highwater_metadata::mirror_change::{MirrorChange, TopicOrigin};
+use highwater_metadata::raft::types::encoded_size;
 use std::collections::BTreeMap;
 
 const NAME_BYTES_MAX: usize = 128;
@@ -120,7 +120,7 @@ fn check_settings(settings: &LinkSettings) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::image_with;
+    use crate::testing::image_with;
 
     fn create(name: &str, source: String) -> MirrorChange {
         let settings = LinkSettings { bootstrap: vec!["a:1".into()], ..LinkSettings::default() };

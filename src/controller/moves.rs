@@ -3,11 +3,11 @@
 use super::assignments::repeated_broker;
 use super::placement::Load;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
-use crate::ids::*;
-use crate::metadata::command::{Command, MetadataError, ReassignmentChange};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::intent::{IntentError, ReassignmentWish};
+use highwater_ids::*;
+use highwater_metadata::command::{Command, MetadataError, ReassignmentChange};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::intent::{IntentError, ReassignmentWish};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Topics named in one error message.

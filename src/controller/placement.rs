@@ -3,8 +3,8 @@
 //! Pure, and deterministic for one seed. The turn begins with the brokers that lead the fewest partitions, so that many
 //! small topics spread as well as one large topic.
 
-use crate::ids::BrokerId;
-use crate::metadata::image::Image;
+use highwater_ids::BrokerId;
+use highwater_metadata::image::Image;
 use std::collections::BTreeMap;
 
 /// A registered broker that may get replicas.

@@ -1,9 +1,9 @@
 //! The result of planning an intent: the commands to commit, and the place where each item's answer will be found.
 
-use crate::ids::PartitionEpoch;
-use crate::metadata::command::{Answer, Command, MetadataError};
-use crate::metadata::intent::IntentError;
-use crate::metadata::raft::types::{COMMAND_BYTES_MAX, encoded_size};
+use highwater_ids::PartitionEpoch;
+use highwater_metadata::command::{Answer, Command, MetadataError};
+use highwater_metadata::intent::IntentError;
+use highwater_metadata::raft::types::{COMMAND_BYTES_MAX, encoded_size};
 use serde::Serialize;
 
 /// Bytes of all parts in one command. The remaining 16 KiB are for the command's other fields.

@@ -3,12 +3,12 @@
 //! A log may hold records of another cluster's producers, from a link or a restore. If two producers shared an id, a
 //! new batch would look like a retry: acknowledged, but never stored. So each cluster counts from a base of its own.
 
-use crate::ids::{BrokerEpoch, BrokerId, ProducerId};
-use crate::metadata::command::{Command, ConfigChange};
-use crate::metadata::image::Image;
-use crate::metadata::image::configs::CONTROLLER_NOTES;
-use crate::metadata::image::mirrors::{PRODUCER_ID_BASE_MAX, PRODUCER_ID_BASE_MIN};
-use crate::platform::random;
+use highwater_ids::{BrokerEpoch, BrokerId, ProducerId};
+use highwater_metadata::command::{Command, ConfigChange};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::configs::CONTROLLER_NOTES;
+use highwater_metadata::image::mirrors::{PRODUCER_ID_BASE_MAX, PRODUCER_ID_BASE_MIN};
+use highwater_platform::random;
 
 /// Ids in one block, as in Kafka. The unused rest of a block is lost when its broker restarts, and is never handed out
 /// again.
@@ -54,7 +54,7 @@ fn base_from(chance: u64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{ClusterId, RaftIndex};
+    use highwater_ids::{ClusterId, RaftIndex};
     use uuid::Uuid;
 
     #[test]

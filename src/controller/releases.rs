@@ -1,9 +1,9 @@
 //! Keeps brokers out whose release is too old for the data in the cluster.
 
 use super::error::ControllerError;
-use crate::metadata::command::BrokerRegistration;
-use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
-use crate::metadata::image::Image;
+use highwater_metadata::command::BrokerRegistration;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::image::Image;
 
 /// Refuses a broker that would show aborted records to `read_committed` consumers, or would ignore ACLs.
 pub fn check(image: &Image, new: &BrokerRegistration) -> Result<(), ControllerError> {
@@ -61,8 +61,8 @@ pub fn check_all_know_access(image: &Image) -> Result<(), ControllerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{image_with, topic};
-    use crate::ids::BrokerId;
+    use crate::testing::{image_with, topic};
+    use highwater_ids::BrokerId;
 
     #[test]
     fn an_old_broker_is_refused_once_transactions_were_used() {

@@ -3,7 +3,7 @@
 //! A partition only gains replicas or only loses some, so nothing is copied without need. The choice goes by these
 //! goals, in order: whole copies, different racks, brokers that take replicas, and equal shares of the topic.
 
-use crate::ids::BrokerId;
+use highwater_ids::BrokerId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,7 +1,7 @@
 //! The states of replicas, as reported by the brokers that host them. The image lacks them, because a log grows with
 //! every record.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::future::Future;
 use std::pin::Pin;
 

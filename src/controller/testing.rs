@@ -1,10 +1,10 @@
 //! Images for this room's tests.
 
-use crate::ids::*;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::topics::{Partition, Topic};
+use highwater_ids::*;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::image::topics::{Partition, Topic};
 use std::sync::Arc;
 use uuid::Uuid;
 

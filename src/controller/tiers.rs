@@ -2,18 +2,18 @@
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::releases::check_all_know_mirrors_and_tiers;
-use crate::config::broker::BrokerConfigs;
-use crate::config::definition::find_known;
-use crate::config::topic_tiering::{self, COPY_DISABLE, DELETE_ON_DISABLE, ENABLE};
-use crate::config::{tier, topic};
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::command::{Command, ConfigResource};
-use crate::metadata::group_partition::is_internal;
-use crate::metadata::image::Image;
-use crate::metadata::image::bucket::Ownership;
-use crate::metadata::intent::IntentError;
-use crate::metadata::tier_change::TierChange;
-use crate::tier::bucket::BucketError;
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::find_known;
+use highwater_config::topic_tiering::{self, COPY_DISABLE, DELETE_ON_DISABLE, ENABLE};
+use highwater_config::{tier, topic};
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::command::{Command, ConfigResource};
+use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::intent::IntentError;
+use highwater_metadata::tier_change::TierChange;
+use highwater_tier::bucket::BucketError;
 
 pub const FEATURE: &str = "tiered storage";
 

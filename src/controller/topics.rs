@@ -4,13 +4,13 @@ use super::assignments::{self, TopicDefaults, count_of};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, PARTS_BYTES_MAX, Packer, Plan, TOPICS_PER_COMMAND_MAX, TooLarge};
 use super::tiers;
-use super::topic_names::{SimilarNames, check_name};
-use crate::config::topic;
-use crate::ids::*;
-use crate::metadata::command::{Command, MetadataError, NewTopic};
-use crate::metadata::group_partition::has_fixed_partitions;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
+use highwater_config::topic;
+use highwater_ids::*;
+use highwater_metadata::command::{Command, MetadataError, NewTopic};
+use highwater_metadata::group_partition::has_fixed_partitions;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
+use highwater_metadata::topic_names::{SimilarNames, check_name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions that one request may create over all its topics.
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(plan.commands.len(), 3, "two topics of 400 partitions a command");
         let plan = create_on(&image, vec![intent("big", 5_000, 3)], false);
         assert_eq!(plan.commands.len(), 1, "one topic is never split");
-        let bytes = crate::metadata::raft::types::encoded_size(&plan.commands[0]).unwrap();
+        let bytes = highwater_metadata::raft::types::encoded_size(&plan.commands[0]).unwrap();
         assert!(bytes < 256 * 1024, "{bytes}");
     }
 

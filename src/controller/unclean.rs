@@ -6,11 +6,11 @@
 //! ```
 
 use super::replica_states::ReplicaState;
-use crate::ids::*;
-use crate::metadata::command::{Election, ElectionReason, MetadataError};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::intent::IntentError;
+use highwater_ids::*;
+use highwater_metadata::command::{Election, ElectionReason, MetadataError};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_metadata::intent::IntentError;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -116,7 +116,7 @@ pub fn choose(
         IntentError::EligibleLeadersNotAvailable("every live replica lies in a log folder that is offline".into())
     })?;
     let topic = image.topic(id.topic).map_or("", |topic| topic.name.as_str());
-    tracing::error!(
+    logging::error!(
         topic,
         partition = id.partition,
         %leader,
@@ -135,7 +135,7 @@ pub fn choose(
 mod tests {
     use super::super::testing::{edit, image_with, topic};
     use super::*;
-    use crate::metadata::command::{Command, ConfigChange, ConfigResource};
+    use highwater_metadata::command::{Command, ConfigChange, ConfigResource};
 
     fn state(id: TopicPartition, last_epoch: i32, end: i64) -> ReplicaState {
         ReplicaState {
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn only_where_the_topic_allows_it_and_only_without_a_leader() {
         let (mut image, id) = orphaned();
-        let start = crate::platform::clock::now();
+        let start = highwater_platform::clock::now();
         let mut leaderless = Leaderless::default();
         leaderless.rebuild(&image, start);
         assert!(leaderless.due(&image, start + RETURN_WAIT).is_empty(), "not allowed by default");

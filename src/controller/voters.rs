@@ -1,14 +1,14 @@
 //! Changes the set of voters, one change at a time: checks the change against this controller's view, then commits it.
 
 use super::error::{ControllerError, check_leads};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::metadata::quorum::error::MembershipError;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::metadata::voters::request::{VoterChange, VoterError, VoterOutcome};
-use crate::metadata::voters::rules::{self, NextVoters, REACHABLE_WITHIN};
-use crate::platform::clock;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::error::MembershipError;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_metadata::voters::request::{VoterChange, VoterError, VoterOutcome};
+use highwater_metadata::voters::rules::{self, NextVoters, REACHABLE_WITHIN};
+use highwater_platform::clock;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
@@ -40,7 +40,7 @@ impl VoterChanges {
             Err(error) => return check_leads(quorum).map(|()| Err(error)),
         };
         let keep = stays_a_learner(&quorum.image(), &next);
-        tracing::info!(?change, voters = ?names(&next), "changing the voters of the quorum");
+        logging::info!(?change, voters = ?names(&next), "changing the voters of the quorum");
         let outcome = match quorum.change_voters(next.voters.clone(), keep).await {
             Ok(()) => Ok(VoterOutcome {
                 voters: next.voters.iter().copied().collect(),
@@ -49,11 +49,11 @@ impl VoterChanges {
             Err(error) => Err(refusal(error)?),
         };
         match &outcome {
-            Ok(_) => tracing::info!(voters = ?names(&next), "the voters of the quorum changed"),
-            Err(error) => tracing::warn!(%error, "the voters of the quorum were not changed"),
+            Ok(_) => logging::info!(voters = ?names(&next), "the voters of the quorum changed"),
+            Err(error) => logging::warn!(%error, "the voters of the quorum were not changed"),
         }
         if next.leaves == Some(quorum.me()) && outcome.is_ok() {
-            tracing::info!("this controller lost its vote; it hands the leadership over to a voter");
+            logging::info!("this controller lost its vote; it hands the leadership over to a voter");
         }
         Ok(outcome)
     }
@@ -63,7 +63,7 @@ async fn forget(quorum: &Quorum, learner: RaftNodeId) -> Result<Result<VoterOutc
     if let Err(error) = quorum.remove_learner(learner).await {
         return refusal(error).map(Err);
     }
-    tracing::info!(%learner, "removed a learner from the quorum; it joins again if it is started");
+    logging::info!(%learner, "removed a learner from the quorum; it joins again if it is started");
     let voters = quorum.status().members.into_iter().filter(|m| m.voter).map(|m| m.node).collect();
     Ok(Ok(VoterOutcome { voters, warning: None }))
 }
@@ -71,7 +71,7 @@ async fn forget(quorum: &Quorum, learner: RaftNodeId) -> Result<Result<VoterOutc
 /// Warns if a broker that was unregistered leaves its vote behind.
 pub(super) fn warn_of_remaining_vote(quorum: &Quorum, broker: BrokerId) {
     if quorum.status().members.iter().any(|m| m.voter && m.node.node == broker) {
-        tracing::warn!(%broker, "an unregistered broker is still a voter; `highwater broker remove` hands its vote over");
+        logging::warn!(%broker, "an unregistered broker is still a voter; `highwater broker remove` hands its vote over");
     }
 }
 

@@ -1,12 +1,12 @@
 //! The activity of a group as far as its offsets depend on it: may they be deleted, and do they expire?
 
-use super::embedded::{self, CONSUMER};
 use super::handle::GroupState;
 use super::machine::Machine;
 use super::pieces;
-use crate::metadata::group_change::GroupMember;
-use crate::metadata::image::Image;
-use crate::metadata::image::groups::Group;
+use highwater_metadata::group_change::GroupMember;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::groups::Group;
+use highwater_wire::embedded::{self, CONSUMER};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

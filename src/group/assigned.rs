@@ -1,11 +1,12 @@
 //! Reads from the metadata which partitions members own.
 
-use super::{embedded, pieces};
-use crate::ids::TopicId;
-use crate::metadata::group_change::{ConsumerMember, GroupMember, ShareMember};
-use crate::metadata::image::Image;
-use crate::metadata::image::groups::Group;
-use crate::metadata::streams_group::Topology;
+use super::pieces;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{ConsumerMember, GroupMember, ShareMember};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::groups::Group;
+use highwater_metadata::streams_group::Topology;
+use highwater_wire::embedded;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions by topic.

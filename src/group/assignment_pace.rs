@@ -1,11 +1,11 @@
 //! Keeps a group's assignments apart by its assignment interval (KIP-1263). Members join and leave at once all the same.
 
 use super::timers::Millis;
-use crate::config::assignment_interval::{CONFIGS, Protocol};
-use crate::config::broker::BrokerConfigs;
-use crate::ids::BrokerId;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
+use highwater_config::assignment_interval::{CONFIGS, Protocol};
+use highwater_config::broker::BrokerConfigs;
+use highwater_ids::BrokerId;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
 
 /// A broker's own part of the configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

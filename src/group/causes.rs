@@ -1,7 +1,7 @@
 //! The reasons for a group's next rebalance.
 
 use super::settings::REASON_BYTES_MAX;
-use crate::metadata::group_change::{Rebalance, RebalanceReason};
+use highwater_metadata::group_change::{Rebalance, RebalanceReason};
 
 /// The reasons for the coming generation or epoch. The first one is kept, and the others are only counted.
 #[derive(Clone, Debug)]

@@ -22,11 +22,11 @@ use super::runtime::{ChangesFuture, GroupRuntime};
 use super::settings::{COMMITS_IN_FLIGHT_MAX, INTENT_BYTES_MAX, UNSENT_WRITE_TIMEOUT_FACTOR};
 use super::split::{encoded_bytes, split};
 use super::timers::Millis;
-use crate::metadata::command::{GroupChange, MetadataError};
-use crate::metadata::group_change::GroupWrite;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{IntentAnswer, IntentError, SubmitError};
 use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_metadata::command::{GroupChange, MetadataError};
+use highwater_metadata::group_change::GroupWrite;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{IntentAnswer, IntentError, SubmitError};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -199,7 +199,7 @@ impl Committer {
     fn answered(&mut self, writes: Vec<PendingWrite>, answer: Result<IntentAnswer, SubmitError>) {
         let Some(runtime) = self.runtime.upgrade() else { return };
         if let Err(error) = &answer {
-            tracing::warn!(
+            logging::warn!(
                 %error,
                 groups = writes.len(),
                 "the controller did not answer; the metadata will show which groups' states are committed"
@@ -231,7 +231,7 @@ impl Committer {
                     self.retry_after_pause(pending);
                 }
                 Some(error) => {
-                    tracing::error!(
+                    logging::error!(
                         group = pending.handle.group,
                         %error,
                         "the controller refused to commit a group's state"

@@ -1,6 +1,6 @@
 //! Counters and gauges of the coordinator, for metrics.
 
-use crate::metadata::group_change::Rebalance;
+use highwater_metadata::group_change::Rebalance;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

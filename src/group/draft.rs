@@ -4,10 +4,10 @@
 //! same effect whether or not an earlier write with an unknown outcome was applied.
 
 use super::effect::Attempt;
-use crate::metadata::group_change::{BlobId, GroupHeader, GroupMember, GroupWrite, Rebalance};
-use crate::metadata::image::groups;
-use crate::metadata::raft::types::digest;
 use bytes::Bytes;
+use highwater_metadata::group_change::{BlobId, GroupHeader, GroupMember, GroupWrite, Rebalance};
+use highwater_metadata::image::groups;
+use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, HashMap};
 
 #[derive(Clone, Debug, Default)]
@@ -162,7 +162,7 @@ impl Draft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::group_change::ClassicMember;
+    use highwater_metadata::group_change::ClassicMember;
     use std::collections::BTreeSet;
 
     fn header() -> GroupHeader {

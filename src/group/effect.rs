@@ -5,7 +5,7 @@ use super::classic::requests::{Joined, Synced};
 use super::consumer::requests::HeartbeatAnswer;
 use super::error::GroupError;
 use super::streams::requests::HeartbeatResponse;
-use crate::metadata::group_change::GroupWrite;
+use highwater_metadata::group_change::GroupWrite;
 
 /// An action that the runtime must perform after an event.
 #[derive(Clone, Debug, PartialEq)]

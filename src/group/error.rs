@@ -1,10 +1,10 @@
 //! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin/errors.rs`
 //! to those of gRPC.
 
-use crate::log::error::AppendError;
-use crate::records::error::RecordError;
-use crate::replica::error::PartitionError;
-use crate::replica::replay::ReplayError;
+use highwater_log::error::AppendError;
+use highwater_records::error::RecordError;
+use highwater_replica::error::PartitionError;
+use highwater_replica::replay::ReplayError;
 
 /// The reason why a request about a group failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +105,7 @@ impl From<ReplayError> for GroupError {
             ReplayError::Stopping => GroupError::NotCoordinator,
             ReplayError::Overtaken => GroupError::Loading,
             ReplayError::Unreadable(_) => {
-                tracing::error!(%error, "cannot read an offsets partition");
+                logging::error!(%error, "cannot read an offsets partition");
                 GroupError::NotAvailable
             }
         }
@@ -133,7 +133,7 @@ impl From<PartitionError> for GroupError {
             | PartitionError::Append(_)
             | PartitionError::Damaged { .. }
             | PartitionError::Storage(_)) => {
-                tracing::warn!(%error, "an offsets partition refused a request");
+                logging::warn!(%error, "an offsets partition refused a request");
                 GroupError::NotAvailable
             }
         }

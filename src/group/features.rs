@@ -5,9 +5,9 @@
 
 use super::error::GroupError;
 use super::runtime::GroupRuntime;
-use crate::metadata::group_change::GroupFeature;
-use crate::metadata::intent::{Intent, SubmitError};
-use crate::platform::log_limit::LogLimit;
+use highwater_metadata::group_change::GroupFeature;
+use highwater_metadata::intent::{Intent, SubmitError};
+use highwater_platform::log_limit::LogLimit;
 use std::sync::LazyLock;
 
 static REFUSALS: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
@@ -24,7 +24,7 @@ impl GroupRuntime {
             Err(SubmitError::Refused(why)) => {
                 // Java's client shows a text of its own in the place of this reason.
                 if REFUSALS.admit().is_some() {
-                    tracing::warn!("refused a client of {}: {why}", feature.words());
+                    logging::warn!("refused a client of {}: {why}", feature.words());
                 }
                 // The brokers announce the feature already, so the client waits for a controller that is down or older.
                 // Java's client backs off after `Loading`, but repeats at once after `NotAvailable`.

@@ -3,7 +3,7 @@
 //! `GOLDEN=write cargo test --lib golden` rewrites the scripts with the present outcomes. Read the difference before you
 //! keep it.
 
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::path::Path;
 
 /// The state that one script acts on.

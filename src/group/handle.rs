@@ -9,8 +9,8 @@ use super::offsets::committed::Offsets;
 use super::revisions::Revisions;
 use super::streams::requests::HeartbeatResponse;
 use super::timers::Millis;
-use crate::metadata::group_change::GroupWrite;
-use crate::platform::clock;
+use highwater_metadata::group_change::GroupWrite;
+use highwater_platform::clock;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -221,7 +221,7 @@ impl GroupState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::settings::Settings;
+    use crate::settings::Settings;
 
     #[test]
     fn sessions_restart_at_the_first_late_check_only() {

@@ -11,7 +11,7 @@
 //! The timestamp of a record never changes, so it is asked for again only after a commit or a change of the log.
 
 use super::log_ends::{LogEnds, Question};
-use crate::ids::*;
+use highwater_ids::*;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;

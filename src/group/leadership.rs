@@ -10,11 +10,11 @@ use super::offsets::loaded::LoadedOffsets;
 use super::offsets::log::OffsetsLog;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
-use crate::ids::{LeaderEpoch, TopicPartition};
-use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
-use crate::metadata::image::Image;
-use crate::replica::partition::Partition;
-use crate::replica::registry::LeadershipListener;
+use highwater_ids::{LeaderEpoch, TopicPartition};
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use highwater_metadata::image::Image;
+use highwater_replica::partition::Partition;
+use highwater_replica::registry::LeadershipListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ impl GroupRuntime {
             match partition.log.clone().load(partition.epoch, self.names.clone()).await {
                 Ok(offsets) => break offsets,
                 Err(error) => {
-                    tracing::debug!(
+                    logging::debug!(
                         partition = partition.id.partition,
                         %error,
                         "cannot load an offsets partition yet; trying again"
@@ -82,7 +82,7 @@ impl GroupRuntime {
         for handle in &handles {
             self.with_group(&partition, handle, |state, now| ((), state.machine.topics_changed(now)));
         }
-        tracing::info!(
+        logging::info!(
             partition = partition.id.partition,
             epoch = partition.epoch.0,
             groups = handles.len(),

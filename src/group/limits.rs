@@ -1,7 +1,7 @@
 //! The configurable limits of groups. Kafka has none of them.
 
-use crate::config::broker::BrokerConfigs;
-use crate::telemetry::limits::{self, Limit};
+use highwater_config::broker::BrokerConfigs;
+use highwater_telemetry::limits::{self, Limit};
 
 /// The highest allowed values. `config/general.rs` describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

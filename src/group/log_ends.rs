@@ -1,9 +1,9 @@
 //! Asks partition leaders where logs begin and end, and when records were written; one request holds many questions.
 
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::replica::local_partitions::LocalPartitions;
 use futures::future::join_all;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -48,7 +48,7 @@ pub trait LogEndsSource: Send + Sync + 'static {
 
 /// Answers for this broker; `None` unless it leads the partition. May read from disk.
 pub fn answer(local_partitions: &LocalPartitions, question: &Question) -> Option<LogEnds> {
-    use crate::replica::request::OffsetSpec;
+    use highwater_replica::request::OffsetSpec;
     let partition = local_partitions.get(question.partition)?;
     let status = partition.status();
     if !status.is_leader {
@@ -63,7 +63,7 @@ pub fn answer(local_partitions: &LocalPartitions, question: &Question) -> Option
         log_end: status.high_watermark,
         times: times.collect(),
         // A failed search does not mean that there is no such record, so give no answer at all.
-        offsets: offsets.collect::<Result<_, crate::replica::error::PartitionError>>().ok()?,
+        offsets: offsets.collect::<Result<_, highwater_replica::error::PartitionError>>().ok()?,
     })
 }
 
@@ -82,7 +82,7 @@ pub async fn ask_leaders(
     }
     let asked = by_leader.into_iter().map(|(leader, questions)| async move {
         source.ask(leader, questions).await.unwrap_or_else(|error| {
-            tracing::debug!(%leader, error, "a leader did not answer where its logs end");
+            logging::debug!(%leader, error, "a leader did not answer where its logs end");
             Vec::new()
         })
     });

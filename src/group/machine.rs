@@ -13,8 +13,8 @@ use super::settings::Rules;
 use super::share::group::Group as ShareGroup;
 use super::timers::Millis;
 use super::{classic, consumer, pieces, streams};
-use crate::metadata::group_change::GroupHeader;
-use crate::metadata::image::{Image, groups};
+use highwater_metadata::group_change::GroupHeader;
+use highwater_metadata::image::{Image, groups};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]

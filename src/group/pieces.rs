@@ -11,10 +11,10 @@
 //! Pieces are named by their hash. Members with the same subscription share them, and a write leaves out those that
 //! the group has.
 
-use crate::metadata::group_change::{BlobId, ClassicMember, GroupMember};
-use crate::metadata::image::groups::{Blob, Group};
-use crate::metadata::raft::types::{decode, digest, encode};
 use bytes::Bytes;
+use highwater_metadata::group_change::{BlobId, ClassicMember, GroupMember};
+use highwater_metadata::image::groups::{Blob, Group};
+use highwater_metadata::raft::types::{decode, digest, encode};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -84,7 +84,7 @@ impl GroupRuntime {
     pub(super) async fn remove_unused(self: Arc<Self>, partition: Arc<OffsetsPartition>, handle: Arc<GroupHandle>) {
         let removed = self.remove_group(&partition, &handle).await;
         if let Err(error) = &removed {
-            tracing::warn!(
+            logging::warn!(
                 group = handle.group,
                 %error,
                 "cannot remove an unused group from the metadata; a later check tries again"

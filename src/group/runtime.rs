@@ -13,13 +13,13 @@ use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
 use super::timers::{DueGroup, Millis, Timers};
-use crate::ids::*;
-use crate::metadata::command::GroupChange;
-use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
-use crate::metadata::image::Image;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
-use crate::metadata::internal_topic::TopicCreator;
 use futures::future::BoxFuture;
+use highwater_ids::*;
+use highwater_metadata::command::GroupChange;
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
+use highwater_metadata::internal_topic::TopicCreator;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -187,7 +187,7 @@ impl GroupRuntime {
     /// Replaces the known state of a group by the one that another coordinator wrote. Clients of parked requests are
     /// told to ask again.
     pub fn reload(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>) {
-        tracing::warn!(group = handle.group, "another coordinator changed the group; loading its state again");
+        logging::warn!(group = handle.group, "another coordinator changed the group; loading its state again");
         let (image, rules) = (self.image(), self.settings.rules);
         let stored = image.groups.groups.get(&handle.group);
         let revision = stored.map_or(0, |stored| stored.revision);

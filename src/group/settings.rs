@@ -2,10 +2,10 @@
 
 use super::assignment_pace::AssignmentIntervals;
 use super::limits::Limits;
-use crate::config::broker::BrokerConfigs;
-use crate::config::share::{MemberSessions, ShareDefaults};
-use crate::config::streams::StreamsDefaults;
-use crate::ids::BrokerId;
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::share::{MemberSessions, ShareDefaults};
+use highwater_config::streams::StreamsDefaults;
+use highwater_ids::BrokerId;
 use std::time::Duration;
 
 /// Bytes of the client's name that a new member id begins with.

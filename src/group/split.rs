@@ -2,9 +2,9 @@
 
 use super::pieces;
 use super::settings::PART_BYTES_MAX;
-use crate::metadata::group_change::{BlobId, GroupWrite};
-use crate::metadata::raft::types::encoded_size;
 use bytes::Bytes;
+use highwater_metadata::group_change::{BlobId, GroupWrite};
+use highwater_metadata::raft::types::encoded_size;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -75,8 +75,8 @@ pub fn encoded_bytes(value: &impl Serialize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::group_change::*;
-    use crate::metadata::image::groups::Group;
+    use highwater_metadata::group_change::*;
+    use highwater_metadata::image::groups::Group;
 
     fn write(members: usize, metadata: &[usize]) -> GroupWrite {
         let header = GroupHeader::Classic {

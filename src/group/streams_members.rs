@@ -7,8 +7,8 @@ use super::handle::AnswerSender;
 use super::machine::Machine;
 use super::streams::Description;
 use super::streams::requests::{Heartbeat, HeartbeatResponse};
-use crate::metadata::group_change::GroupFeature;
-use crate::wire::streams::topology_description::TopologyDescription;
+use highwater_metadata::group_change::GroupFeature;
+use highwater_wire::streams::topology_description::TopologyDescription;
 use tokio::sync::oneshot;
 
 impl Coordinator {

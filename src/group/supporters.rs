@@ -1,7 +1,7 @@
 //! Counts the members that support each protocol. The protocols that they have in common are then found without a look
 //! at every member.
 
-use crate::metadata::group_change::BlobId;
+use highwater_metadata::group_change::BlobId;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

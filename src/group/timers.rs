@@ -36,11 +36,11 @@ pub struct Timers {
 
 impl Timers {
     pub fn new() -> Arc<Timers> {
-        Arc::new(Timers { state: Mutex::default(), earlier: Notify::new(), started: crate::platform::clock::now() })
+        Arc::new(Timers { state: Mutex::default(), earlier: Notify::new(), started: highwater_platform::clock::now() })
     }
 
     pub fn now(&self) -> Millis {
-        u64::try_from(crate::platform::clock::now().duration_since(self.started).as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(highwater_platform::clock::now().duration_since(self.started).as_millis()).unwrap_or(u64::MAX)
     }
 
     pub fn schedule(&self, at: Millis, partition: i32, group: &str) {

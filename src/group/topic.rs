@@ -1,10 +1,10 @@
 //! The cluster's internal topics. Creates `__consumer_offsets` when it is first needed.
 
 use super::runtime::GroupRuntime;
-use crate::metadata::group_partition::OFFSETS_TOPIC;
-use crate::metadata::internal_topic::InternalTopic;
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::internal_topic::InternalTopic;
 
-pub use crate::metadata::group_partition::is_internal;
+pub use highwater_metadata::group_partition::is_internal;
 
 impl GroupRuntime {
     pub async fn create_offsets_topic(&self) {

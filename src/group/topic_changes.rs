@@ -3,8 +3,8 @@
 
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
-use crate::metadata::event::Event;
-use crate::metadata::update::Update;
+use highwater_metadata::event::Event;
+use highwater_metadata::update::Update;
 use std::sync::{Arc, Weak};
 use tokio::sync::broadcast;
 

@@ -1,7 +1,7 @@
 //! Reads the fields of request bodies that the codec does not know. Every length is checked against the bytes that are
 //! there before anything is reserved.
 
-use crate::wire::guard::REQUEST_ELEMENTS_MAX;
+use highwater_wire::guard::REQUEST_ELEMENTS_MAX;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 

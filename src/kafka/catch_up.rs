@@ -117,7 +117,7 @@ impl Window {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn consumers_wait_only_while_they_read_from_the_disk_and_producers_suffer() {

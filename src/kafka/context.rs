@@ -3,17 +3,17 @@
 use super::audit::channel::AuditedChannel;
 use super::state::KafkaState;
 use super::throttle_state::ThrottleState;
-use crate::client_metrics::collector::Collector;
-use crate::config::node::NodeConfig;
-use crate::metadata::leadership_proof::LeadershipProof;
-use crate::metadata::quorum::Quorum;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::security::audit::log::AuditLog;
-use crate::security::identity::Identity;
-use crate::security::sasl::logins::Logins;
-use crate::telemetry::traffic::clients::ConnectionTraffic;
-use crate::telemetry::traffic::requests::Api;
-use crate::transaction::hanging::Hanging;
+use highwater_client_metrics::collector::Collector;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::leadership_proof::LeadershipProof;
+use highwater_metadata::quorum::Quorum;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_security::audit::log::AuditLog;
+use highwater_security::identity::Identity;
+use highwater_security::sasl::logins::Logins;
+use highwater_telemetry::traffic::clients::ConnectionTraffic;
+use highwater_telemetry::traffic::requests::Api;
+use highwater_transaction::hanging::Hanging;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -26,9 +26,9 @@ pub struct Services {
     pub controller: AuditedChannel,
     /// `None` if this node writes no audit log.
     pub audit: Option<AuditLog>,
-    pub groups: crate::group::coordinator::Coordinator,
-    pub transactions: crate::transaction::coordinator::Coordinator,
-    pub shares: crate::share::manager::Shares,
+    pub groups: highwater_group::coordinator::Coordinator,
+    pub transactions: highwater_transaction::coordinator::Coordinator,
+    pub shares: highwater_share::manager::Shares,
     pub hanging: Hanging,
     pub leadership: LeadershipProof,
     pub logins: Logins,

@@ -3,7 +3,7 @@
 //! Each fetcher has one read under way at a time, and reads run in the order in which they were asked for. A consumer
 //! that reads a month of records therefore takes no more of the disk than a consumer of one batch.
 
-use crate::platform::threads;
+use highwater_platform::threads;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;

@@ -1,11 +1,11 @@
 //! Names brokers by their addresses on the listener that was asked, and says which broker leads (KIP-951).
 
 use super::context::RequestContext;
-use crate::ids::*;
-use crate::metadata::command::Endpoint;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::replica::error::LeaderHint;
+use highwater_ids::*;
+use highwater_metadata::command::Endpoint;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_replica::error::LeaderHint;
 
 /// The types of endpoints that DescribeCluster asks for.
 pub const BROKERS: i8 = 1;
@@ -98,7 +98,7 @@ impl NamedLeaders {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
+    use crate::handlers::testing;
 
     const CLIENTS: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };
 

@@ -1,12 +1,12 @@
 //! Counts the error codes in responses. The table names the places where each response has codes.
 
 use super::errors::Code;
-use crate::telemetry::traffic::requests::{Api, ResponseErrors};
-use crate::wire::share::offsets::DescribeShareGroupOffsetsResponse;
-use crate::wire::share::{ShareAcknowledgeResponse, ShareFetchResponse};
-use crate::wire::streams::describe::StreamsGroupDescribeResponse;
-use crate::wire::streams::heartbeat::StreamsGroupHeartbeatResponse;
-use crate::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateResponse;
+use highwater_telemetry::traffic::requests::{Api, ResponseErrors};
+use highwater_wire::share::offsets::DescribeShareGroupOffsetsResponse;
+use highwater_wire::share::{ShareAcknowledgeResponse, ShareFetchResponse};
+use highwater_wire::streams::describe::StreamsGroupDescribeResponse;
+use highwater_wire::streams::heartbeat::StreamsGroupHeartbeatResponse;
+use highwater_wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateResponse;
 use kafka_protocol::messages::*;
 
 pub fn count_errors(api: Api, response: &impl HasErrorCodes) {
@@ -129,7 +129,7 @@ error_codes! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::traffic::requests;
+    use highwater_telemetry::traffic::requests;
     use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     #[test]

@@ -3,13 +3,13 @@
 //! The code decides what a client does. After a retriable code it tries again, mostly with a metadata refresh first:
 //! the leader moved, a disk is full for now, or the controller is away. Any other code is passed on to the application.
 
-use crate::group::error::GroupError;
-use crate::log::error::AppendError;
-use crate::metadata::command::MetadataError;
-use crate::metadata::intent::{IntentError, SubmitError};
-use crate::metadata::voters::request::VoterError;
-use crate::records::error::RecordError;
-use crate::replica::error::{LeaderHint, MirrorRefusal, PartitionError};
+use highwater_group::error::GroupError;
+use highwater_log::error::AppendError;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::intent::{IntentError, SubmitError};
+use highwater_metadata::voters::request::VoterError;
+use highwater_records::error::RecordError;
+use highwater_replica::error::{LeaderHint, MirrorRefusal, PartitionError};
 pub use kafka_protocol::ResponseError as Code;
 
 /// An error code, and the message for the client's user.
@@ -214,7 +214,7 @@ pub fn submit(error: &SubmitError) -> Code {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
+    use highwater_ids::*;
     use std::io;
     use std::time::Duration;
 

@@ -2,17 +2,17 @@
 
 use super::audit::logins;
 use super::context::{RequestContext, Services};
-use crate::config::node::ListenerConfig;
-use crate::config::tls::SecurityProtocol;
-use crate::platform::network::TcpStream;
-use crate::platform::stop::stopped;
-use crate::platform::tls::acceptor::Acceptor;
-use crate::platform::tls::error::HandshakeError;
-use crate::platform::tls::pending::HANDSHAKES_MAX;
-use crate::platform::tls::stream::Stream;
-use crate::platform::tls::thread::HandshakeThread;
-use crate::security::tls::listener_configs::ListenerConfigs;
-use crate::security::tls::node::NodeTls;
+use highwater_config::node::ListenerConfig;
+use highwater_config::tls::SecurityProtocol;
+use highwater_platform::network::TcpStream;
+use highwater_platform::stop::stopped;
+use highwater_platform::tls::acceptor::Acceptor;
+use highwater_platform::tls::error::HandshakeError;
+use highwater_platform::tls::pending::HANDSHAKES_MAX;
+use highwater_platform::tls::stream::Stream;
+use highwater_platform::tls::thread::HandshakeThread;
+use highwater_security::tls::listener_configs::ListenerConfigs;
+use highwater_security::tls::node::NodeTls;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -71,7 +71,7 @@ impl Handshake {
             let identity = self.tls.identity(&stream.peer()).inspect_err(|reason| {
                 logins::failed_handshake(context, reason);
                 if let Some(left_out) = context.services.state.log_limit.admit() {
-                    tracing::warn!(peer = %context.peer, %reason, left_out, "refused a client's certificate");
+                    logging::warn!(peer = %context.peer, %reason, left_out, "refused a client's certificate");
                 }
             });
             context.identity = Arc::new(identity.ok()?);

@@ -4,19 +4,19 @@ use super::connection;
 use super::context::{RequestContext, Services};
 use super::handshake::Handshake;
 use super::outcome::CloseReason;
-use crate::config::node::{ListenerConfig, NodeConfig};
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::clock;
-use crate::platform::network::{self, TcpListener, TcpStream};
-use crate::platform::stop::stopped;
-use crate::quota::connections::{Admission, ConnectionRules, Refusal};
-use crate::quota::counts;
-use crate::security::identity::Identity;
-use crate::security::tls::node::NodeTls;
-use crate::telemetry::traffic::clients::ConnectionTraffic;
-use crate::telemetry::traffic::totals::ListenerConnections;
-use crate::wire::frame::FrameLimits;
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::clock;
+use highwater_platform::network::{self, TcpListener, TcpStream};
+use highwater_platform::stop::stopped;
+use highwater_quota::connections::{Admission, ConnectionRules, Refusal};
+use highwater_quota::counts;
+use highwater_security::identity::Identity;
+use highwater_security::tls::node::NodeTls;
+use highwater_telemetry::traffic::clients::ConnectionTraffic;
+use highwater_telemetry::traffic::totals::ListenerConnections;
+use highwater_wire::frame::FrameLimits;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub async fn serve(
     let handshake = Handshake::new(tls, &services, &listener, is_replica)?;
     let (counted, listener) = (ListenerConnections::register(&listener.name, is_replica), Arc::from(listener.name));
     let acceptor = Acceptor { handshake, frames, listener, is_replica, counted, services, stop };
-    tracing::debug!(listener = %acceptor.listener, %address, "bound");
+    logging::debug!(listener = %acceptor.listener, %address, "bound");
     Ok((address, tokio::spawn(acceptor.accept(socket))))
 }
 
@@ -88,7 +88,7 @@ impl Acceptor {
                     },
                     Err(error) => {
                         self.warn(|left_out| {
-                            tracing::warn!(listener = %self.listener, %error, left_out,
+                            logging::warn!(listener = %self.listener, %error, left_out,
                                 "cannot accept a connection; is the limit of open files reached?");
                         });
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -124,13 +124,13 @@ impl Acceptor {
     fn report_refusal(&self, peer: SocketAddr, reason: &Refusal) {
         counts::add_refused_connection();
         self.warn(|left_out| {
-            tracing::warn!(listener = %self.listener, %peer, left_out, "refused a connection, because {reason}");
+            logging::warn!(listener = %self.listener, %peer, left_out, "refused a connection, because {reason}");
         });
     }
 
     fn admit(&self, connections: &mut JoinSet<()>, stream: TcpStream, peer: SocketAddr, admission: Option<Admission>) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%peer, %error, "a client closed its connection before it was served");
+            logging::debug!(%peer, %error, "a client closed its connection before it was served");
             return;
         }
         let mut context = RequestContext {
@@ -160,7 +160,7 @@ impl Acceptor {
             services.shares.connection_closed(number);
             let Err(closed) = ended else { return };
             if closed.is_ordinary() {
-                tracing::debug!(%peer, reason = %closed, "connection closed");
+                logging::debug!(%peer, reason = %closed, "connection closed");
             } else if let Some(left_out) = services.state.log_limit.admit() {
                 report(peer, &closed, left_out);
             }
@@ -182,13 +182,13 @@ async fn pause(time: Option<Duration>) {
 }
 
 fn report(peer: SocketAddr, closed: &CloseReason, left_out: u64) {
-    tracing::warn!(%peer, reason = %closed, left_out, "closing a connection");
+    logging::warn!(%peer, reason = %closed, left_out, "closing a connection");
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::command::ConfigResource;
+    use highwater_metadata::command::ConfigResource;
     use imbl::OrdMap;
 
     #[test]

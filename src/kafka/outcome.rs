@@ -3,9 +3,9 @@
 use super::body_reader::BodyError;
 use super::login::error::LoginFailure;
 use super::reply::{HandlerTiming, Reply};
-use crate::wire::codec::{self, CodecError, Header};
-use crate::wire::frame::FrameError;
 use futures::future::BoxFuture;
+use highwater_wire::codec::{self, CodecError, Header};
+use highwater_wire::frame::FrameError;
 use kafka_protocol::protocol::Encodable;
 use std::io;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 //! without asking the coordinator. A client could therefore name its own transactional id beside another's producer id,
 //! and write into that transaction. So a client that ACLs limit needs a pair that a coordinator has confirmed.
 
-use crate::ids::ProducerId;
+use highwater_ids::ProducerId;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

@@ -1,9 +1,9 @@
 //! Responses on their way to the socket.
 
 use super::budget::{Budget, Lease};
-use crate::ids::TopicPartition;
-use crate::wire::codec;
 use bytes::{Buf, Bytes};
+use highwater_ids::TopicPartition;
+use highwater_wire::codec;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;

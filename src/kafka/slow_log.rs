@@ -1,14 +1,14 @@
 //! Logs requests that took too long, with their client, their partition and their longest stage.
 
-use crate::config::node::NodeConfig;
-use crate::ids::TopicPartition;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::quorum::Quorum;
-use crate::platform::log_limit::LogLimit;
-use crate::platform::stop::stopped;
-use crate::telemetry::traffic::client_table::ClientKey;
-use crate::telemetry::traffic::requests::{self, Api, Stage, StageTimes};
-use crate::telemetry::traffic::topics;
+use highwater_config::node::NodeConfig;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::log_limit::LogLimit;
+use highwater_platform::stop::stopped;
+use highwater_telemetry::traffic::client_table::ClientKey;
+use highwater_telemetry::traffic::requests::{self, Api, Stage, StageTimes};
+use highwater_telemetry::traffic::topics;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -74,11 +74,11 @@ impl SlowLog {
         };
         let ms = |time: Duration| time.as_micros() as f64 / 1e3;
         let of = |wanted| request.times.iter().find(|(stage, _)| *stage == wanted).map(|(_, time)| ms(time));
-        tracing::warn!(
+        logging::warn!(
             api = %request.api.name(),
             took_ms = ms(request.latency),
             stage = %stage.name(),
-            partition = request.partition.map(name).map(tracing::field::display),
+            partition = request.partition.map(name).map(logging::field::display),
             client_id = &*request.client.client_id,
             principal = &*request.client.principal,
             peer = %request.peer,

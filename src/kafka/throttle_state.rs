@@ -1,6 +1,6 @@
 //! The state of throttling that a connection shares with its requests.
 
-use crate::quota::clients::ClientLimits;
+use highwater_quota::clients::ClientLimits;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};

@@ -9,11 +9,11 @@
 use super::reply::HandlerTiming;
 use super::slow_log::{SlowLog, SlowRequest};
 use super::versions::{self, JOIN_GROUP, PRODUCE, SYNC_GROUP};
-use crate::ids::TopicPartition;
-use crate::platform::clock;
-use crate::telemetry::traffic::clients::ConnectionTraffic;
-use crate::telemetry::traffic::requests::{self, Api, Stage, StageTimes};
-use crate::wire::codec::Header;
+use highwater_ids::TopicPartition;
+use highwater_platform::clock;
+use highwater_telemetry::traffic::clients::ConnectionTraffic;
+use highwater_telemetry::traffic::requests::{self, Api, Stage, StageTimes};
+use highwater_wire::codec::Header;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -170,7 +170,7 @@ impl Timer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::versions::FETCH;
+    use crate::versions::FETCH;
 
     /// Plays a request that is held back for 1 ms, starts in 2 ms and ends 100 ms later. Returns its stages in ms.
     fn stages(key: i16, synced_after_ms: Option<u64>, waited_ms: u64) -> Vec<(&'static str, u128)> {

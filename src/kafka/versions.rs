@@ -202,9 +202,9 @@ pub fn find(key: i16, is_replica_listener: bool) -> Option<&'static Api> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::cluster::{log_dirs, quorum};
-    use crate::kafka::handlers::fetch::list_offsets;
-    use crate::wire::{codec, guard};
+    use crate::handlers::cluster::{log_dirs, quorum};
+    use crate::handlers::fetch::list_offsets;
+    use highwater_wire::{codec, guard};
     use kafka_protocol::messages::ApiKey;
     use kafka_protocol::protocol::VersionRange;
 

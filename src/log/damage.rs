@@ -1,8 +1,8 @@
 //! A damaged range of a log, and the note of it on disk. The note lies beside the log until the damage is repaired or
 //! cut off, so that a restart does not forget it.
 
-use crate::ids::Offset;
-use crate::platform::disk;
+use highwater_ids::Offset;
+use highwater_platform::disk;
 use std::io;
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! The errors of this room, one for each operation. The floors above translate them to the codes of Kafka.
 
-use crate::ids::*;
-use crate::platform::disk;
-use crate::records::error::RecordError;
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_records::error::RecordError;
 use std::io;
 use std::path::PathBuf;
 

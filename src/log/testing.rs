@@ -4,12 +4,12 @@ use super::config::LogConfig;
 use super::disk::folder::LogFolder;
 use super::partition::compaction::error::CompactionError;
 use super::partition::log::PartitionLog;
-use crate::ids::*;
-use crate::records::batch::{BatchAt, BatchHeader, compute_crc};
-use crate::records::builder::BatchBuilder;
-use crate::records::record::Records;
-use crate::records::validate::ValidBatches;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_records::batch::{BatchAt, BatchHeader, compute_crc};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
 use uuid::Uuid;
 
 pub(super) fn config() -> LogConfig {

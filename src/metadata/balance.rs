@@ -1,6 +1,6 @@
 //! Requests to the controller's balancer, and its reports.
 
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 /// The most moves in one list of a report, so that it fits into one message between nodes.

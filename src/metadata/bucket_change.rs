@@ -1,7 +1,7 @@
 //! The changes of a bucket's ownership, and the steps of a restore. Variants are only added at the end.
 
 use super::image::tiers::TieredPartition;
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use super::access::change::AccessChange;
 use super::bucket_change::BucketChange;
 use super::mirror_change::{MirrorChange, TopicOrigin};
 use super::tier_change::TierChange;
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -5,11 +5,11 @@ use super::command::{ConfigChange, ConfigResource};
 use super::image::Image;
 use super::image::config_layers::ConfigLayers;
 use super::intent::IntentError;
-use crate::config::broker::{self, BrokerConfigs};
-use crate::config::definition::{self, ConfigError, Definition, Kind, items};
-use crate::config::dynamic::{self, is_dynamic};
-use crate::config::{client_metrics, group, topic};
-use crate::ids::BrokerId;
+use highwater_config::broker::{self, BrokerConfigs};
+use highwater_config::definition::{self, ConfigError, Definition, Kind, items};
+use highwater_config::dynamic::{self, is_dynamic};
+use highwater_config::{client_metrics, group, topic};
+use highwater_ids::BrokerId;
 use std::collections::BTreeMap;
 
 /// One edit of one config.

@@ -4,14 +4,14 @@ use super::command::ConfigResource;
 use super::image::Image;
 use super::image::config_layers::{ConfigLayer, ConfigLayers, ConfigValue};
 use super::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
-use crate::config::balance::is_balancer_config;
-use crate::config::broker::{self, CLUSTER_WIDE};
-use crate::config::client_metrics;
-use crate::config::definition::{Definition, Kind};
-use crate::config::dynamic::is_dynamic;
-use crate::config::group;
-use crate::config::node::NodeConfig;
-use crate::config::topic::{self, INTERNAL_SEGMENT_BYTES};
+use highwater_config::balance::is_balancer_config;
+use highwater_config::broker::{self, CLUSTER_WIDE};
+use highwater_config::client_metrics;
+use highwater_config::definition::{Definition, Kind};
+use highwater_config::dynamic::is_dynamic;
+use highwater_config::group;
+use highwater_config::node::NodeConfig;
+use highwater_config::topic::{self, INTERNAL_SEGMENT_BYTES};
 use std::collections::BTreeMap;
 
 /// The source of a value, by Kafka's numbers.

@@ -1,7 +1,7 @@
 //! The consequences of committed commands. Brokers follow the image by these events, and Watch shows them.
 
 use super::command::{ConfigResource, ElectionReason, FenceReason};
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 /// One observable consequence of a committed command.

@@ -8,8 +8,8 @@
 //! whole. A write whose last part is missing is *torn*; no member has been told of it.
 
 use super::streams_group::StreamsMember;
-use crate::ids::*;
 use bytes::Bytes;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

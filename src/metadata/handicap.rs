@@ -1,6 +1,6 @@
 //! Reasons why a replica should not lead. Brokers report them with their heartbeats, and no node stores them.
 
-use crate::ids::TopicPartition;
+use highwater_ids::TopicPartition;
 use std::collections::BTreeMap;
 
 /// Ordered from the mildest to the worst.

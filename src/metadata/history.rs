@@ -1,7 +1,7 @@
 //! The kept history of events, for Watch: resumable from a Raft index, bounded.
 
 use super::event::{Event, IndexedEvent};
-use crate::ids::RaftIndex;
+use highwater_ids::RaftIndex;
 use std::collections::VecDeque;
 
 /// The most events that are kept.
@@ -57,7 +57,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::event::Event;
+    use crate::event::Event;
 
     fn event(index: u64) -> IndexedEvent {
         let event = Event::FeatureFinalized { name: index.to_string(), level: 0 };

@@ -13,7 +13,7 @@ use super::mirror_change::{MirrorChange, TopicOrigin};
 use super::tier_change::TierChange;
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::Future;

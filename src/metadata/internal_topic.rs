@@ -39,8 +39,8 @@ impl TopicCreator {
             let intent = Intent::CreateTopics { topics: vec![topic], validate_only: false };
             match controller.submit(intent, CREATE_TIMEOUT).await.map(refusal) {
                 Ok(None | Some(IntentError::Metadata(MetadataError::TopicExists(_)))) => {}
-                Ok(Some(error)) => tracing::error!(%error, "the controller refused to create {name}"),
-                Err(error) => tracing::warn!(%error, "cannot create {name}; the next request tries again"),
+                Ok(Some(error)) => logging::error!(%error, "the controller refused to create {name}"),
+                Err(error) => logging::warn!(%error, "cannot create {name}; the next request tries again"),
             }
             drop(turn);
         });
@@ -90,9 +90,9 @@ fn refusal(answer: IntentAnswer) -> Option<IntentError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::metadata::command::{BrokerRegistration, Endpoint};
-    use crate::metadata::image::brokers::Broker;
+    use crate::command::{BrokerRegistration, Endpoint};
+    use crate::image::brokers::Broker;
+    use highwater_ids::*;
 
     fn image(fenced: &[bool]) -> Image {
         let endpoint = Endpoint { listener: String::new(), host: "h".into(), port: 1 };

@@ -7,8 +7,8 @@
 use super::image::Image;
 use super::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
 use super::quorum::Quorum;
-use crate::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use crate::platform::clock;
+use highwater_ids::{BrokerId, LeaderEpoch, TopicPartition};
+use highwater_platform::clock;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;

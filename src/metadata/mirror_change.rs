@@ -2,7 +2,7 @@
 
 use super::access::acl::Acl;
 use super::image::mirrors::{Fault, LinkSettings, Seal, StopReason};
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 /// One change, applied whole or not at all. An empty list of topics stands for all topics of the link to which the

@@ -4,9 +4,9 @@ use super::event::{Event, IndexedEvent};
 use super::history::{History, HistoryGone};
 use super::image::Image;
 use super::update::Update;
-use crate::ids::RaftIndex;
-use crate::platform::{clock, threads};
 use arc_swap::ArcSwap;
+use highwater_ids::RaftIndex;
+use highwater_platform::{clock, threads};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::{broadcast, watch};
@@ -118,7 +118,7 @@ impl Publisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::command::Command;
+    use crate::command::Command;
 
     fn image(entries: u64, odd: bool) -> Image {
         let mut image = Image::default();

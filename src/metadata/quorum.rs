@@ -33,12 +33,12 @@ use super::raft::server::RaftService;
 use super::raft::state_machine::StateMachine;
 use super::raft::types::*;
 use super::update::Update;
-use crate::ids::*;
-use crate::platform::disk::File;
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::tls::connector::Connector;
-use crate::platform::{clock, threads};
-use crate::telemetry::timings;
+use highwater_ids::*;
+use highwater_platform::disk::File;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::tls::connector::Connector;
+use highwater_platform::{clock, threads};
+use highwater_telemetry::timings;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, Fatal, RaftError};
 use std::path::PathBuf;
@@ -302,7 +302,7 @@ impl Quorum {
     pub async fn shutdown(&self) {
         self.core.stopping.store(true, Ordering::Release);
         if let Err(e) = self.core.raft.shutdown().await {
-            tracing::warn!("the Raft core did not stop cleanly: {e}");
+            logging::warn!("the Raft core did not stop cleanly: {e}");
         }
     }
 
@@ -372,7 +372,7 @@ async fn name_cluster(core: Arc<Core>) {
             return;
         }
         if let Err(e) = quorum.propose(Command::FormCluster { cluster_id }, FORM_TIMEOUT).await {
-            tracing::warn!("the cluster's id is not committed yet; will try again: {e}");
+            logging::warn!("the cluster's id is not committed yet; will try again: {e}");
             tokio::time::sleep(FORM_RETRY).await;
         }
     }

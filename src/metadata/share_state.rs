@@ -1,6 +1,6 @@
 //! The stored state of a share group in one partition, as the partition's leader and the group's coordinator exchange it.
 
-use crate::ids::Offset;
+use highwater_ids::Offset;
 
 /// The start offset of a partition that the group has not begun. Its leader applies `share.auto.offset.reset`.
 pub const NO_START: Offset = Offset(-1);

@@ -1,7 +1,7 @@
 //! The changes that a leader makes to the tiered part of its partition.
 
 use super::image::tiers::TierSummary;
-use crate::ids::*;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

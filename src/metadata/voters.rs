@@ -11,7 +11,7 @@ pub mod rules;
 
 use self::request::{VoterChange, VoterError, VoterOutcome};
 use super::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
-use crate::platform::clock;
+use highwater_platform::clock;
 use std::time::Duration;
 
 /// The pause between two tries of a change that only has to wait.

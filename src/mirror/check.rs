@@ -8,11 +8,11 @@ use super::sync::context::SyncContext;
 use super::sync::error::SyncError;
 use super::sync::selection::{Selection, is_brokers_topic};
 use super::sync::{configs, topics};
-use crate::metadata::intent::Intent;
-use crate::records::batch::BatchHeader;
-use crate::records::error::RecordError;
-use crate::security::acl::settings::AclSettings;
 use futures::future::join_all;
+use highwater_metadata::intent::Intent;
+use highwater_records::batch::BatchHeader;
+use highwater_records::error::RecordError;
+use highwater_security::acl::settings::AclSettings;
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use std::cmp::Reverse;
 

@@ -10,13 +10,13 @@ use super::engine::Engine;
 use super::source::error::SourceError;
 use super::source::metadata::SourceMetadata;
 use super::source::offsets::OffsetQuery;
-use crate::ids::*;
-use crate::metadata::command::MetadataError;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorState, MirrorTopic, Seal};
-use crate::metadata::intent::{Intent, IntentAnswer, SubmitError};
-use crate::metadata::mirror_change::MirrorChange;
-use crate::platform::clock;
+use highwater_ids::*;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorState, MirrorTopic, Seal};
+use highwater_metadata::intent::{Intent, IntentAnswer, SubmitError};
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_platform::clock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -195,7 +195,7 @@ impl Engine {
     async fn cancel_topics(&self, link: &str, topics: &[TopicId]) {
         let cancel = |topics| MirrorChange::CancelPromotion { link: link.to_string(), topics };
         if let Err(error) = self.change_each(topics, cancel).await {
-            tracing::warn!(link, %error, "cannot end a promotion that failed; resume the link");
+            logging::warn!(link, %error, "cannot end a promotion that failed; resume the link");
         }
     }
 

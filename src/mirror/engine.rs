@@ -4,11 +4,11 @@ use super::progress::PartitionProgress;
 use super::records::context::CopyContext;
 use super::records::supervisor::{self, LedCopies};
 use super::source::client::Source;
-use crate::config::node::NodeConfig;
-use crate::metadata::image::mirrors::{Link, LinkSettings};
-use crate::metadata::intent::ControllerChannel;
-use crate::metadata::quorum::Quorum;
-use crate::replica::local_partitions::LocalPartitions;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::image::mirrors::{Link, LinkSettings};
+use highwater_metadata::intent::ControllerChannel;
+use highwater_metadata::quorum::Quorum;
+use highwater_replica::local_partitions::LocalPartitions;
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -1,6 +1,6 @@
 //! How far a link has copied one partition.
 
-use crate::ids::{Offset, TopicPartition};
+use highwater_ids::{Offset, TopicPartition};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq)]

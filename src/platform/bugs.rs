@@ -32,6 +32,9 @@ pub enum Bug {
     ConfirmBeforeStore,
 }
 
+/// Whether this build can have deliberate bugs.
+pub const ARE_BUILT_IN: bool = cfg!(feature = "chaos-bugs");
+
 /// Whether this process has that bug.
 #[cfg(not(feature = "chaos-bugs"))]
 pub const fn is(_: Bug) -> bool {
@@ -83,7 +86,7 @@ mod chosen {
         }
         let name = std::env::var_os(VARIABLE).map(|name| name.to_string_lossy().into_owned());
         let bug = named(name.as_deref())?;
-        tracing::warn!(?bug, "this binary has deliberate bugs: it loses data on purpose");
+        logging::warn!(?bug, "this binary has deliberate bugs: it loses data on purpose");
         let _ = CHOSEN.set(bug);
         Ok(())
     }

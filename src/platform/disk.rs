@@ -10,7 +10,7 @@
 
 pub mod direct;
 mod error;
-#[cfg(test)]
+#[cfg(feature = "testing")]
 pub mod faults;
 mod file;
 pub mod file_system;
@@ -90,7 +90,7 @@ pub fn list(path: &Path) -> io::Result<Vec<Entry>> {
 
 /// Renames; durable only after [`sync_dir`] of the folders.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     faults::count_change(from)?;
     fs::rename(from, to)
 }
@@ -113,7 +113,7 @@ pub fn rename_folder(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Removes a file; one that is not there is no error.
 pub fn remove_file(path: &Path) -> io::Result<()> {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     faults::count_change(path)?;
     match fs::remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -131,10 +131,10 @@ pub fn remove_dir_all(path: &Path) -> io::Result<()> {
 
 /// Makes the names in a folder durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
     let folder = fs::File::open(path).map_err(|error| open_failure(path, error))?;
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     faults::check(path, faults::Operation::Sync).and_then(|()| faults::count_change(path))?;
     folder.sync_all()
 }

@@ -1,6 +1,6 @@
 //! Limits the log lines that peers can cause.
 
-use crate::platform::clock;
+use crate::clock;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 

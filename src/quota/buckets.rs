@@ -114,7 +114,7 @@ impl Buckets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
     use proptest::prelude::*;
 
     const SECOND: Duration = Duration::from_secs(1);

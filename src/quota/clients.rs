@@ -3,8 +3,8 @@
 use super::buckets::{Buckets, Limit, WAIT_MAX};
 use super::kind::QuotaKind;
 use super::precedence;
-use crate::config::broker::BrokerConfigs;
-use crate::metadata::image::access::Access;
+use highwater_config::broker::BrokerConfigs;
+use highwater_metadata::image::access::Access;
 use parking_lot::Mutex;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};

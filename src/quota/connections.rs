@@ -4,9 +4,9 @@ use super::buckets::{Buckets, Limit, WAIT_MAX};
 use super::kind::QuotaKind;
 use super::overrides::HostOverrides;
 use super::{clients, counts, precedence};
-use crate::config::broker::BrokerConfigs;
-use crate::metadata::image::access::Access;
-use crate::metadata::image::config_layers::ConfigLayers;
+use highwater_config::broker::BrokerConfigs;
+use highwater_metadata::image::access::Access;
+use highwater_metadata::image::config_layers::ConfigLayers;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -142,9 +142,9 @@ impl Drop for Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::BrokerId;
-    use crate::metadata::image::Image;
-    use crate::platform::clock;
+    use highwater_ids::BrokerId;
+    use highwater_metadata::image::Image;
+    use highwater_platform::clock;
 
     fn rules(address: &str, is_secured: bool, given: &[(&str, &str)]) -> ConnectionRules {
         let (image, file) = (Image::default(), BrokerConfigs::default().with_overrides(given.iter().copied()));

@@ -1,8 +1,8 @@
 //! Counts throttling and refused connections since the process started, for `/metrics`.
 
 use super::kind::QuotaKind;
-use crate::telemetry::metrics::{CONNECTIONS_REFUSED, QUOTA_THROTTLE_TIME, QUOTA_THROTTLES};
-use crate::telemetry::metrics_page::Page;
+use highwater_telemetry::metrics::{CONNECTIONS_REFUSED, QUOTA_THROTTLE_TIME, QUOTA_THROTTLES};
+use highwater_telemetry::metrics_page::Page;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Reads and checks the entities, values and filters that operators give (KIP-546).
 
 use super::kind::QuotaKind;
-use crate::metadata::access::quota::{EntityName, QuotaEntity};
+use highwater_metadata::access::quota::{EntityName, QuotaEntity};
 use std::net::IpAddr;
 
 pub const USER: &str = "user";

@@ -1,12 +1,12 @@
 //! Applies `max.connections.per.ip.overrides`. Its host names are resolved in the background, so that a slow name
 //! server never holds up a listener.
 
-use crate::config::definition::address_counts;
-use crate::config::node::NodeConfig;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::quorum::Quorum;
-use crate::platform::network;
-use crate::platform::stop::stopped;
+use highwater_config::definition::address_counts;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::network;
+use highwater_platform::stop::stopped;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -77,7 +77,7 @@ impl HostOverrides {
         for name in names {
             match network::resolve(name).await {
                 Ok(found) => drop(self.addresses.lock().insert(name.to_string(), found)),
-                Err(error) => tracing::warn!(name, %error, "cannot resolve a host of {OVERRIDES}; check its name"),
+                Err(error) => logging::warn!(name, %error, "cannot resolve a host of {OVERRIDES}; check its name"),
             }
         }
     }

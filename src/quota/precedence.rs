@@ -1,8 +1,8 @@
 //! Finds the quota that is in force for a client, in Kafka's order.
 
 use super::kind::QuotaKind;
-use crate::metadata::access::quota::{EntityName, QuotaEntity};
-use crate::metadata::image::access::Access;
+use highwater_metadata::access::quota::{EntityName, QuotaEntity};
+use highwater_metadata::image::access::Access;
 use std::net::IpAddr;
 
 /// Lists the entities whose quotas may apply to a client, the strongest first.

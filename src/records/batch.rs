@@ -11,8 +11,8 @@
 
 use super::compression::Compression;
 use super::error::RecordError;
-use crate::ids::*;
 use bytes::{Buf, BufMut};
+use highwater_ids::*;
 
 /// Size of the fixed header, up to and including the record count.
 pub const HEADER_BYTES: usize = 61;
@@ -252,7 +252,7 @@ impl Iterator for Batches<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::builder::BatchBuilder;
+    use crate::builder::BatchBuilder;
     use proptest::prelude::*;
 
     fn a_batch(values: &[&[u8]]) -> Vec<u8> {

@@ -5,8 +5,8 @@ use super::codec;
 use super::compression::Compression;
 use super::error::RecordError;
 use super::varint;
-use crate::ids::*;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_ids::*;
 
 /// Collects records; [`build`](Self::build) makes the batch.
 ///
@@ -231,8 +231,8 @@ fn size_of(bytes: Option<&[u8]>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::record::Records;
-    use crate::records::validate::ValidBatches;
+    use crate::record::Records;
+    use crate::validate::ValidBatches;
     use proptest::prelude::*;
 
     #[test]

@@ -4,8 +4,8 @@ use super::batch::BatchHeader;
 use super::builder::BatchBuilder;
 use super::error::RecordError;
 use super::record::{Record, Records};
-use crate::ids::*;
 use bytes::Bytes;
+use highwater_ids::*;
 
 const VERSION: i16 = 0;
 const ABORT: i16 = 0;
@@ -84,8 +84,8 @@ pub fn decode(record: &Record<'_>) -> Result<Option<Marker>, RecordError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::batch::BatchHeader;
-    use crate::records::validate::ValidBatches;
+    use crate::batch::BatchHeader;
+    use crate::validate::ValidBatches;
 
     #[test]
     fn markers_survive_and_only_the_broker_may_write_them() {

@@ -178,7 +178,7 @@ pub(super) fn malformed(codec: Compression, reason: impl std::fmt::Display) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::codec::compress;
+    use crate::codec::compress;
 
     #[test]
     fn a_thread_keeps_its_buffers_unless_they_are_large() {

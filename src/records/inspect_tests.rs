@@ -1,7 +1,7 @@
 use super::*;
-use crate::records::batch::compute_crc;
-use crate::records::builder::BatchBuilder;
-use crate::records::codec::compress;
+use crate::batch::compute_crc;
+use crate::builder::BatchBuilder;
+use crate::codec::compress;
 use bytes::{BufMut, BytesMut};
 use proptest::prelude::*;
 
@@ -189,7 +189,7 @@ proptest! {
     }
 
     /// Consumers can read every batch that passes here: the pass is at least as strict as
-    /// [`crate::records::record::Records`].
+    /// [`crate::record::Records`].
     #[test]
     fn damage_is_refused_or_harmless(
         flips in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
@@ -203,7 +203,7 @@ proptest! {
         }
         let bytes = batch(codec, 20, &compress(codec, &body).unwrap());
         if inspect(&bytes, &ANY, MAX).is_ok() {
-            let records = crate::records::record::Records::open(&bytes, MAX).unwrap();
+            let records = crate::record::Records::open(&bytes, MAX).unwrap();
             prop_assert!(records.iter().all(|record| record.is_ok()));
         }
     }

@@ -95,9 +95,9 @@ impl ValidBatches {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::records::batch::BatchHeader;
-    use crate::records::builder::BatchBuilder;
+    use crate::batch::BatchHeader;
+    use crate::builder::BatchBuilder;
+    use highwater_ids::*;
 
     fn some_batches(codec: Compression) -> ValidBatches {
         let mut builder =

@@ -9,7 +9,7 @@ use super::codec;
 use super::compression::Compression;
 use super::error::RecordError;
 use super::varint;
-use crate::ids::Offset;
+use highwater_ids::Offset;
 use std::borrow::Cow;
 
 /// Size of the smallest record, which has no key, no value and no headers: seven fields of one byte each.
@@ -179,7 +179,7 @@ fn take_header<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], Option<&'a [u8]>)>
 mod tests {
     use super::super::batch::{self, APPEND_TIME_BIT};
     use super::*;
-    use crate::records::builder::BatchBuilder;
+    use crate::builder::BatchBuilder;
     use proptest::prelude::*;
 
     #[test]

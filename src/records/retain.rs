@@ -98,12 +98,12 @@ pub fn without_records(header: &BatchHeader) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::records::batch::APPEND_TIME_BIT;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::compression::Compression;
-    use crate::records::record::{Record, Records};
-    use crate::records::validate::ValidBatches;
+    use crate::batch::APPEND_TIME_BIT;
+    use crate::builder::BatchBuilder;
+    use crate::compression::Compression;
+    use crate::record::{Record, Records};
+    use crate::validate::ValidBatches;
+    use highwater_ids::*;
 
     const MAX: usize = 1 << 20;
     const HORIZON_MS: i64 = 2_000_000_000_000;

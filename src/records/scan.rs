@@ -7,7 +7,7 @@ use super::decoder::Scratch;
 use super::error::RecordError;
 use super::source::{Decompressed, Source};
 use super::varint::{take_int, take_long};
-use crate::ids::Offset;
+use highwater_ids::Offset;
 
 const INT_BYTES_MAX: usize = 5;
 /// Bytes before a key at most: length, attributes, timestamp delta, offset delta, and the key's length.

@@ -5,8 +5,8 @@ use super::batch::{self, BatchAt, BatchHeader, HEADER_BYTES, TimestampType};
 use super::compression::Compression;
 use super::error::RecordError;
 use super::record::RECORD_BYTES_MIN;
-use crate::ids::Offset;
 use bytes::Bytes;
+use highwater_ids::Offset;
 
 /// Bytes that are whole batches with good headers and CRCs. The checks below make them.
 #[derive(Clone, Debug)]
@@ -157,9 +157,9 @@ fn check_client_header(header: &BatchHeader) -> Result<(), RecordError> {
 mod tests {
     use super::super::batch::{APPEND_TIME_BIT, CONTROL_BIT, TRANSACTIONAL_BIT};
     use super::*;
-    use crate::ids::*;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::inspect::{RecordRules, inspect};
+    use crate::builder::BatchBuilder;
+    use crate::inspect::{RecordRules, inspect};
+    use highwater_ids::*;
     use proptest::prelude::*;
 
     const RULES: RecordRules = RecordRules { keys_required: true, oldest_ms: 0, newest_ms: 1_000 };

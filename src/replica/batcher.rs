@@ -4,7 +4,7 @@
 //! all others that came meanwhile.
 
 use super::peers::{PeerError, Peers};
-use crate::ids::BrokerId;
+use highwater_ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,7 +98,7 @@ async fn send_batch<Q: Question>(peers: &Peers, broker: BrokerId, batch: Vec<Que
             // A caller may have given up.
             replies.into_iter().zip(answers).for_each(|(reply, answer)| drop(reply.send(answer)));
         }
-        Ok(_) => tracing::debug!(%broker, "a broker did not answer every question; trying again"),
-        Err(error) => tracing::debug!(%broker, %error, "a request to another broker failed; trying again"),
+        Ok(_) => logging::debug!(%broker, "a broker did not answer every question; trying again"),
+        Err(error) => logging::debug!(%broker, %error, "a request to another broker failed; trying again"),
     }
 }

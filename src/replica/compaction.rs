@@ -9,11 +9,11 @@
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
-use crate::ids::*;
-use crate::log::partition::compaction::error::CompactionError;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::{clock, threads};
+use highwater_ids::*;
+use highwater_log::partition::compaction::error::CompactionError;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::{clock, threads};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -120,7 +120,7 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
         limit.0.is_stopped.store(!settings.is_enabled, Ordering::Relaxed);
         let old_before = std::mem::replace(&mut old, old_brokers(&image));
         if !old.is_empty() && old != old_before {
-            tracing::info!(
+            logging::info!(
                 brokers = ?old,
                 "compacted topics wait until these brokers are upgraded; remove those that will not come back"
             );
@@ -189,7 +189,7 @@ async fn due(
                 Ok(Some(dirtiness)) => due.push((dirtiness, partition)),
                 Ok(None) | Err(CompactionError::Outdated) => {}
                 Err(error) => {
-                    tracing::warn!(?partition, %error, "cannot tell whether this log needs compaction; check the disk");
+                    logging::warn!(?partition, %error, "cannot tell whether this log needs compaction; check the disk");
                 }
             }
         }
@@ -209,7 +209,7 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
         // The check that follows logs the damage. From then on the log is not due until it is repaired.
         Err(CompactionError::Damaged(_)) => Some(REST_AFTER_DAMAGE),
         Err(CompactionError::NoRoom) => {
-            tracing::warn!(
+            logging::warn!(
                 ?partition,
                 "some segments of this log were not compacted, because the disk has no room for their copies; if this \
                  message repeats, make room or raise highwater.disk.reserve.bytes"
@@ -217,7 +217,7 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
             Some(REST_AFTER_ERROR)
         }
         Err(CompactionError::Disk(error)) => {
-            tracing::error!(
+            logging::error!(
                 ?partition, %error,
                 "this log could not be compacted, and keeps its old segments; check the disk and its free space"
             );
@@ -229,7 +229,7 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::testing::image;
+    use crate::testing::image;
 
     #[test]
     fn no_log_is_compacted_before_every_broker_can_copy_it() {

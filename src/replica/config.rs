@@ -1,9 +1,9 @@
 //! Settings of replicas, and the settings that their logs take from the topic.
 
-use crate::config::topic::TopicConfig;
-use crate::log::config::LogConfig;
-use crate::platform::tls::connector::Connector;
-use crate::tier::bucket::Bucket;
+use highwater_config::topic::TopicConfig;
+use highwater_log::config::LogConfig;
+use highwater_platform::tls::connector::Connector;
+use highwater_tier::bucket::Bucket;
 use std::time::Duration;
 
 /// Settings that hold for all replicas of this node.

@@ -20,8 +20,8 @@
 //! producers would wait out their timeouts for requests in flight. If the broker is left out, they send those to the
 //! new leader.
 
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::image::Image;
+use highwater_ids::{BrokerId, RaftIndex};
+use highwater_metadata::image::Image;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ impl Contacts {
 mod tests {
     use super::super::testing;
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn a_lost_leader_is_in_doubt_until_it_is_fenced_or_time_has_passed() {

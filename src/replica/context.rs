@@ -6,13 +6,13 @@ use super::contact::Contacts;
 use super::gauges::Gauges;
 use super::leader::isr::Peers;
 use super::throttle::TokenBucket;
-use crate::ids::*;
-use crate::log::disk::flusher_set::FlusherSet;
-use crate::metadata::image::Image;
-use crate::platform::clock;
-use crate::tier::fetches::RemoteFetches;
-use crate::tier::remote::Remote;
 use arc_swap::ArcSwap;
+use highwater_ids::*;
+use highwater_log::disk::flusher_set::FlusherSet;
+use highwater_metadata::image::Image;
+use highwater_platform::clock;
+use highwater_tier::fetches::RemoteFetches;
+use highwater_tier::remote::Remote;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl ReplicaContext {
     /// Returns whether an empty follower may leave records to the bucket although its leader has them. A probe that is
     /// still under way does not forbid that, or every new node would copy whole logs.
     pub fn may_skip_to_tiered_end(&self) -> bool {
-        use crate::tier::bucket::BucketError::{Foreign, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData};
+        use highwater_tier::bucket::BucketError::{Foreign, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData};
         let checked = self.config.bucket.as_ref().map(|bucket| bucket.check_writable(&self.image.load()));
         checked.is_some_and(|checked| {
             !matches!(

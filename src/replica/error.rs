@@ -1,9 +1,9 @@
 //! The errors of replicas. Other rooms translate [`PartitionError`] into the codes of their protocol.
 
-use crate::ids::*;
-use crate::log::error::{AppendError, TruncateError};
-use crate::platform::disk;
-use crate::records::error::RecordError;
+use highwater_ids::*;
+use highwater_log::error::{AppendError, TruncateError};
+use highwater_platform::disk;
+use highwater_records::error::RecordError;
 use std::io;
 
 /// The current leader and its epoch. Sent to a client with an error, so that it need not ask for them (KIP-951).

@@ -4,11 +4,11 @@
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
-use crate::ids::*;
-use crate::log::disk::folder_set::copy::LogCopy;
-use crate::log::error::MoveError;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::{clock, threads};
+use highwater_ids::*;
+use highwater_log::disk::folder_set::copy::LogCopy;
+use highwater_log::error::MoveError;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::{clock, threads};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl Mover {
                 Ok(false) => drop(self.copies.insert(id, (partition, copy))),
                 Ok(true) => {
                     let folder = registry.folders.members()[target].path.display();
-                    tracing::info!(?partition, %folder, "the replica has moved to this log folder");
+                    logging::info!(?partition, %folder, "the replica has moved to this log folder");
                     registry.node.note_high_watermark();
                 }
                 // The copy stays, so that the next start knows of the move.
@@ -106,8 +106,8 @@ impl Mover {
     fn give_up(&self, partition: &Partition, target: usize, error: &MoveError) {
         self.registry.folders.end_move(partition.id, target);
         match error {
-            MoveError::Cancelled => tracing::info!(?partition, "the move to another log folder was cancelled"),
-            _ => tracing::error!(
+            MoveError::Cancelled => logging::info!(?partition, "the move to another log folder was cancelled"),
+            _ => logging::error!(
                 ?partition, %error,
                 "the replica stays in its log folder, because its move failed; check both disks, and ask again"
             ),

@@ -3,11 +3,11 @@
 
 use super::compaction::old_brokers;
 use super::registry::PartitionRegistry;
-use crate::ids::*;
-use crate::metadata::command::{DamageReport, MetadataError};
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::intent::{Intent, IntentAnswer, IntentError};
-use crate::platform::threads;
+use highwater_ids::*;
+use highwater_metadata::command::{DamageReport, MetadataError};
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError};
+use highwater_platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) async fn watch(registry: Arc<PartitionRegistry>, number: usize) {
     loop {
         let folders = registry.folders.clone();
         let Ok(Err(error)) = threads::spawn_blocking(move || folders.note_failures()).await else { return };
-        tracing::error!(%error, "cannot note in the data folder that a log folder has failed; trying again");
+        logging::error!(%error, "cannot note in the data folder that a log folder has failed; trying again");
         tokio::time::sleep(ANSWER_TIMEOUT).await;
     }
 }
@@ -59,7 +59,7 @@ pub(super) async fn report_lost_at_start(registry: &Arc<PartitionRegistry>) {
         lost.iter().filter_map(report).collect()
     };
     if !lost.is_empty() {
-        tracing::warn!(
+        logging::warn!(
             replicas = lost.len(),
             "a log folder has failed, is missing or was emptied: its replicas are out of sync until they are copied again"
         );
@@ -86,14 +86,14 @@ pub(super) async fn report_lost(registry: Arc<PartitionRegistry>, reports: Vec<D
     let last = reports.into_iter().zip(results).filter(|(_, result)| is_last(result));
     let reports: Vec<DamageReport> = last.map(|(report, _)| report).collect();
     let Some(first) = reports.first() else { return };
-    tracing::error!(
+    logging::error!(
         partition = %first.partition, others = reports.len() - 1,
         "the last in-sync replica was lost with its log folder: the partition stays offline until an eligible replica \
          returns, or until `highwater topic elect --unclean`"
     );
     match old_brokers(&registry.quorum.image()).as_slice() {
         [] => drop(submit(&registry, Intent::ReportLoss { broker, epoch, reports }).await),
-        old => tracing::error!(brokers = ?old, "the loss cannot be reported until these brokers are upgraded"),
+        old => logging::error!(brokers = ?old, "the loss cannot be reported until these brokers are upgraded"),
     }
 }
 
@@ -102,7 +102,7 @@ async fn submit(registry: &PartitionRegistry, intent: Intent) -> Vec<Result<(), 
     match registry.controller.submit(intent, ANSWER_TIMEOUT).await {
         Ok(IntentAnswer::Results(results)) => results,
         answer => {
-            tracing::warn!(?answer, "lost replicas could not be reported to the controller; trying again");
+            logging::warn!(?answer, "lost replicas could not be reported to the controller; trying again");
             Vec::new()
         }
     }

@@ -10,12 +10,12 @@ mod fetches;
 mod transactions;
 mod world;
 
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::path::{Path, PathBuf};
 use world::World;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/replica/golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden")
 }
 
 /// Plays a script and returns its text with the present outcomes. Those in `script` are ignored.

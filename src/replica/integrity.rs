@@ -4,11 +4,11 @@ use super::context::ReplicaContext;
 use super::partition::suspicion::SuspectRange;
 use super::partition::{IntegrityEvent, Partition};
 use super::registry::PartitionRegistry;
-use crate::ids::*;
-use crate::log::partition::scrub::{ScrubCursor, ScrubProgress};
-use crate::metadata::command::DamageReport;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use crate::platform::{clock, random, threads};
+use highwater_ids::*;
+use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
+use highwater_metadata::command::DamageReport;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_platform::{clock, random, threads};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -157,8 +157,8 @@ async fn report(node: &ReplicaContext, controller: &dyn ControllerChannel, damag
                 }
             }
         }
-        Ok(other) => tracing::warn!(?other, "the controller refused all reports of damage; sending them again"),
-        Err(error) => tracing::warn!(%error, "damage could not be reported to the controller; trying again"),
+        Ok(other) => logging::warn!(?other, "the controller refused all reports of damage; sending them again"),
+        Err(error) => logging::warn!(%error, "damage could not be reported to the controller; trying again"),
     }
 }
 
@@ -173,15 +173,15 @@ pub(super) async fn report_failed_opens(registry: Arc<PartitionRegistry>, report
                 let mut refused =
                     part.iter().zip(&results).filter_map(|(report, result)| Some((report, result.as_ref().err()?)));
                 if let Some((report, error)) = refused.next() {
-                    tracing::error!(
+                    logging::error!(
                         partition = %report.partition, %error, others = refused.count(),
                         "its log cannot be opened, and no other replica can take over yet; start the brokers of the \
                          other replicas"
                     );
                 }
             }
-            Ok(other) => tracing::warn!(?other, "the controller refused all reports of unopened logs; trying again"),
-            Err(error) => tracing::warn!(%error, "unopened logs could not be reported to the controller; trying again"),
+            Ok(other) => logging::warn!(?other, "the controller refused all reports of unopened logs; trying again"),
+            Err(error) => logging::warn!(%error, "unopened logs could not be reported to the controller; trying again"),
         }
     }
 }
@@ -206,7 +206,7 @@ pub(super) async fn scrub(registry: Arc<PartitionRegistry>) {
             bytes += scrub_one(&registry, id).await;
         }
         let took = clock::now().saturating_duration_since(began);
-        tracing::info!(bytes, seconds = took.as_secs(), "all logs were searched for damaged records");
+        logging::info!(bytes, seconds = took.as_secs(), "all logs were searched for damaged records");
         tokio::time::sleep(config.scrub_interval.saturating_sub(took)).await;
     }
 }
@@ -234,11 +234,11 @@ async fn scrub_one(registry: &Arc<PartitionRegistry>, id: TopicPartition) -> u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::metadata::command::MetadataError;
-    use crate::metadata::intent::{IntentError, SubmitFuture};
-    use crate::replica::error::PartitionError;
-    use crate::replica::testing::{Replica, batch, flip, image, three};
+    use crate::error::PartitionError;
+    use crate::testing::{Replica, batch, flip, image, three};
+    use highwater_config::topic::Durability;
+    use highwater_metadata::command::MetadataError;
+    use highwater_metadata::intent::{IntentError, SubmitFuture};
     use parking_lot::Mutex;
 
     /// So many messages that the queue does not run dry while this test stalls.

@@ -11,10 +11,10 @@
 use self::backlog::Backlog;
 use self::high_watermark::lowest;
 use self::isr::{Peers, PendingProposal, Progress, ProposalOutcome, ProposalStage};
-use crate::ids::*;
-use crate::metadata::command::IsrProposal;
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::platform::bugs::{self, Bug};
+use highwater_ids::*;
+use highwater_metadata::command::IsrProposal;
+use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_platform::bugs::{self, Bug};
 use std::time::{Duration, Instant};
 
 mod backlog;

@@ -15,13 +15,13 @@ use super::context::ReplicaContext;
 use super::error::PartitionError;
 use super::status::{PartitionStatus, RoleSnapshot};
 use super::watcher::{Watcher, Watchers};
-use crate::config::topic::{Durability, TopicConfig};
-use crate::ids::*;
-use crate::log::disk::flusher::Flusher;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::command::IsrProposal;
-use crate::platform::threads::Condition;
-use crate::telemetry::traffic::topics::TopicCounters;
+use highwater_config::topic::{Durability, TopicConfig};
+use highwater_ids::*;
+use highwater_log::disk::flusher::Flusher;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::command::IsrProposal;
+use highwater_platform::threads::Condition;
+use highwater_telemetry::traffic::topics::TopicCounters;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -290,7 +290,7 @@ impl Partition {
     }
 
     /// Lets tests of the room look at the log, and damage it.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn lock_state(&self) -> parking_lot::MutexGuard<'_, PartitionState> {
         self.state.lock()
     }

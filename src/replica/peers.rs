@@ -1,10 +1,10 @@
 //! Sends requests to the replica ports of brokers, in a version that the broker has said it serves.
 
-use crate::ids::{BrokerEpoch, BrokerId};
-use crate::metadata::image::Image;
-use crate::platform::address::host_and_port;
-use crate::platform::tls::connector::Connector;
-use crate::wire::client::{ClientError, Connection};
+use highwater_ids::{BrokerEpoch, BrokerId};
+use highwater_metadata::image::Image;
+use highwater_platform::address::host_and_port;
+use highwater_platform::tls::connector::Connector;
+use highwater_wire::client::{ClientError, Connection};
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::Request;

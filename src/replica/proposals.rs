@@ -3,10 +3,10 @@
 use super::context::ReplicaContext;
 use super::leader::isr::ProposalOutcome;
 use super::partition::Proposed;
-use crate::ids::*;
-use crate::metadata::command::MetadataError;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use crate::platform::clock;
+use highwater_ids::*;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_platform::clock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -30,18 +30,18 @@ pub(super) async fn send_proposals(
                 results.iter().map(|result| outcome_of(node.broker, result)).collect()
             }
             Ok(other) => {
-                tracing::warn!(?other, "the controller refused all ISR proposals; sending them again");
+                logging::warn!(?other, "the controller refused all ISR proposals; sending them again");
                 vec![ProposalOutcome::Unknown; batch.len()]
             }
             Err(error) => {
-                tracing::debug!(%error, count = batch.len(), "ISR proposals got no answer; sending them again");
+                logging::debug!(%error, count = batch.len(), "ISR proposals got no answer; sending them again");
                 vec![ProposalOutcome::Unknown; batch.len()]
             }
         };
         let now = clock::now();
         for (proposed, outcome) in batch.drain(..).zip(outcomes) {
             if outcome == ProposalOutcome::Refused {
-                tracing::info!(
+                logging::info!(
                     partition = ?proposed.partition, isr = ?proposed.proposal.isr,
                     "the controller refused an ISR proposal"
                 );

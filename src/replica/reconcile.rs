@@ -20,13 +20,13 @@ use super::integrity::report_failed_opens;
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::status::RoleSnapshot;
-use crate::config::topic::TopicConfig;
-use crate::ids::*;
-use crate::metadata::command::DamageReport;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::update::Update;
-use crate::platform::{clock, threads};
+use highwater_config::topic::TopicConfig;
+use highwater_ids::*;
+use highwater_metadata::command::DamageReport;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::update::Update;
+use highwater_platform::{clock, threads};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,7 +67,7 @@ impl Reconciler {
         let checkpoint = match loaded {
             Ok(Ok(marks)) => marks,
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the high watermarks of the last run could not be read; starting without them");
+                logging::warn!(%error, "the high watermarks of the last run could not be read; starting without them");
                 BTreeMap::new()
             }
             Err(_) => BTreeMap::new(),
@@ -334,14 +334,14 @@ impl Reconciler {
                 Err(error) => {
                     let turns = self.failed.note(id, error.is_transient(), clock::now());
                     if !error.is_transient() {
-                        tracing::error!(
+                        logging::error!(
                             partition = %id, %error,
                             "this replica is not served, because its log cannot be opened; it leaves the ISR if \
                              another one has all acknowledged records; repair or remove the folder, and restart the \
                              node"
                         );
                     } else if turns == 0 || turns.is_power_of_two() {
-                        tracing::error!(
+                        logging::error!(
                             partition = %id, %error,
                             "this replica is not served yet, because its log cannot be opened now; the node tries \
                              again; free space on the disk, or raise the limit on open files"
@@ -365,7 +365,7 @@ impl Reconciler {
                 self.registry.folder_failed.notify_one();
             }
             if self.failed.forget(partition.id) {
-                tracing::info!(?partition, "this replica is served: its log could be opened after earlier failures");
+                logging::info!(?partition, "this replica is served: its log could be opened after earlier failures");
             }
             self.registry.previous_high_watermarks.lock().remove(&partition.id);
             // The partition may have become leader in the opener already, and nobody has been told.

@@ -3,11 +3,11 @@
 use super::canary::report::Canary;
 use super::context::ReplicaContext;
 use super::partition::{Partition, TaskQueues};
-use crate::config::node::NodeConfig;
-use crate::ids::*;
-use crate::log::disk::folder_set::FolderSet;
-use crate::metadata::intent::ControllerChannel;
-use crate::metadata::quorum::Quorum;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_metadata::intent::ControllerChannel;
+use highwater_metadata::quorum::Quorum;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl PartitionRegistry {
         let mut marks = self.previous_high_watermarks.lock().clone();
         marks.extend(self.all().iter().map(|p| (p.id, p.high_watermark())));
         if let Err(error) = self.folders.store_high_watermarks(&marks) {
-            tracing::warn!(%error, "the high watermarks could not be stored; check the disk");
+            logging::warn!(%error, "the high watermarks could not be stored; check the disk");
         }
     }
 }

@@ -7,10 +7,10 @@ use super::error::PartitionError;
 use super::partition::Partition;
 use super::request::ReadRequest;
 use super::watcher::Watcher;
-use crate::ids::{LeaderEpoch, Offset};
-use crate::log::partition::reader::Remaining;
-use crate::platform::disk::Reach;
-use crate::platform::threads;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_log::partition::reader::Remaining;
+use highwater_platform::disk::Reach;
+use highwater_platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl<S: Replayed> Replay<S> {
                 start
             }
             Err(PartitionError::Damaged { from, to, alone: true }) if to > self.next => {
-                tracing::error!(
+                logging::error!(
                     %from, %to, partition = ?self.partition,
                     "a coordinator skips damaged records, because no replica has intact copies"
                 );

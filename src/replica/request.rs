@@ -1,11 +1,11 @@
 //! Requests to a partition, and their answers.
 
 use super::error::PartitionError;
-use crate::ids::*;
-use crate::log::partition::append::Appended;
-use crate::log::partition::reader::Chunk;
-use crate::wire::compaction::{FollowerCompaction, LeaderCompaction};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_log::partition::append::Appended;
+use highwater_log::partition::reader::Chunk;
+use highwater_wire::compaction::{FollowerCompaction, LeaderCompaction};
 use std::time::Instant;
 use tokio::sync::oneshot;
 

@@ -1,6 +1,6 @@
 //! The state and the role of a partition, as it reports them to others.
 
-use crate::ids::*;
+use highwater_ids::*;
 
 /// The state of one partition, as the describe commands show it.
 #[derive(Clone, Debug)]

@@ -1,4 +1,5 @@
 //! Helpers for tests: replicas over real logs, images made by hand, and batches as clients send them.
+#![cfg_attr(not(test), allow(dead_code, reason = "other crates use only some of these helpers"))]
 
 use super::config::{ReplicaConfig, log_config};
 use super::context::ReplicaContext;
@@ -7,25 +8,25 @@ use super::partition::flush::sync_all;
 use super::partition::{IntegrityEvent, Partition, Proposed, TaskQueues, TaskReceivers};
 use super::request::{Fetched, FollowerState, HighWatermarkWait, ReadRequest};
 use super::status::RoleSnapshot;
-use crate::config::broker::BrokerConfigs;
-use crate::config::topic::{Durability, TopicConfig};
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::flusher::Flusher;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::transactions::types::TransactionMarker;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::configs::Configs;
-use crate::metadata::image::topics::{Partition as PartitionImage, Topic};
-use crate::platform::clock;
-use crate::platform::disk::{self, File};
-use crate::records::batch::batches;
-use crate::records::control::Outcome;
-use crate::records::validate::ValidBatches;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::topic::{Durability, TopicConfig};
+use highwater_ids::*;
+use highwater_log::config::LogConfig;
+use highwater_log::disk::flusher::Flusher;
+use highwater_log::disk::folder::LogFolder;
+use highwater_log::partition::transactions::types::TransactionMarker;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::configs::Configs;
+use highwater_metadata::image::topics::{Partition as PartitionImage, Topic};
+use highwater_platform::clock;
+use highwater_platform::disk::{self, File};
+use highwater_records::batch::batches;
+use highwater_records::control::Outcome;
+use highwater_records::validate::ValidBatches;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -120,7 +121,7 @@ pub(super) fn image(leader: i32, isr: &[i32], epoch: i32, version: i32, unclean:
 }
 
 /// Like [`image`], with all replica endpoints at this port.
-pub(crate) fn image_at(port: u16, leader: i32, isr: &[i32], epoch: i32, version: i32, unclean: Option<i32>) -> Image {
+pub fn image_at(port: u16, leader: i32, isr: &[i32], epoch: i32, version: i32, unclean: Option<i32>) -> Image {
     let mut image = Image::default();
     for n in 1..=3 {
         let endpoint = Endpoint { listener: "x".into(), host: "127.0.0.1".into(), port };
@@ -306,7 +307,7 @@ pub(super) async fn answer(wait: Option<HighWatermarkWait>) -> Result<(), Partit
 }
 
 /// Returns a marker for a producer that stays in epoch 0.
-pub(crate) fn marker(producer: i64, outcome: Outcome) -> TransactionMarker {
+pub fn marker(producer: i64, outcome: Outcome) -> TransactionMarker {
     TransactionMarker {
         producer: ProducerId(producer),
         producer_epoch: ProducerEpoch(0),
@@ -318,12 +319,12 @@ pub(crate) fn marker(producer: i64, outcome: Outcome) -> TransactionMarker {
 }
 
 /// A partition with one replica, led in epoch 0, over a real log.
-pub(crate) struct Alone {
+pub struct Alone {
     pub partition: Arc<Partition>,
     replica: Replica,
 }
 
-pub(crate) fn alone(durability: Durability) -> Alone {
+pub fn alone(durability: Durability) -> Alone {
     let replica = Replica::new(1, durability);
     let mut image = image(1, &[1], 0, 0, None);
     let mut topic = (**image.topics.get(&id().topic).expect("there")).clone();

@@ -4,10 +4,10 @@
 //! Each end has its own limit over all such replicas. A follower leaves a partition out of its fetch while it has no
 //! tokens, and a leader answers with no records of it. Bytes of replicas in sync are not counted at either end.
 
-use crate::config::definition::names_replica;
-use crate::ids::*;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
+use highwater_config::definition::names_replica;
+use highwater_ids::*;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
 use std::time::{Duration, Instant};
 
 /// The rate that means no limit, as Kafka writes it.
@@ -92,11 +92,11 @@ fn rate(image: &Image, me: BrokerId, name: &str) -> Option<i64> {
 mod tests {
     use super::super::testing;
     use super::*;
-    use crate::metadata::command::{Command, ConfigChange};
+    use highwater_metadata::command::{Command, ConfigChange};
 
     #[test]
     fn a_bucket_keeps_to_its_rate_and_says_when_to_come_again() {
-        let start = crate::platform::clock::now();
+        let start = highwater_platform::clock::now();
         let at = |ms| start + Duration::from_millis(ms);
         let mut bucket = TokenBucket::new(start);
         assert_eq!(bucket.wait(1_000, at(0)), None, "the first fetch is not delayed");
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn over_a_minute_no_more_than_the_rate_passes() {
-        let start = crate::platform::clock::now();
+        let start = highwater_platform::clock::now();
         let mut bucket = TokenBucket::new(start);
         let (mut now, mut bytes, mut looks) = (start, 0u64, 0);
         while now < start + Duration::from_secs(60) {

@@ -6,8 +6,8 @@
 //! follower truncates to that end, or to its own end for that epoch if that is lower. It fetches again until the logs
 //! agree.
 
-use crate::ids::{LeaderEpoch, Offset};
-use crate::log::partition::log::PartitionLog;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_log::partition::log::PartitionLog;
 
 /// The epochs of one log, as far as these decisions need them.
 pub(super) trait Epochs {

@@ -1,8 +1,8 @@
 //! Periodic work: ISR ticks, checkpoints of high watermarks, and retention, also of folders set aside.
 
 use super::registry::PartitionRegistry;
-use crate::log::disk::folder::StrayFolder;
-use crate::platform::{clock, threads};
+use highwater_log::disk::folder::StrayFolder;
+use highwater_platform::{clock, threads};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,17 +55,17 @@ pub(super) async fn retention(registry: Arc<PartitionRegistry>) {
         let registry = registry.clone();
         let _done_or_logged = threads::spawn_blocking(move || {
             if let Err(error) = registry.folders.retry_deletions() {
-                tracing::warn!(%error, "the folders of a deleted topic still cannot be removed; check the disk");
+                logging::warn!(%error, "the folders of a deleted topic still cannot be removed; check the disk");
             }
             let grace_ms = registry.node.config.stray_retention_ms;
             for StrayFolder { path, bytes } in registry.folders.remove_old_strays(clock::wall_ms(), grace_ms) {
-                tracing::warn!(path = %path.display(), bytes, "removed a stray folder, because its grace time is over");
+                logging::warn!(path = %path.display(), bytes, "removed a stray folder, because its grace time is over");
             }
             for partition in registry.all() {
                 match partition.apply_retention(clock::wall_ms()) {
                     Ok(0) => {}
-                    Ok(bytes) => tracing::info!(?partition, bytes, "retention removed segments"),
-                    Err(error) => tracing::error!(?partition, %error, "retention failed; check the disk"),
+                    Ok(bytes) => logging::info!(?partition, bytes, "retention removed segments"),
+                    Err(error) => logging::error!(?partition, %error, "retention failed; check the disk"),
                 }
             }
         })

@@ -235,7 +235,7 @@ mod tests {
         let watcher = Watcher::new();
         let marker = {
             let watcher = watcher.clone();
-            crate::platform::threads::spawn_blocking(move || (0..ROUNDS).for_each(|token| watcher.mark(token)))
+            highwater_platform::threads::spawn_blocking(move || (0..ROUNDS).for_each(|token| watcher.mark(token)))
         };
         let mut seen = 0;
         while seen < ROUNDS {

@@ -1,6 +1,6 @@
 //! The result of a login.
 
-use crate::metadata::access::principal::Principal;
+use highwater_metadata::access::principal::Principal;
 
 /// The principal of a connection, and the way in which the client proved it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Checks the acknowledgements that a client sent for one partition, and turns them into ranges of one kind each.
 
 use super::error::ShareError;
-use crate::ids::Offset;
-use crate::wire::share::{ACCEPT, GAP, REJECT, RELEASE, RENEW};
+use highwater_ids::Offset;
+use highwater_wire::share::{ACCEPT, GAP, REJECT, RELEASE, RENEW};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,17 +6,17 @@ use super::read_ahead::Found;
 use super::state_client::{StateClient, StateError, StateKey, StateWrite};
 use super::stored::StoredState;
 use super::types::{DeadLetterSink, DeadRecords, LetterOutcome, Rules};
-use crate::config::share::{OffsetReset, ShareDefaults};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::metadata::share_state::NO_START;
-use crate::platform::bugs::{self, Bug};
-use crate::platform::log_limit::LogLimit;
-use crate::platform::{clock, threads};
-use crate::replica::error::PartitionError;
-use crate::replica::request::OffsetSpec;
-use crate::replica::watcher::Watcher;
+use highwater_config::share::{OffsetReset, ShareDefaults};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::share_state::NO_START;
+use highwater_platform::bugs::{self, Bug};
+use highwater_platform::log_limit::LogLimit;
+use highwater_platform::{clock, threads};
+use highwater_replica::error::PartitionError;
+use highwater_replica::request::OffsetSpec;
+use highwater_replica::watcher::Watcher;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -288,14 +288,14 @@ impl Driver {
     fn warn_of_loss(&self, share: &SharePartition, records: u64, loss: impl Display) {
         if let Some(left_out) = self.loss_log_limit.admit() {
             let (group, topic, partition) = (&*share.group, &*share.source.topic, share.source.id.partition);
-            tracing::warn!(group, topic, partition, records, left_out, "{loss}");
+            logging::warn!(group, topic, partition, records, left_out, "{loss}");
         }
     }
 
     fn warn(&self, share: &SharePartition, task: &str, error: impl Display) {
         if let Some(left_out) = self.log_limit.admit() {
             let (group, topic, partition) = (&*share.group, &*share.source.topic, share.source.id.partition);
-            tracing::warn!(group, topic, partition, %error, left_out, "a share group cannot {task}, and tries again");
+            logging::warn!(group, topic, partition, %error, left_out, "a share group cannot {task}, and tries again");
         }
     }
 }

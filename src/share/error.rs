@@ -1,6 +1,6 @@
 //! The errors of share partitions and share sessions.
 
-use crate::ids::Offset;
+use highwater_ids::Offset;
 
 /// Why a share partition refused a fetch or an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

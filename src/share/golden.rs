@@ -17,8 +17,8 @@ use super::acknowledgements::{Acknowledgement, Kind};
 use super::machine::{Claim, Machine};
 use super::stored::StoredState;
 use super::types::{Acquired, Rules};
-use crate::ids::Offset;
-use crate::platform::{clock, disk};
+use highwater_ids::Offset;
+use highwater_platform::{clock, disk};
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -114,7 +114,7 @@ fn show(offsets: &Range<Offset>) -> String {
 
 #[test]
 fn every_script_plays_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/share/golden");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
     let scripts = disk::list(&folder).unwrap();
     assert!(scripts.len() >= 8, "the scripts are there");
     for script in scripts {

@@ -7,15 +7,15 @@ use super::partition::{BrokerUsage, Confirmation, SharePartition};
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
 use super::types::{DeadLetterSink, Rules, ShareStatistics, ShareTotals};
-use crate::config::node::NodeConfig;
-use crate::config::share::ShareDefaults;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::log_limit::LogLimit;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::partition::Partition;
-use crate::replica::peers::Peers;
+use highwater_config::node::NodeConfig;
+use highwater_config::share::ShareDefaults;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::log_limit::LogLimit;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::partition::Partition;
+use highwater_replica::peers::Peers;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl Shares {
         if updated == Err(SessionError::LimitReached) {
             self.0.usage.totals.lock().refused_sessions += 1;
             if let Some(left_out) = self.0.driver.log_limit.admit() {
-                tracing::warn!(left_out, "refused a share session; raise group.share.max.share.sessions");
+                logging::warn!(left_out, "refused a share session; raise group.share.max.share.sessions");
             }
         }
         updated

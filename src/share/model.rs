@@ -6,8 +6,8 @@ use super::machine::{Claim, Machine};
 use super::runs::State;
 use super::stored::StoredState;
 use super::types::Rules;
-use crate::ids::Offset;
-use crate::platform::clock;
+use highwater_ids::Offset;
+use highwater_platform::clock;
 use proptest::prelude::*;
 use std::time::{Duration, Instant};
 

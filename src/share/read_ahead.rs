@@ -2,11 +2,11 @@
 
 use super::error::ShareError;
 use super::window::Window;
-use crate::ids::*;
-use crate::log::partition::reader::Remaining;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::request::ReadRequest;
+use highwater_ids::*;
+use highwater_log::partition::reader::Remaining;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::ReadRequest;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 

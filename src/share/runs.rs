@@ -1,7 +1,7 @@
 //! The unfinished records of a share partition, as runs of neighbours that have the same state.
 
 use super::types::DeathCause;
-use crate::ids::Offset;
+use highwater_ids::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

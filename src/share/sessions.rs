@@ -1,8 +1,8 @@
 //! The share sessions of this broker. A session lists the partitions from which one member fetches here.
 
 use super::error::SessionError;
-use crate::ids::TopicPartition;
-use crate::wire::share::{CLOSE_SESSION, OPEN_SESSION};
+use highwater_ids::TopicPartition;
+use highwater_wire::share::{CLOSE_SESSION, OPEN_SESSION};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -118,7 +118,7 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
+    use highwater_ids::TopicId;
 
     fn key(member: &str) -> SessionKey {
         SessionKey { group: "a:b".into(), member: member.into() }

@@ -4,12 +4,12 @@
 
 use super::error::ShareError;
 use super::stored::StoredState;
-use crate::ids::*;
-use crate::metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
-use crate::replica::batcher::{Batcher, Question};
-use crate::replica::peers::{PeerError, Peers};
 use bytes::Bytes;
 use futures::future::join_all;
+use highwater_ids::*;
+use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
+use highwater_replica::batcher::{Batcher, Question};
+use highwater_replica::peers::{PeerError, Peers};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::read_share_group_state_request::{self as read, ReadStateData};
 use kafka_protocol::messages::read_share_group_state_response::PartitionResult;

@@ -3,8 +3,8 @@
 use super::machine::Machine;
 use super::runs::{Run, Runs, State};
 use super::types::{DeathCause, Rules};
-use crate::ids::Offset;
-use crate::metadata::share_state::{RunState, StoredRun};
+use highwater_ids::Offset;
+use highwater_metadata::share_state::{RunState, StoredRun};
 use std::ops::Range;
 
 /// An offset from `start` on that is in no run is available, and was never delivered.

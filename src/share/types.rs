@@ -1,8 +1,8 @@
 //! The plain data of share partitions.
 
-use crate::ids::*;
-use crate::replica::partition::Partition;
 use futures::future::BoxFuture;
+use highwater_ids::*;
+use highwater_replica::partition::Partition;
 use std::ops::{AddAssign, Range};
 use std::sync::Arc;
 use std::time::Duration;

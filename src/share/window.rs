@@ -3,12 +3,12 @@
 //! Markers, aborted records and the gaps of compaction have none. The broker skips them, so they use up no lock and no
 //! delivery attempt.
 
-use crate::ids::*;
-use crate::log::partition::reader::Chunk;
-use crate::records::batch::{self, BatchAt, BatchHeader};
-use crate::records::error::RecordError;
-use crate::records::scan::scan;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_log::partition::reader::Chunk;
+use highwater_records::batch::{self, BatchAt, BatchHeader};
+use highwater_records::error::RecordError;
+use highwater_records::scan::scan;
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -7,8 +7,12 @@
 /// modules has several entries. The modules below a moved one move with it.
 pub const MOVED: &[(&str, &str)] = &[
     ("admin::audit::log", "security::audit::log"),
+    ("admin::gate::tokens", "admin_api::tokens"),
+    ("admin::tier", "backup"),
     ("broker::node", "broker::starting"),
     ("broker::node", "broker::stopping"),
+    ("cli", "program"),
+    ("cli::logging", "program::log_output"),
     ("cluster::formation", "cluster::wait_logger"),
     ("cluster::membership", "cluster::admission"),
     ("group::burial", "group::offsets::tombstones"),

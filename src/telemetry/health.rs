@@ -69,7 +69,7 @@ impl Health {
             let stopping = matches!(state, HealthState::Stopping(_)) && !matches!(new, HealthState::Stopping(_));
             let changed = !stopping && *state != new;
             if changed {
-                tracing::info!("{new}");
+                logging::info!("{new}");
                 *state = new;
             }
             changed

@@ -1,6 +1,6 @@
 //! Histograms of durations. All have the same buckets, so they can be added and subtracted.
 
-use crate::platform::clock;
+use highwater_platform::clock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 
 use super::metrics::{LIMIT_REFUSALS, LIMIT_USAGE};
 use super::metrics_page::Page;
-use crate::platform::clock;
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -108,8 +108,8 @@ impl Limit {
             let refusals = state.refusals;
             drop(state);
             match self.is_fixed {
-                true => tracing::warn!(refusals, "{refused}; remove some that are not needed"),
-                false => tracing::warn!(refusals, "{refused}; raise {} if this is regular use", self.config),
+                true => logging::warn!(refusals, "{refused}; remove some that are not needed"),
+                false => logging::warn!(refusals, "{refused}; raise {} if this is regular use", self.config),
             }
         }
     }

@@ -97,7 +97,7 @@ fn labels(metric: &Metric, values: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::metrics::{CLUSTER_BROKERS, ISR_SHRINKS, RAFT_COMMIT_TIME, RAFT_TERM, TOPIC_SIZE};
+    use crate::metrics::{CLUSTER_BROKERS, ISR_SHRINKS, RAFT_COMMIT_TIME, RAFT_TERM, TOPIC_SIZE};
 
     #[test]
     fn buckets_include_the_lower_ones() {

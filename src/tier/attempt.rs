@@ -4,7 +4,7 @@
 //! the large objects would fill with the small ones.
 
 use super::bucket::Bucket;
-use crate::metadata::image::tiers::ObjectId;
+use highwater_metadata::image::tiers::ObjectId;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::Notify;

@@ -1,12 +1,12 @@
 //! A node's handle of the bucket: the store, its settings, and whether this node may write to it.
 
-use crate::config::tier::TierConfig;
-use crate::ids::{BrokerId, ClusterId, RaftIndex};
-use crate::metadata::image::Image;
-use crate::metadata::image::bucket::Ownership;
-use crate::platform::clock;
-use crate::platform::log_limit::LogLimit;
-use crate::platform::store::{Location, Store, StoreError};
+use highwater_config::tier::TierConfig;
+use highwater_ids::{BrokerId, ClusterId, RaftIndex};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_platform::clock;
+use highwater_platform::log_limit::LogLimit;
+use highwater_platform::store::{Location, Store, StoreError};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -223,7 +223,7 @@ impl Bucket {
         self.0.damaged_objects.fetch_add(1, Ordering::Relaxed);
         *self.0.last_damage_at.lock() = Some(clock::now());
         if let Some(suppressed) = self.0.damage_log.admit() {
-            tracing::error!(
+            logging::error!(
                 object,
                 suppressed,
                 "an object in the bucket is missing or damaged; run `highwater tier verify`"

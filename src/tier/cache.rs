@@ -4,12 +4,12 @@
 //! only while no reader holds it, so the bound covers everything that is in memory.
 
 use super::error::TierError;
-use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::ObjectId;
-use crate::platform::clock;
-use crate::platform::store::Store;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::tiers::ObjectId;
+use highwater_platform::clock;
+use highwater_platform::store::Store;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};

@@ -11,14 +11,14 @@ use super::manifest::SegmentRef;
 use super::remote::CachedObjects;
 use super::revision::NextRevision;
 use super::segment::SegmentBuilder;
-use crate::ids::Offset;
-use crate::log::config::LogConfig;
-use crate::log::partition::compaction::detached::{BatchFilter, KeyReader};
-use crate::log::partition::compaction::plan::{self, ClosedSegment, Dirtiness};
-use crate::log::partition::transactions::types::AbortedTransaction;
-use crate::metadata::image::tiers::{TierCompaction, TierSummary};
-use crate::platform::threads;
 use bytes::Bytes;
+use highwater_ids::Offset;
+use highwater_log::config::LogConfig;
+use highwater_log::partition::compaction::detached::{BatchFilter, KeyReader};
+use highwater_log::partition::compaction::plan::{self, ClosedSegment, Dirtiness};
+use highwater_log::partition::transactions::types::AbortedTransaction;
+use highwater_metadata::image::tiers::{TierCompaction, TierSummary};
+use highwater_platform::threads;
 use std::collections::BTreeMap;
 
 /// The settings of one pass.

@@ -1,6 +1,6 @@
 //! The reasons for which an object of a partition cannot be used.
 
-use crate::platform::store::{StoreError, StoreErrorKind};
+use highwater_platform::store::{StoreError, StoreErrorKind};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TierError {

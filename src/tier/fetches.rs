@@ -12,11 +12,11 @@ use super::error::TierError;
 use super::read::{READ_BYTES_MAX, ReadLimits, RemoteBatches, RemoteLog};
 use super::remote::{Remote, Urgency};
 use super::segment::BLOCK_BYTES;
-use crate::ids::*;
-use crate::log::partition::reader::{Chunk, Remaining};
-use crate::platform::log_limit::LogLimit;
-use crate::platform::{clock, threads};
 use futures::FutureExt;
+use highwater_ids::*;
+use highwater_log::partition::reader::{Chunk, Remaining};
+use highwater_platform::log_limit::LogLimit;
+use highwater_platform::{clock, threads};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -125,7 +125,7 @@ impl RemoteFetches {
         log.objects.remote.note_damage(error);
         if let Some(suppressed) = self.failure_log.admit() {
             let partition = log.objects.partition;
-            tracing::warn!(%partition, %error, suppressed, "a read from the bucket failed; its client tries again");
+            logging::warn!(%partition, %error, suppressed, "a read from the bucket failed; its client tries again");
         }
     }
 

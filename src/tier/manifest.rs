@@ -3,9 +3,9 @@
 use super::error::FormatError;
 use super::frame;
 use super::name::ObjectKind;
-use crate::ids::*;
-use crate::metadata::image::tiers::{ObjectId, OldestSegment, TierCompaction, TierSummary};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_metadata::image::tiers::{ObjectId, OldestSegment, TierCompaction, TierSummary};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 

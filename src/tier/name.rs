@@ -2,9 +2,9 @@
 //!
 //! The revision has 20 digits, so that a listing returns the objects in the order of their revisions.
 
-use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::ObjectId;
-use crate::platform::random;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::tiers::ObjectId;
+use highwater_platform::random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ObjectKind {

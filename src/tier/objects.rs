@@ -5,10 +5,10 @@ use super::manifest::{Manifest, Page, PageRef, SegmentRef};
 use super::name::{self, ObjectKind, object_name};
 use super::segment::{Trailer, chunk_range};
 use super::state::EndState;
-use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::{ObjectId, TierSummary};
-use crate::platform::store::Store;
 use bytes::Bytes;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::tiers::{ObjectId, TierSummary};
+use highwater_platform::store::Store;
 use std::ops::Range;
 
 /// A manifest of this size leads to a billion segments.

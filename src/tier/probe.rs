@@ -8,13 +8,13 @@ use super::bucket::{Bucket, BucketError, Sighting};
 use super::checkpoint::error::CheckpointError;
 use super::checkpoint::storage;
 use super::frame;
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::image::Image;
-use crate::metadata::image::bucket::{Ownership, READ_ONLY_STORE};
-use crate::metadata::quorum::Quorum;
-use crate::platform::random;
-use crate::platform::store::{Location, Store, StoreError, StoreErrorKind};
 use bytes::Bytes;
+use highwater_ids::{BrokerId, RaftIndex};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::{Ownership, READ_ONLY_STORE};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::random;
+use highwater_platform::store::{Location, Store, StoreError, StoreErrorKind};
 use std::time::Duration;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -126,9 +126,9 @@ pub async fn follow(bucket: Bucket, quorum: Quorum, mut stop: watch::Receiver<bo
                 let is_failing = outcome.as_ref().is_err_and(|error| *error != BucketError::NotProbed);
                 match &outcome {
                     Err(error) if is_failing && !was_failing => {
-                        tracing::warn!(%error, "this node cannot use the bucket");
+                        logging::warn!(%error, "this node cannot use the bucket");
                     }
-                    Ok(()) if was_failing => tracing::info!("this node can use the bucket again"),
+                    Ok(()) if was_failing => logging::info!("this node can use the bucket again"),
                     _ => {}
                 }
                 was_failing = is_failing;

@@ -1,6 +1,6 @@
 //! Limits the bytes a second that all uploads, or all downloads, of a broker move.
 
-use crate::platform::clock;
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};

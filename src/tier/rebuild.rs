@@ -11,11 +11,11 @@ use super::objects::Objects;
 use super::revision::NextRevision;
 use super::segment::{NewSegment, Trailer};
 use super::verify::{self, CHECKS_AT_ONCE};
-use crate::ids::Offset;
-use crate::metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
-use crate::platform::store::{ObjectInfo, Store};
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use highwater_ids::Offset;
+use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_platform::store::{ObjectInfo, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 

@@ -4,8 +4,8 @@ use super::error::TierError;
 use super::manifest::{Manifest, PAGE_SEGMENTS, Page, PageRef, SegmentRef};
 use super::name;
 use super::remote::CachedObjects;
-use crate::ids::Offset;
-use crate::metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_ids::Offset;
+use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
 
 pub struct NextRevision {
     pub objects: CachedObjects,

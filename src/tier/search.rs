@@ -5,11 +5,11 @@ use super::manifest::SegmentRef;
 use super::name::ObjectKind;
 use super::read::RemoteLog;
 use super::remote::OpenSegment;
-use crate::ids::*;
-use crate::log::partition::timestamps::first_record;
-use crate::platform::threads;
-use crate::records::batch::{self, BatchAt, BatchHeader, TimestampType};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_log::partition::timestamps::first_record;
+use highwater_platform::threads;
+use highwater_records::batch::{self, BatchAt, BatchHeader, TimestampType};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use super::error::FormatError;
 use super::frame;
 use super::manifest::SegmentRef;
 use super::name::ObjectKind;
-use crate::ids::*;
-use crate::log::partition::transactions::types::AbortedTransaction;
-use crate::metadata::image::tiers::ObjectId;
-use crate::records::batch::{self, BatchHeader};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_log::partition::transactions::types::AbortedTransaction;
+use highwater_metadata::image::tiers::ObjectId;
+use highwater_records::batch::{self, BatchHeader};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 

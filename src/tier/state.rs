@@ -3,8 +3,8 @@
 use super::error::FormatError;
 use super::frame;
 use super::name::ObjectKind;
-use crate::ids::*;
 use bytes::Bytes;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

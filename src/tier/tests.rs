@@ -6,8 +6,8 @@ mod memory;
 
 use super::bucket::Bucket;
 use super::remote::{CachedObjects, Remote};
-use crate::ids::*;
-use crate::platform::store::Store;
+use highwater_ids::*;
+use highwater_platform::store::Store;
 use uuid::Uuid;
 
 fn partition() -> TopicPartition {

@@ -6,12 +6,12 @@ use super::name::{self, ObjectKind};
 use super::objects::Objects;
 use super::remote::CachedObjects;
 use super::segment::{CHUNK_BYTES, check_batches};
-use crate::ids::{Offset, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::tiers::{ObjectId, TieredPartition};
-use crate::platform::store::Store;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use highwater_ids::{Offset, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_platform::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 

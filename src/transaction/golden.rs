@@ -6,13 +6,13 @@
 mod deaths;
 mod world;
 
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::path::Path;
 use world::World;
 
 #[tokio::test]
 async fn every_script_plays_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/transaction/golden");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
     let names = disk::list(&folder).unwrap().into_iter().map(|entry| entry.name);
     let scripts: Vec<String> = names.filter(|name| name.ends_with(".script")).collect();
     assert!(scripts.len() >= 10, "the scripts are there: {scripts:?}");

@@ -9,14 +9,14 @@
 use self::suspects::Suspects;
 use super::coordinator::Coordinator;
 use super::types::{Description, PartitionName};
-use crate::config::broker::BrokerConfigs;
-use crate::ids::*;
-use crate::log::partition::transactions::types::ProducerState;
-use crate::metadata::image::Image;
-use crate::platform::{clock, threads};
-use crate::replica::error::PartitionError;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::partition::Partition;
+use highwater_config::broker::BrokerConfigs;
+use highwater_ids::*;
+use highwater_log::partition::transactions::types::ProducerState;
+use highwater_metadata::image::Image;
+use highwater_platform::{clock, threads};
+use highwater_replica::error::PartitionError;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::partition::Partition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -159,7 +159,7 @@ impl Hanging {
         loop {
             tokio::time::sleep(interval).await;
             if let Err(error) = self.check(&mut suspects).await {
-                tracing::warn!(%error, "cannot check whether long transactions hang");
+                logging::warn!(%error, "cannot check whether long transactions hang");
             }
             self.count.store(suspects.hanging_count() as u64, Ordering::Relaxed);
         }
@@ -173,7 +173,7 @@ impl Hanging {
         let findings = suspects.note_hanging(hanging.iter().map(Open::id).collect(), clock::now());
         for open in hanging {
             if findings.new.contains(&open.id()) {
-                tracing::warn!(
+                logging::warn!(
                     partition = ?open.partition, producer = %open.producer.id, first_offset = %open.first_offset,
                     "a transaction hangs and holds up read_committed consumers; `highwater txn abort` ends it"
                 );
@@ -181,7 +181,7 @@ impl Hanging {
             if findings.due.contains(&open.id())
                 && let Err(error) = self.abort(open.partition.id, open.first_offset).await
             {
-                tracing::warn!(partition = ?open.partition, %error, "cannot abort a hanging transaction now");
+                logging::warn!(partition = ?open.partition, %error, "cannot abort a hanging transaction now");
             }
         }
         Ok(())
@@ -248,7 +248,7 @@ impl Hanging {
         let outcome = open.partition.abort_transaction(&open.producer, open.leader_epoch)?;
         let outcome = outcome.ok_or(HangingError::NoSuchTransaction { first_offset: open.first_offset })?;
         self.aborted_total.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(
+        logging::warn!(
             partition = ?open.partition, producer = %open.producer.id, first_offset = %open.first_offset,
             "a hanging transaction is aborted"
         );
@@ -304,7 +304,7 @@ impl Open {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::testing::image_at;
+    use highwater_replica::testing::image_at;
 
     #[test]
     fn a_partition_that_its_new_leader_does_not_serve_yet_is_missing_from_the_search() {

@@ -12,17 +12,17 @@ use super::settings::{Settings, retry_pause};
 use super::state_partition::{Bounds, Environment, StatePartition};
 use super::table::Table;
 use super::types::{Counts, State};
-use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
-use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::registry::LeadershipListener;
-use crate::replica::replay::replay;
-use crate::replica::watcher::Watcher;
 use futures::future::BoxFuture;
+use highwater_ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::registry::LeadershipListener;
+use highwater_replica::replay::replay;
+use highwater_replica::watcher::Watcher;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -143,7 +143,7 @@ impl Leader {
         let expiry = async {
             loop {
                 if let Err(error) = state.expire(settings.expiration_ms).await {
-                    tracing::debug!(%error, "cannot remove expired transactional ids; trying again later");
+                    logging::debug!(%error, "cannot remove expired transactional ids; trying again later");
                 }
                 sleep(settings.expiration_interval).await;
             }
@@ -156,13 +156,13 @@ impl Leader {
         let table = loop {
             match replay(&self.log, self.term.epoch, Table::default()).await {
                 Ok(table) => break table,
-                Err(error) => tracing::debug!(partition, %error, "cannot load transactions yet; trying again"),
+                Err(error) => logging::debug!(partition, %error, "cannot load transactions yet; trying again"),
             }
             sleep(retry_pause(u32::MAX)).await;
         };
         let (ids, milliseconds) = (table.all().len(), clock::now().duration_since(started).as_millis());
         if ids > 0 {
-            tracing::info!(partition, epoch = self.term.epoch.0, ids, milliseconds, "loaded transactional ids");
+            logging::info!(partition, epoch = self.term.epoch.0, ids, milliseconds, "loaded transactional ids");
         }
         table
     }
@@ -180,7 +180,7 @@ impl Environment for Leader {
                 Err(TransactionError::NotCoordinator)
             }
             Err(error) => {
-                tracing::debug!(partition = self.log.id.partition, %error, "cannot write the state of a transaction");
+                logging::debug!(partition = self.log.id.partition, %error, "cannot write the state of a transaction");
                 Err(TransactionError::NotAvailable)
             }
         }

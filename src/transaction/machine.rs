@@ -8,7 +8,7 @@
 
 use super::error::TransactionError;
 use super::types::{End, PartitionName, Producer, State, by_topic};
-use crate::ids::{ProducerEpoch, ProducerId};
+use highwater_ids::{ProducerEpoch, ProducerId};
 
 /// No producer gets this epoch. So a marker can always have a higher epoch than the records that it ends.
 const MARKERS_ONLY: ProducerEpoch = ProducerEpoch(i16::MAX);

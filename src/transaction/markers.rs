@@ -4,12 +4,12 @@ use super::machine::Transaction;
 use super::messages::{self, text};
 use super::settings::retry_pause;
 use super::types::{PartitionName, State, by_topic};
-use crate::ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
-use crate::replica::batcher::{Batcher, Question};
-use crate::replica::peers::{PeerError, Peers};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::markers::{MarkerFacts, set_leader_epochs};
 use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
+use highwater_replica::batcher::{Batcher, Question};
+use highwater_replica::peers::{PeerError, Peers};
+use highwater_wire::error_code::ErrorCode;
+use highwater_wire::markers::{MarkerFacts, set_leader_epochs};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::collections::BTreeMap;
@@ -99,7 +99,7 @@ impl MarkerSender {
         if let Some((name, code)) = missing.first().zip(codes.first()) {
             if attempt == LOGGED_ATTEMPT {
                 let error = ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError);
-                tracing::warn!(
+                logging::warn!(
                     producer_id, topic = &*name.topic, partition = name.partition, %error,
                     "a transaction cannot complete until this partition takes its marker; check its replicas"
                 );

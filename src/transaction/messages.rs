@@ -1,8 +1,8 @@
 //! The parts of Kafka's messages that a broker both writes and reads: error codes, and two tagged fields of our own.
 
 use super::error::TransactionError;
-use crate::ids::RaftIndex;
-use crate::wire::error_code::ErrorCode;
+use highwater_ids::RaftIndex;
+use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{ListTransactionsResponse, WriteTxnMarkersRequest};
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,10 +1,10 @@
 //! The producer ids that this broker may hand out. They come in blocks from the controller, so that most producers cost
 //! no Raft entry.
 
-use crate::ids::{BrokerEpoch, BrokerId, ProducerId};
-use crate::metadata::image::mirrors::PRODUCER_ID_BASE_MIN;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use crate::metadata::quorum::Quorum;
+use highwater_ids::{BrokerEpoch, BrokerId, ProducerId};
+use highwater_metadata::image::mirrors::PRODUCER_ID_BASE_MIN;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::quorum::Quorum;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::ops::Range;
@@ -42,9 +42,9 @@ impl ProducerIdSource {
         let intent = Intent::AllocateProducerIds { broker: self.broker, epoch: *self.broker_epoch.borrow() };
         match self.controller.submit(intent, ALLOCATION_TIMEOUT).await {
             Ok(IntentAnswer::ProducerIds { first, count }) => return Some((first, count)),
-            Ok(answer) => tracing::error!(?answer, "the controller gave a wrong kind of answer to AllocateProducerIds"),
+            Ok(answer) => logging::error!(?answer, "the controller gave a wrong kind of answer to AllocateProducerIds"),
             Err(error) => {
-                tracing::debug!(%error, "cannot get producer ids from the controller; the producer will retry")
+                logging::debug!(%error, "cannot get producer ids from the controller; the producer will retry")
             }
         }
         None

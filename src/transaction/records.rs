@@ -5,11 +5,11 @@
 
 use super::machine::{Change, Transaction};
 use super::types::{PartitionName, Producer, State, by_topic};
-use crate::ids::ProducerId;
-use crate::records::builder::BatchBuilder;
-use crate::records::error::RecordError;
-use crate::records::validate::ValidBatches;
 use bytes::{Buf, BufMut};
+use highwater_ids::ProducerId;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::error::RecordError;
+use highwater_records::validate::ValidBatches;
 
 const PREVIOUS_ID_TAG: usize = 0;
 const NEXT_ID_TAG: usize = 1;

@@ -1,8 +1,8 @@
 //! The coordinator's configs, limits and waits.
 
-use crate::config::broker::BrokerConfigs;
-use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
-use crate::metadata::internal_topic::InternalTopic;
+use highwater_config::broker::BrokerConfigs;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::internal_topic::InternalTopic;
 use std::time::Duration;
 
 /// The key of a state record has a 2-byte length.

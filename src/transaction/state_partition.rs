@@ -10,10 +10,10 @@ use super::records;
 use super::settings::{COMMIT_WAIT, EXPIRED_AT_ONCE, retry_pause};
 use super::table::{Entry, Table};
 use super::types::{ConnectionNumber, End, PartitionName, Producer};
-use crate::ids::{Offset, ProducerId};
-use crate::records::validate::ValidBatches;
-use crate::telemetry::limits;
 use futures::future::BoxFuture;
+use highwater_ids::{Offset, ProducerId};
+use highwater_records::validate::ValidBatches;
+use highwater_telemetry::limits;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,7 +165,7 @@ impl StatePartition {
             if self.write(&mut table, &id, aborted).is_err() {
                 break;
             }
-            tracing::info!(transactional_id = &*id, timeout_ms, "aborting a transaction that timed out");
+            logging::info!(transactional_id = &*id, timeout_ms, "aborting a transaction that timed out");
             count += 1;
         }
         count
@@ -281,7 +281,7 @@ impl StatePartition {
 
     fn append(&self, records: &[(&str, Option<&Transaction>)]) -> Result<Offset, TransactionError> {
         let batch = records::encode(records, self.environment.now_ms()).map_err(|error| {
-            tracing::error!(%error, "cannot encode the state of a transaction");
+            logging::error!(%error, "cannot encode the state of a transaction");
             TransactionError::NotAvailable
         })?;
         self.environment.append(&batch)

@@ -3,10 +3,10 @@
 use super::machine::Transaction;
 use super::records;
 use super::types::ConnectionNumber;
-use crate::ids::Offset;
-use crate::records::batch::batches;
-use crate::records::record::Records;
-use crate::replica::replay::Replayed;
+use highwater_ids::Offset;
+use highwater_records::batch::batches;
+use highwater_records::record::Records;
+use highwater_replica::replay::Replayed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -111,7 +111,7 @@ impl Replayed for Table {
             next = Some(batch.header.end_offset());
             // Do not fail here: the same error would end every attempt to load the partition, on every node.
             if !batch.header.is_control() && self.apply_batch(from, batch.of(chunk)).is_none() {
-                tracing::error!(offset = %batch.header.base_offset, "skipping an unreadable batch of __transaction_state");
+                logging::error!(offset = %batch.header.base_offset, "skipping an unreadable batch of __transaction_state");
             }
         }
         next

@@ -1,6 +1,6 @@
 //! Plain data about transactions.
 
-use crate::ids::{BrokerId, ProducerEpoch, ProducerId};
+use highwater_ids::{BrokerId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 
 /// A producer id in one epoch.

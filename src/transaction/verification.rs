@@ -2,9 +2,9 @@
 
 use super::messages::text;
 use super::types::{Verification, by_topic};
-use crate::ids::BrokerId;
-use crate::replica::batcher::Question;
-use crate::replica::peers::{PeerError, Peers};
+use highwater_ids::BrokerId;
+use highwater_replica::batcher::Question;
+use highwater_replica::peers::{PeerError, Peers};
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 

@@ -4,9 +4,9 @@
 
 use super::codec::{self, CodecError};
 use super::frame::{FrameError, FrameLimits, FrameReader};
-use crate::platform::tls::connector::Connector;
-use crate::platform::tls::stream::Stream;
 use bytes::Bytes;
+use highwater_platform::tls::connector::Connector;
+use highwater_platform::tls::stream::Stream;
 use kafka_protocol::protocol::Request;
 use std::collections::VecDeque;
 use std::io;
@@ -227,7 +227,7 @@ pub async fn call_once<T: Request>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::network;
+    use highwater_platform::network;
     use kafka_protocol::messages::{
         FetchRequest, FetchResponse, HeartbeatRequest, HeartbeatResponse, fetch_response::FetchableTopicResponse,
         fetch_response::PartitionData,

@@ -3,8 +3,8 @@
 //! Replicas compact for themselves. These facts keep them from losing a deletion. A tombstone may go only once every
 //! replica has removed the values that it deletes. A replica that misses such a tombstone copies the log anew.
 
-use crate::ids::Offset;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use highwater_ids::Offset;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
 

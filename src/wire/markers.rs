@@ -3,8 +3,8 @@
 //! A coordinator sends a marker again when it gets no answer. The first copy may still arrive, after the producer has
 //! begun its next transaction. These facts let the partition's leader recognise such a copy.
 
-use crate::ids::{LeaderEpoch, Offset};
 use bytes::{Buf, BufMut, BytesMut};
+use highwater_ids::{LeaderEpoch, Offset};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 
 /// The tag lies far above any tag in Kafka's schemas.

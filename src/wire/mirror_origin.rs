@@ -1,8 +1,8 @@
 //! A tagged field of our own in OffsetForLeaderEpoch. With it a former source learns, over the Kafka port alone, how
 //! much of its topic the other cluster had copied when it took over the writes.
 
-use crate::ids::{Offset, TopicId};
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_ids::{Offset, TopicId};
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;

@@ -2,10 +2,10 @@
 
 use crate::support::metrics::get;
 use crate::support::{Cluster, HIGHWATER, shell, wait_for};
-use highwater::admin::can_stop::decision::{LedPartition, StopDecision};
-use highwater::admin::can_stop::page;
-use highwater::admin::proto::{DescribeQuorumResponse, FindProblemsResponse, QuorumReplica};
+use highwater::admin_api::can_stop::decision::{LedPartition, StopDecision};
+use highwater::admin_api::can_stop::page;
 use highwater::ids::BrokerId;
+use highwater::proto::admin::{DescribeQuorumResponse, FindProblemsResponse, QuorumReplica};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use super::limits::{join, send, start, subscribe, text, wait_for_coordinator};
 use crate::support::process::Process;
 use crate::support::{Cluster, programs, wait_for};
 use bytes::Bytes;
-use highwater::group::embedded::{assignment, plain_subscription};
+use highwater::wire::embedded::{assignment, plain_subscription};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{DeleteGroupsRequest, FetchRequest, SyncGroupRequest};

@@ -1,9 +1,9 @@
 //! A blocking client of the service `Records`.
 
-use highwater::admin::proto::records_client::RecordsClient;
-use highwater::admin::proto::*;
 use highwater::platform::tls::connector::Connector;
 use highwater::platform::tls::grpc;
+use highwater::proto::admin::records_client::RecordsClient;
+use highwater::proto::admin::*;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tonic::transport::{Channel, Endpoint};

@@ -3,7 +3,7 @@
 use super::client::{Client, newest, record, values};
 use super::writers::{self, DEADLINE};
 use crate::support::{Cluster, leaders, wait_for};
-use highwater::admin::proto::*;
+use highwater::proto::admin::*;
 use rdkafka::producer::{BaseRecord, Producer};
 use tonic::Code;
 

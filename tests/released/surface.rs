@@ -81,11 +81,11 @@ pub fn commands() -> Lines {
             visit(command, &format!("{name} {}", command.get_name()), lines);
         }
     }
-    let mut command = highwater::cli::command::Cli::command();
+    let mut command = highwater::program::command::Cli::command();
     command.build();
     let mut lines = Lines::new();
     visit(&command, "highwater", &mut lines);
-    lines.insert(format!("{} filters the log", highwater::cli::logging::VARIABLE));
+    lines.insert(format!("{} filters the log", highwater::program::log_output::VARIABLE));
     lines
 }
 
@@ -95,11 +95,11 @@ pub fn loggers() -> Lines {
         for entry in fs::read_dir(folder).expect("src is readable") {
             let path = entry.expect("an entry").path();
             let stem = path.file_stem().expect("a name").to_string_lossy().into_owned();
-            let name = if stem == "mod" { name.to_string() } else { format!("{name}::{stem}") };
+            let name = if stem == "mod" || stem == "lib" { name.to_string() } else { format!("{name}::{stem}") };
             if path.is_dir() {
                 visit(&path, &name, lines);
             } else if path.extension().is_some_and(|extension| extension == "rs")
-                && fs::read_to_string(&path).expect("readable").contains("tracing::")
+                && fs::read_to_string(&path).expect("readable").contains("logging::")
             {
                 lines.insert(name);
             }
@@ -148,7 +148,7 @@ pub fn refused_value(line: &str) -> Option<String> {
 
 /// Lists the keys of each event's JSON.
 pub fn events() -> Lines {
-    use highwater::admin::proto::{Event, event::Kind};
+    use highwater::proto::admin::{Event, event::Kind};
     macro_rules! kinds {
         ($($kind:ident)*) => { [$(Kind::$kind(Default::default())),*] };
     }
@@ -241,7 +241,7 @@ pub fn grpc() -> Lines {
             lines.insert(format!("{package}.{} {} = {}", found.name(), value.number(), value.name()));
         }
     }
-    let set = FileDescriptorSet::decode(highwater::admin::proto::DESCRIPTORS).expect("the build's own");
+    let set = FileDescriptorSet::decode(highwater::proto::DESCRIPTORS).expect("the build's own");
     let mut lines = Lines::new();
     for file in &set.file {
         file.message_type.iter().for_each(|found| message(file.package(), found, &mut lines));

@@ -3,10 +3,10 @@
 use crate::security::admin_port::{protect, with_token};
 use crate::security::fixture::*;
 use crate::support::wait_for;
-use highwater::admin::proto::audit_client::AuditClient;
-use highwater::admin::proto::{ListAuditRequest, ListAuditResponse};
 use highwater::platform::tls::connector::Connector;
 use highwater::platform::tls::grpc;
+use highwater::proto::admin::audit_client::AuditClient;
+use highwater::proto::admin::{ListAuditRequest, ListAuditResponse};
 use std::path::Path;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request};

@@ -1,9 +1,9 @@
 //! Turns the clients of one broker into messages, and merges the lists of all brokers.
 
-use crate::admin::proto::{ClientInstance, ClientMetric, ListClientInstancesRequest, ListClientInstancesResponse};
-use crate::client_metrics::otlp::Point;
-use crate::client_metrics::table::Instance;
-use crate::ids::BrokerId;
+use highwater_client_metrics::otlp::Point;
+use highwater_client_metrics::table::Instance;
+use highwater_ids::BrokerId;
+use highwater_proto::admin::{ClientInstance, ClientMetric, ListClientInstancesRequest, ListClientInstancesResponse};
 use std::cmp::Ordering;
 use std::collections::HashSet;
 use std::time::Instant;

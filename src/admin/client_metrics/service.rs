@@ -2,19 +2,19 @@
 
 use super::instances::{self, Order};
 use super::subscriptions;
-use crate::admin::intents;
-use crate::admin::nodes::{BRIEF_WAIT, Nodes};
-use crate::admin::parts::AdminParts;
-use crate::admin::peers::MESSAGE_BYTES_MAX;
-use crate::admin::proto::client_metrics_client::ClientMetricsClient;
-use crate::admin::proto::client_metrics_server::ClientMetrics;
-use crate::admin::proto::*;
-use crate::client_metrics::collector::Collector;
-use crate::ids::BrokerId;
-use crate::metadata::intent::{ControllerChannel, Intent};
-use crate::metadata::quorum::Quorum;
-use crate::platform::{clock, threads};
 use futures::future::join_all;
+use highwater_admin_context::intents;
+use highwater_admin_context::nodes::{BRIEF_WAIT, Nodes};
+use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_client_metrics::collector::Collector;
+use highwater_ids::BrokerId;
+use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::{clock, threads};
+use highwater_proto::admin::client_metrics_client::ClientMetricsClient;
+use highwater_proto::admin::client_metrics_server::ClientMetrics;
+use highwater_proto::admin::*;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

@@ -1,10 +1,10 @@
 //! Translates between subscriptions as messages and as configs.
 
-use crate::admin::proto::MetricsSubscription;
-use crate::config::client_metrics::{INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS};
-use crate::config::definition::items;
-use crate::metadata::command::{ConfigChange, ConfigResource};
-use crate::metadata::image::configs::Configs;
+use highwater_config::client_metrics::{INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS};
+use highwater_config::definition::items;
+use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::image::configs::Configs;
+use highwater_proto::admin::MetricsSubscription;
 
 pub fn list(configs: &Configs) -> Vec<MetricsSubscription> {
     let subscriptions = configs.subscriptions().map(|(name, configs)| {

@@ -1,14 +1,14 @@
 //! Finds the records that a topic would lose to inherited configs, once its own are unset.
 
-use crate::config::node::NodeConfig;
-use crate::config::topic::TopicConfig;
-use crate::group::coordinator::Coordinator;
-use crate::group::log_ends::{LogEnds, Question};
-use crate::ids::TopicPartition;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::clock;
+use highwater_config::node::NodeConfig;
+use highwater_config::topic::TopicConfig;
+use highwater_group::coordinator::Coordinator;
+use highwater_group::log_ends::{LogEnds, Question};
+use highwater_ids::TopicPartition;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::clock;
 
 /// Returns a sentence for each loss. `groups` asks the leaders; a node that is no broker has none.
 pub async fn of_unset(

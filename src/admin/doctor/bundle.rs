@@ -1,11 +1,11 @@
 //! The configs of this node as text for a bundle, which people send to strangers.
 
-use crate::admin::configs::entries;
-use crate::config::node::NodeConfig;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::config_view;
-use crate::metadata::image::Image;
-use crate::telemetry::escape::escaped;
+use crate::configs::entries;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::config_view;
+use highwater_metadata::image::Image;
+use highwater_text::escape::escaped;
 use std::borrow::Cow;
 
 /// Keeps the response of a node below the limit of a message.

@@ -1,10 +1,10 @@
 //! Translates events of the metadata log into messages for watchers.
 
-use crate::admin::proto::event::Kind;
-use crate::admin::proto::{self, WatchResponse};
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::command::{ConfigResource, ElectionReason, FenceReason};
-use crate::metadata::event::{Event, IndexedEvent};
+use highwater_ids::{BrokerId, RaftIndex};
+use highwater_metadata::command::{ConfigResource, ElectionReason, FenceReason};
+use highwater_metadata::event::{Event, IndexedEvent};
+use highwater_proto::admin::event::Kind;
+use highwater_proto::admin::{self as proto, WatchResponse};
 
 /// Events in one message. A log index with more events, such as the fencing of a broker with many partitions, takes
 /// several messages.

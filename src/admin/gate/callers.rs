@@ -1,13 +1,13 @@
 //! Finds the name and role of a caller.
 
-use super::role::{Grant, Role};
-use super::tokens::Tokens;
-use crate::config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, CERTIFICATE_ROLES, TOKENS_FILE};
-use crate::config::node::NodeConfig;
-use crate::config::tls::ClientAuth;
-use crate::platform::tls::stream::Peer;
-use crate::security::tls::node::NodeTls;
 use arc_swap::ArcSwap;
+use highwater_admin_api::role::{Grant, Role};
+use highwater_admin_api::tokens::Tokens;
+use highwater_config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, CERTIFICATE_ROLES, TOKENS_FILE};
+use highwater_config::node::NodeConfig;
+use highwater_config::tls::ClientAuth;
+use highwater_platform::tls::stream::Peer;
+use highwater_security::tls::node::NodeTls;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 //! A connection is pending until a call on it shows a role. Pending connections have a deadline, and a new one displaces
 //! the oldest. So idle connections without credentials cannot lock operators out.
 
-use crate::platform::tls::stream::Peer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use highwater_platform::tls::stream::Peer;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;

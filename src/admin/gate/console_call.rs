@@ -1,6 +1,6 @@
 //! Marks the calls that the console makes for a browser.
 
-use super::role::Role;
+use highwater_admin_api::role::Role;
 
 /// An extension of a request. It can only narrow the caller's role.
 #[derive(Clone, Copy)]

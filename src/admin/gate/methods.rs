@@ -1,10 +1,10 @@
 //! The table of methods: the role that each needs, and the fields of its request that the audit log shows.
 
 use super::callers::Credential;
-use super::role::Role::{self, Admin, Operator, Viewer};
-use crate::admin::access::{acl_message, sentence};
-use crate::admin::proto::*;
-use crate::config::broker::may_be_secret;
+use highwater_admin_api::access::{acl_message, sentence};
+use highwater_admin_api::role::Role::{self, Admin, Operator, Viewer};
+use highwater_config::broker::may_be_secret;
+use highwater_proto::admin::*;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -257,7 +257,7 @@ fn configs(bytes: &[u8]) -> Option<Value> {
     let AlterConfigsRequest { topic, group, broker, set, mut unset, validate_only } = Message::decode(bytes).ok()?;
     let shown = |(name, value): (String, String)| {
         let is_topic_config =
-            topic.is_some() && crate::config::topic::definitions().iter().any(|known| known.name == name);
+            topic.is_some() && highwater_config::topic::definitions().iter().any(|known| known.name == name);
         format!("{name}={}", if !is_topic_config && may_be_secret(&name) { "…" } else { &value })
     };
     let mut set: Vec<String> = set.into_iter().take(ITEMS_MAX).map(shown).collect();
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn every_grpc_method_is_listed_with_the_role_that_the_manual_gives_it() {
         let manual = include_str!("../../../docs/security/admin.md");
-        let files = prost_types::FileDescriptorSet::decode(DESCRIPTORS).unwrap().file;
+        let files = prost_types::FileDescriptorSet::decode(highwater_proto::DESCRIPTORS).unwrap().file;
         let files = files.iter().filter(|file| file.package() == "highwater.admin.v1");
         for service in files.flat_map(|file| &file.service) {
             for method in &service.method {

@@ -1,13 +1,13 @@
 //! Loads the settings that protect the admin port.
 
 use super::callers::Callers;
-use super::role::Role;
-use crate::config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, TOKENS_FILE};
-use crate::config::node::NodeConfig;
-use crate::config::tls::{BetweenNodes, ClientAuth};
-use crate::security::acl::settings::AclSettings;
-use crate::security::audit::log::AuditLog;
-use crate::security::tls::node::NodeTls;
+use highwater_admin_api::role::Role;
+use highwater_config::admin::{ANONYMOUS_RECORDS, ANONYMOUS_ROLE, TOKENS_FILE};
+use highwater_config::node::NodeConfig;
+use highwater_config::tls::{BetweenNodes, ClientAuth};
+use highwater_security::acl::settings::AclSettings;
+use highwater_security::audit::log::AuditLog;
+use highwater_security::tls::node::NodeTls;
 use std::sync::Arc;
 
 /// The credentials and the audit log of the port. A node loads them before it waits for its cluster, so that a wrong
@@ -26,14 +26,14 @@ impl Protection {
     pub fn load(config: &NodeConfig, tls: Arc<NodeTls>) -> Result<Protection, ProtectionError> {
         let callers = Callers::new(config, tls).map_err(ProtectionError)?;
         if callers.anonymous_role() > Some(Role::Viewer) && guards_other_ports(config) {
-            tracing::warn!(
+            logging::warn!(
                 address = config.admin_listener.bind,
                 "the admin port is open: logins and ACLs do not apply there, so anybody who reaches it can change \
                  the cluster; set admin_listener.protocol = SSL and {TOKENS_FILE}, and leave out {ANONYMOUS_ROLE}"
             );
         }
         if config.kafka.boolean(ANONYMOUS_RECORDS) && callers.anonymous_role().is_some() && guards_other_ports(config) {
-            tracing::warn!(
+            logging::warn!(
                 address = config.admin_listener.bind,
                 "anybody who reaches the admin port can read all records, whatever the ACLs say; leave out \
                  {ANONYMOUS_RECORDS}"

@@ -5,11 +5,11 @@ use super::callers::{Caller, Credential};
 use super::connections::ConnectionInfo;
 use super::console_call::ConsoleCall;
 use super::methods;
-use super::role::Role;
 use super::service::Gate;
-use crate::admin::peers::RECORD_MESSAGE_BYTES_MAX;
-use crate::security::audit::entry::{Class, Entry};
 use bytes::Bytes;
+use highwater_admin_api::role::Role;
+use highwater_admin_context::peers::RECORD_MESSAGE_BYTES_MAX;
+use highwater_security::audit::entry::{Class, Entry};
 use serde_json::{Value, json};
 use tonic::Status;
 use tonic::body::Body;
@@ -27,7 +27,7 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    pub(in crate::admin) fn of(gate: &Gate, request: &Request<Body>) -> Option<Visitor> {
+    pub(crate) fn of(gate: &Gate, request: &Request<Body>) -> Option<Visitor> {
         let connection = request.extensions().get::<ConnectionInfo>()?.clone();
         let authorization = request.headers().get(header::AUTHORIZATION).cloned();
         Some(Visitor { gate: gate.clone(), connection, authorization, anonymous_role_max: Role::Viewer })

@@ -4,20 +4,20 @@
 //! waiting records of an empty group come from its lag. So do those of a partition that no leader has loaded.
 //! Waiting dead letters are counted in the stored state, so that their number needs no leader.
 
-use crate::admin::nodes::{BRIEF_WAIT, Nodes};
-use crate::admin::parts::LocalShares;
-use crate::admin::proto::groups_client::GroupsClient;
-use crate::admin::proto::*;
-use crate::config::node::NodeConfig;
-use crate::group::coordinator::Coordinator;
-use crate::group::log_ends::Question;
-use crate::group::share::requests::WaitingLetters;
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::share_state::NO_START;
-use crate::share::dead_letters::target::Target;
-use crate::share::types::ShareStatistics;
 use futures::future::join_all;
+use highwater_admin_context::nodes::{BRIEF_WAIT, Nodes};
+use highwater_admin_context::parts::LocalShares;
+use highwater_config::node::NodeConfig;
+use highwater_group::coordinator::Coordinator;
+use highwater_group::log_ends::Question;
+use highwater_group::share::requests::WaitingLetters;
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::NO_START;
+use highwater_proto::admin::groups_client::GroupsClient;
+use highwater_proto::admin::*;
+use highwater_share::dead_letters::target::Target;
+use highwater_share::types::ShareStatistics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -1,17 +1,17 @@
 //! Changes the offsets from which an empty group continues.
 
 use super::queues::{self, SHARE};
-use crate::admin::errors;
-use crate::admin::proto::reset_offsets_request::To;
-use crate::admin::proto::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::log_ends::{LogEnds, Question};
-use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
-use crate::group::overview::Overview;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::platform::clock;
+use highwater_admin_context::errors;
+use highwater_group::coordinator::Coordinator;
+use highwater_group::error::GroupError;
+use highwater_group::log_ends::{LogEnds, Question};
+use highwater_group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
+use highwater_group::overview::Overview;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_platform::clock;
+use highwater_proto::admin::reset_offsets_request::To;
+use highwater_proto::admin::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
@@ -214,7 +214,7 @@ fn commit(group: &str, rows: &[ResetOffset], now_ms: i64) -> OffsetCommit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::image::topics::{Partition, Topic};
+    use highwater_metadata::image::topics::{Partition, Topic};
     use std::sync::Arc;
     use uuid::Uuid;
 

@@ -1,11 +1,11 @@
 //! The metrics of the verdict on the cluster's health, and of this node's canary.
 
-use crate::admin::proto::FindProblemsResponse;
-use crate::platform::clock;
-use crate::replica::canary::judge::count_recent;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
+use highwater_platform::clock;
+use highwater_proto::admin::FindProblemsResponse;
+use highwater_replica::canary::judge::count_recent;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
 
 pub fn write(page: &Page, examination: &FindProblemsResponse, local_partitions: &LocalPartitions) {
     for verdict in names::HEALTH.label.iter().flat_map(|label| label.values) {

@@ -1,9 +1,9 @@
 //! The metrics of links, for the partitions that this node leads.
 
-use crate::metadata::image::Image;
-use crate::mirror::sync::copier::Copier;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
+use highwater_metadata::image::Image;
+use highwater_mirror::sync::copier::Copier;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
 
 pub fn write(page: &Page, copier: &Copier, image: &Image) {
     let progress = copier.engine.progress();

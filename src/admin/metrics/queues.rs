@@ -1,9 +1,9 @@
 //! The metrics of share groups, for the partitions that this node leads.
 
-use crate::metadata::image::Image;
-use crate::share::manager::Shares;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
+use highwater_metadata::image::Image;
+use highwater_share::manager::Shares;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
 use std::cmp::Reverse;
 
 /// Lists the `partitions_max` share partitions with the most unfinished records.

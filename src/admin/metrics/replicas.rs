@@ -1,12 +1,12 @@
 //! The metrics that need a look at every replica: the sizes of topics and the lag of followers.
 
 use super::top::REST;
-use crate::ids::BrokerId;
-use crate::platform::clock;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::partition::measure::FollowerLag;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
+use highwater_ids::BrokerId;
+use highwater_platform::clock;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::partition::measure::FollowerLag;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,12 +1,12 @@
 //! The metrics of the node's traffic, its requests and its syncs.
 
 use super::top::REST;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
-use crate::telemetry::timings;
-use crate::telemetry::traffic::requests::{self, Api, Stage};
-use crate::telemetry::traffic::totals;
-use crate::wire::error_code::ErrorCode;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
+use highwater_telemetry::timings;
+use highwater_telemetry::traffic::requests::{self, Api, Stage};
+use highwater_telemetry::traffic::totals;
+use highwater_wire::error_code::ErrorCode;
 
 pub fn write(page: &Page) {
     write_totals(page);

@@ -1,8 +1,8 @@
 //! The metrics of uploads to the bucket, and of reads from it. Only a broker with a bucket has them.
 
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
-use crate::tier::remote::Remote;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
+use highwater_tier::remote::Remote;
 
 pub(super) fn write(page: &Page, remote: &Remote) {
     let counts = &remote.counts;

@@ -1,14 +1,14 @@
 //! The metrics of the busiest topics and clients.
 
-use crate::config::broker::BrokerConfigs;
-use crate::metadata::image::Image;
-use crate::platform::clock;
-use crate::telemetry::metrics as names;
-use crate::telemetry::metrics_page::Page;
-use crate::telemetry::top_list::{Reading, TopList};
-use crate::telemetry::traffic::client_table::ClientKey;
-use crate::telemetry::traffic::flow::Flow;
-use crate::telemetry::traffic::{clients, topics, totals};
+use highwater_config::broker::BrokerConfigs;
+use highwater_metadata::image::Image;
+use highwater_platform::clock;
+use highwater_telemetry::metrics as names;
+use highwater_telemetry::metrics_page::Page;
+use highwater_telemetry::top_list::{Reading, TopList};
+use highwater_telemetry::traffic::client_table::ClientKey;
+use highwater_telemetry::traffic::flow::Flow;
+use highwater_telemetry::traffic::{clients, topics, totals};
 use parking_lot::Mutex;
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! Imposes the ban of `promote --deny-writes` at the source, and lifts it where no promotion needs it any more.
 
 use super::links::Links;
-use crate::admin::doctor::finding::named;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorState};
-use crate::mirror::sync::write_ban::WriteBans;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorState};
+use highwater_mirror::sync::write_ban::WriteBans;
+use highwater_text::words::named;
 use std::time::Duration;
 use tokio::time::timeout;
 

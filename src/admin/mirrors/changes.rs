@@ -2,11 +2,11 @@
 
 use super::links::{self, LinkTopics, Links};
 use super::{bans, last_copies};
-use crate::admin::doctor::finding::{listed, named};
-use crate::admin::proto::{ChangeMirrorRequest, ChangeMirrorResponse, DeleteMirrorRequest};
-use crate::ids::TopicId;
-use crate::metadata::image::mirrors::{Fault, Link, MirrorState, MirrorTopic};
-use crate::metadata::mirror_change::MirrorChange;
+use highwater_ids::TopicId;
+use highwater_metadata::image::mirrors::{Fault, Link, MirrorState, MirrorTopic};
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_proto::admin::{ChangeMirrorRequest, ChangeMirrorResponse, DeleteMirrorRequest};
+use highwater_text::words::{listed, named};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::Status;

@@ -2,14 +2,14 @@
 
 use super::links::{LinkTopics, Links};
 use super::verify::records;
-use crate::admin::proto::FindMirrorDifferencesRequest;
-use crate::ids::{BrokerId, Offset, TopicPartition};
-use crate::metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
-use crate::mirror::source::error::SourceError;
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::source::offsets::OffsetQuery;
-use crate::wire::error_code::ErrorCode;
 use futures::future::join_all;
+use highwater_ids::{BrokerId, Offset, TopicPartition};
+use highwater_metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
+use highwater_mirror::source::error::SourceError;
+use highwater_mirror::source::metadata::SourceMetadata;
+use highwater_mirror::source::offsets::OffsetQuery;
+use highwater_proto::admin::FindMirrorDifferencesRequest;
+use highwater_wire::error_code::ErrorCode;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use tokio::sync::Semaphore;

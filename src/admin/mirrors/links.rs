@@ -1,17 +1,17 @@
 //! The parts that all calls of the service use, and the lookup of links and their topics.
 
-use crate::admin::groups::GroupsService;
-use crate::admin::intents;
-use crate::admin::nodes::Nodes;
-use crate::admin::transactions::TransactionsService;
-use crate::controller::replica_states::ReplicaStates;
-use crate::ids::TopicId;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorTopic};
-use crate::metadata::intent::Intent;
-use crate::metadata::mirror_change::MirrorChange;
-use crate::mirror::sync::copier::Copier;
-use crate::replica::local_partitions::LocalPartitions;
+use crate::groups::GroupsService;
+use crate::transactions::TransactionsService;
+use highwater_admin_context::intents;
+use highwater_admin_context::nodes::Nodes;
+use highwater_controller::replica_states::ReplicaStates;
+use highwater_ids::TopicId;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorTopic};
+use highwater_metadata::intent::Intent;
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_mirror::sync::copier::Copier;
+use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::Status;

@@ -1,13 +1,13 @@
 //! Reads and resets this cluster's consumer groups, through the `Groups` service.
 
-use crate::admin::groups::GroupsService;
-use crate::admin::proto::groups_server::Groups;
-use crate::admin::proto::reset_offsets_request::To;
-use crate::admin::proto::{
+use crate::groups::GroupsService;
+use futures::future::join_all;
+use highwater_ids::Offset;
+use highwater_proto::admin::groups_server::Groups;
+use highwater_proto::admin::reset_offsets_request::To;
+use highwater_proto::admin::{
     DescribeGroupRequest, DescribeGroupResponse, ListGroupsRequest, ResetOffsetsRequest, TopicSelection,
 };
-use crate::ids::Offset;
-use futures::future::join_all;
 use tonic::{Code, Request, Status};
 
 const GROUPS_AT_ONCE: usize = 16;

@@ -2,16 +2,16 @@
 
 use super::links::{self, LinkTopics, Links};
 use super::status;
-use crate::admin::doctor::finding::named;
-use crate::admin::peers::MESSAGE_BYTES_MAX;
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, MirrorGroup, MirrorGroupState};
-use crate::ids::{BrokerId, RaftIndex};
-use crate::metadata::group_partition::OFFSETS_TOPIC;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::Link;
-use crate::mirror::cutover::CutoverError;
 use futures::future::join_all;
+use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_ids::{BrokerId, RaftIndex};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::Link;
+use highwater_mirror::cutover::CutoverError;
+use highwater_proto::admin::mirrors_client::MirrorsClient;
+use highwater_proto::admin::{CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, MirrorGroup, MirrorGroupState};
+use highwater_text::words::named;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

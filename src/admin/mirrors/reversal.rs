@@ -8,16 +8,16 @@
 
 use super::links::Links;
 use super::local_groups;
-use crate::admin::doctor::finding::listed;
-use crate::admin::errors;
-use crate::admin::proto::transactions_server::Transactions;
-use crate::admin::proto::{DescribeTransactionRequest, ListTransactionsRequest};
-use crate::ids::{BrokerId, Offset, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::Fault;
-use crate::mirror::check::{Report, Severity};
-use crate::mirror::reverse::ReversePlan;
-use crate::mirror::sync::selection::Selection;
+use highwater_admin_context::errors;
+use highwater_ids::{BrokerId, Offset, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::Fault;
+use highwater_mirror::check::{Report, Severity};
+use highwater_mirror::reverse::ReversePlan;
+use highwater_mirror::sync::selection::Selection;
+use highwater_proto::admin::transactions_server::Transactions;
+use highwater_proto::admin::{DescribeTransactionRequest, ListTransactionsRequest};
+use highwater_text::words::listed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;

@@ -2,18 +2,18 @@
 
 use super::links::Links;
 use super::{changes, promotion, setup, status, takeover, verify};
-use crate::admin::gate::refused_items::RefusedItems;
-use crate::admin::groups::GroupsService;
-use crate::admin::nodes::Nodes;
-use crate::admin::parts::AdminParts;
-use crate::admin::proto::mirrors_server::Mirrors;
-use crate::admin::proto::{
+use crate::groups::GroupsService;
+use crate::transactions::TransactionsService;
+use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::refused_items::RefusedItems;
+use highwater_proto::admin::mirrors_server::Mirrors;
+use highwater_proto::admin::{
     ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse,
     CreateMirrorRequest, DeleteMirrorRequest, DescribeMirrorsRequest, DescribeMirrorsResponse,
     FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest,
     ReverseMirrorRequest, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse,
 };
-use crate::admin::transactions::TransactionsService;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};

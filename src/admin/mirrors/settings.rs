@@ -1,8 +1,8 @@
 //! Translates a link's settings between the API and the image, and refuses wrong ones.
 
-use crate::admin::proto::MirrorSettings;
-use crate::metadata::image::mirrors::LinkSettings;
-use crate::mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP_ACLS, Selection, UNDERSCORED_TOPICS};
+use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP_ACLS, Selection, UNDERSCORED_TOPICS};
+use highwater_proto::admin::MirrorSettings;
 use tonic::Status;
 
 pub fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status> {

@@ -2,18 +2,18 @@
 
 use super::links::{self, Links};
 use super::{settings, time_left};
-use crate::admin::nodes::BRIEF_WAIT;
-use crate::admin::peers::MESSAGE_BYTES_MAX;
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{
-    self, DescribeMirrorsRequest, DescribeMirrorsResponse, MirrorGroup, MirrorGroupState, MirrorLag, MirrorLink,
-    MirrorPartition,
-};
-use crate::ids::{BrokerId, TopicId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
-use crate::mirror::sync::groups::{GroupProgress, GroupState};
 use futures::future::join_all;
+use highwater_admin_context::nodes::BRIEF_WAIT;
+use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_ids::{BrokerId, TopicId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
+use highwater_mirror::sync::groups::{GroupProgress, GroupState};
+use highwater_proto::admin::mirrors_client::MirrorsClient;
+use highwater_proto::admin::{
+    self as proto, DescribeMirrorsRequest, DescribeMirrorsResponse, MirrorGroup, MirrorGroupState, MirrorLag,
+    MirrorLink, MirrorPartition,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;

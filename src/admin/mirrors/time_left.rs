@@ -1,6 +1,6 @@
 //! Estimates the time until partitions have caught up.
 
-use crate::admin::proto::MirrorPartition;
+use highwater_proto::admin::MirrorPartition;
 
 /// Returns the milliseconds left; `None` if the lag does not shrink, or the pace is not known yet.
 ///
@@ -34,7 +34,7 @@ pub fn of_part(partitions: &[&MirrorPartition], whole_ms: Option<i64>) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::MirrorLag;
+    use highwater_proto::admin::MirrorLag;
 
     fn partition(records: i64, copied: f64, written_per_second: f64, record_bytes: f64) -> MirrorPartition {
         let lag = MirrorLag { records: Some(records), written_per_second, ..MirrorLag::default() };

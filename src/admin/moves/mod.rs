@@ -11,4 +11,3 @@ mod removal;
 pub(super) mod service;
 mod survey;
 pub mod topic;
-pub mod vote;

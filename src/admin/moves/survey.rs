@@ -1,13 +1,13 @@
 //! Asks brokers about the replicas that a plan concerns, and sums the plan up for people.
 
-use crate::admin::doctor::examiner::Examiner;
-use crate::admin::proto::{BrokerReplicas, MovePlan, ReplicaMove};
-use crate::controller::placement::Load;
-use crate::controller::replica_states::ReplicaStates;
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
 use futures::future::join_all;
+use highwater_controller::placement::Load;
+use highwater_controller::replica_states::ReplicaStates;
+use highwater_doctor::examiner::Examiner;
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition;
+use highwater_proto::admin::{BrokerReplicas, MovePlan, ReplicaMove};
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};

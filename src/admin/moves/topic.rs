@@ -1,16 +1,17 @@
 //! Turns a request to move a topic into the wanted replicas of its partitions. Pure.
 
 use super::survey::{Survey, Targets};
-use crate::admin::errors;
-use crate::admin::proto::{MovePlan, MoveTopicRequest};
-use crate::controller::moves;
-use crate::controller::placement::{add_replicas, count_loads};
-use crate::controller::plan::Item;
-use crate::controller::replica_count::{self, BrokerFacts, PartitionFacts};
-use crate::ids::{BrokerId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
-use crate::metadata::intent::ReassignmentWish;
+use highwater_admin_api::moves::named_replicas;
+use highwater_admin_context::errors;
+use highwater_controller::moves;
+use highwater_controller::placement::{add_replicas, count_loads};
+use highwater_controller::plan::Item;
+use highwater_controller::replica_count::{self, BrokerFacts, PartitionFacts};
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_metadata::intent::ReassignmentWish;
+use highwater_proto::admin::{MovePlan, MoveTopicRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
@@ -116,30 +117,5 @@ fn remark(image: &Image, topic: &str, from: usize, to: usize) -> Option<String> 
         _ if after == to => Some(format!("Writes with acks=all will need all {to} replicas; see min.insync.replicas.")),
         _ if after != before => Some(format!("The minimum of in-sync replicas changes from {before} to {after}.")),
         _ => None,
-    }
-}
-
-/// Returns the replicas that a request with a list of brokers gives a partition.
-pub fn named_replicas(request: &MoveTopicRequest, partition: i32) -> Vec<i32> {
-    rotated_replicas(&request.replicas, if request.partition.is_some() { 0 } else { partition })
-}
-
-/// Returns the replicas of a partition: partition n prefers the n-th broker, and the others follow in turn.
-fn rotated_replicas(replicas: &[i32], partition: i32) -> Vec<i32> {
-    let mut turned = replicas.to_vec();
-    let by = usize::try_from(partition).unwrap_or(0) % turned.len().max(1);
-    turned.rotate_left(by);
-    turned
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn partitions_prefer_the_brokers_in_turn() {
-        assert_eq!(rotated_replicas(&[1, 2, 4], 0), [1, 2, 4]);
-        assert_eq!(rotated_replicas(&[1, 2, 4], 1), [2, 4, 1]);
-        assert_eq!(rotated_replicas(&[1, 2, 4], 5), [4, 1, 2]);
     }
 }

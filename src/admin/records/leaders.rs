@@ -1,12 +1,12 @@
 //! Calls the service on the leaders of partitions, over connections that later calls use again.
 
-use crate::admin::peers::{self, RECORD_MESSAGE_BYTES_MAX};
-use crate::admin::proto::records_client::RecordsClient;
-use crate::config::admin::ANONYMOUS_RECORDS;
-use crate::ids::{BrokerEpoch, BrokerId};
-use crate::metadata::image::Image;
-use crate::platform::tls::connector::Connector;
-use crate::wire::grpc_error;
+use highwater_admin_context::peers::{self, RECORD_MESSAGE_BYTES_MAX};
+use highwater_config::admin::ANONYMOUS_RECORDS;
+use highwater_ids::{BrokerEpoch, BrokerId};
+use highwater_metadata::image::Image;
+use highwater_platform::tls::connector::Connector;
+use highwater_proto::admin::records_client::RecordsClient;
+use highwater_wire::grpc_error;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tonic::transport::Channel;

@@ -3,12 +3,12 @@
 use super::page::Page;
 use super::query::{Query, Start};
 use super::scan::{CHUNK_BYTES, Scan};
-use crate::ids::*;
-use crate::platform::{clock, threads};
-use crate::replica::error::PartitionError;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::partition::Partition;
-use crate::replica::request::{OffsetSpec, ReadRequest};
+use highwater_ids::*;
+use highwater_platform::{clock, threads};
+use highwater_replica::error::PartitionError;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::{OffsetSpec, ReadRequest};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

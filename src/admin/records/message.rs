@@ -1,7 +1,7 @@
 //! Turns a stored record into a message of bounded size.
 
-use crate::admin::proto::{Record, RecordHeader};
-use crate::records::record;
+use highwater_proto::admin::{Record, RecordHeader};
+use highwater_records::record;
 
 const HEADERS_MAX: usize = 256;
 /// An empty header takes two bytes in a batch, and far more in memory.

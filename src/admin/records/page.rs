@@ -4,7 +4,7 @@
 //! partition's matching records, and the next page neither repeats nor skips one, whatever the timestamps are.
 
 use super::query::{Query, Start};
-use crate::admin::proto::{ListRecordsResponse, Record, RecordCursor};
+use highwater_proto::admin::{ListRecordsResponse, Record, RecordCursor};
 use prost::Message;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! A checked request for a page of records.
 
-use crate::admin::proto::ListRecordsRequest;
-use crate::records::record::Record;
+use highwater_proto::admin::ListRecordsRequest;
+use highwater_records::record::Record;
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use tonic::Status;

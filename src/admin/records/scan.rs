@@ -4,12 +4,12 @@
 use super::message;
 use super::page::Page;
 use super::query::Query;
-use crate::log::partition::reader::{Chunk, Remaining};
-use crate::platform::clock;
-use crate::records::batch::{self, BatchAt, BatchHeader};
-use crate::records::error::RecordError;
-use crate::records::record::{Record, Records};
-use crate::replica::error::PartitionError;
+use highwater_log::partition::reader::{Chunk, Remaining};
+use highwater_platform::clock;
+use highwater_records::batch::{self, BatchAt, BatchHeader};
+use highwater_records::error::RecordError;
+use highwater_records::record::{Record, Records};
+use highwater_replica::error::PartitionError;
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 use std::time::Instant;

@@ -1,18 +1,18 @@
 //! Appends one record as a produce with acks=all would.
 
-use crate::admin::errors;
-use crate::admin::proto::SendRecordRequest;
-use crate::ids::TopicPartition;
-use crate::metadata::image::topics::Topic;
-use crate::platform::{clock, random};
-use crate::records::builder::BatchBuilder;
-use crate::records::partitioner::partition_of;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::produce::checks::{Prepared, UncheckedRecords};
-use crate::replica::produce::topic_rules::ProduceRules;
-use crate::replica::request::HighWatermarkWait;
+use highwater_admin_context::errors;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::topics::Topic;
+use highwater_platform::{clock, random};
+use highwater_proto::admin::SendRecordRequest;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::partitioner::partition_of;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::error::PartitionError;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
+use highwater_replica::produce::topic_rules::ProduceRules;
+use highwater_replica::request::HighWatermarkWait;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;

@@ -1,12 +1,12 @@
 //! `Topics.ElectLeaders`: elects the preferred replicas, or an out-of-sync one if no other is left (KIP-460).
 
-use crate::admin::proto::{ElectLeadersRequest, ElectLeadersResponse, ElectionOutcome, ElectionResult};
-use crate::admin::{errors, intents};
-use crate::ids::TopicPartition;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use crate::metadata::quorum::Quorum;
+use highwater_admin_context::{errors, intents};
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_metadata::quorum::Quorum;
+use highwater_proto::admin::{ElectLeadersRequest, ElectLeadersResponse, ElectionOutcome, ElectionResult};
 use std::collections::BTreeSet;
 use tonic::Status;
 
@@ -76,9 +76,9 @@ fn rows(image: &Image, asked: &[TopicPartition], results: Vec<Result<(), IntentE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::metadata::command::MetadataError;
-    use crate::metadata::image::topics::Partition;
+    use highwater_ids::*;
+    use highwater_metadata::command::MetadataError;
+    use highwater_metadata::image::topics::Partition;
     use std::sync::Arc;
 
     fn image() -> (Image, Topic) {

@@ -1,18 +1,18 @@
 //! Purges a topic: the leader of each partition deletes its records, as for Kafka's DeleteRecords.
 
-use crate::admin::errors;
-use crate::admin::nodes::Nodes;
-use crate::admin::parts::AdminParts;
-use crate::admin::proto::topics_client::TopicsClient;
-use crate::admin::proto::{PurgeResult, PurgeTopicRequest};
-use crate::config::node::NodeConfig;
-use crate::ids::{BrokerId, Offset};
-use crate::metadata::image::topics::Topic;
-use crate::metadata::quorum::Quorum;
-use crate::platform::{clock, threads};
-use crate::replica::deletion::{self, Deletion};
-use crate::replica::local_partitions::LocalPartitions;
 use futures::future::join_all;
+use highwater_admin_context::errors;
+use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::parts::AdminParts;
+use highwater_config::node::NodeConfig;
+use highwater_ids::{BrokerId, Offset};
+use highwater_metadata::image::topics::Topic;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::{clock, threads};
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::{PurgeResult, PurgeTopicRequest};
+use highwater_replica::deletion::{self, Deletion};
+use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

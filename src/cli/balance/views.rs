@@ -1,8 +1,8 @@
 //! Prints the balancer's status and plans.
 
-use crate::admin::proto::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
-use crate::cli::output::{self, Format, Table, list};
-use crate::cli::{amounts, times};
+use crate::output::{self, Format, Table, list};
+use highwater_proto::admin::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 fn size(bytes: i64) -> String {

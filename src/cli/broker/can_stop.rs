@@ -1,21 +1,21 @@
 //! `highwater broker can-stop`: tells a script whether it may stop a node now.
 
-use crate::admin::can_stop::decision::{LedPartition, StopDecision};
-use crate::admin::can_stop::roll_call;
-use crate::admin::proto::configs_client::ConfigsClient;
-use crate::admin::proto::{
-    CanStopRequest, CanStopResponse, DescribeClusterRequest, DescribeQuorumRequest, DescribeTopicRequest,
-    ListConfigsRequest, ListTopicsRequest, Liveness,
-};
-use crate::cli::cluster_access::{
+use crate::cluster_access::{
     AdminChannel, BrokersClient, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, TopicsClient,
     call_error,
 };
-use crate::cli::output::{self, Format};
-use crate::cli::times;
-use crate::ids::BrokerId;
-use crate::metadata::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
+use crate::output::{self, Format};
 use clap::Args;
+use highwater_admin_api::can_stop::decision::{LedPartition, StopDecision};
+use highwater_admin_api::can_stop::roll_call;
+use highwater_ids::BrokerId;
+use highwater_metadata::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
+use highwater_proto::admin::configs_client::ConfigsClient;
+use highwater_proto::admin::{
+    CanStopRequest, CanStopResponse, DescribeClusterRequest, DescribeQuorumRequest, DescribeTopicRequest,
+    ListConfigsRequest, ListTopicsRequest, Liveness,
+};
+use highwater_text::times;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

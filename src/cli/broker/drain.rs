@@ -1,10 +1,10 @@
 //! `highwater broker drain --wait`: waits until a broker leads nothing.
 
-use crate::admin::proto::{ListBrokersRequest, SetDrainingRequest};
-use crate::cli::cluster_access::{BrokersClient, call_error};
-use crate::cli::output::{self, Format};
-use crate::cli::progress::CountProgress;
+use crate::cluster_access::{BrokersClient, call_error};
+use crate::output::{self, Format};
+use crate::progress::CountProgress;
 use anyhow::Context;
+use highwater_proto::admin::{ListBrokersRequest, SetDrainingRequest};
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -1,16 +1,16 @@
 //! `highwater broker remove`: empties a broker, and takes it out of the cluster. Every step may be repeated.
 
 use super::{stop, vote};
-use crate::admin::moves::vote::VoteOutcome;
-use crate::admin::proto::{
+use crate::cluster_access::{BrokersClient, ClusterAccess, call_error};
+use crate::output::{self, Format};
+use crate::progress::MoveProgress;
+use anyhow::Context;
+use clap::Args;
+use highwater_admin_api::vote::VoteOutcome;
+use highwater_proto::admin::{
     BrokerSummary, ListBrokersRequest, ListReassignmentsRequest, Liveness, MoveAwayRequest, Reassignment,
     SetDrainingRequest, UnregisterBrokerRequest,
 };
-use crate::cli::cluster_access::{BrokersClient, ClusterAccess, call_error};
-use crate::cli::output::{self, Format};
-use crate::cli::progress::MoveProgress;
-use anyhow::Context;
-use clap::Args;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};

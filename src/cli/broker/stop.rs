@@ -1,9 +1,9 @@
 //! Stops the process of an emptied broker, for `broker remove --stop`.
 
 use super::can_stop;
-use crate::admin::proto::{DescribeClusterRequest, StopBrokerRequest};
-use crate::cli::cluster_access::{BrokersClient, ClusterAccess, call_error};
+use crate::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use anyhow::ensure;
+use highwater_proto::admin::{DescribeClusterRequest, StopBrokerRequest};
 use tonic::Code;
 
 /// Asks the broker to stop cleanly, unless the metadata quorum would lose its majority.

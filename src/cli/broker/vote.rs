@@ -1,10 +1,10 @@
 //! Takes a removed broker's node out of the metadata quorum, and gives its vote to another node.
 
-use crate::admin::moves::vote::{self, VoteOutcome, members_of};
-use crate::admin::proto::{AddVoterRequest, DescribeClusterRequest, DescribeQuorumResponse, RemoveVoterRequest};
-use crate::cli::cluster_access::{ClusterAccess, QuorumClient, call_error};
-use crate::cli::voters::{confirmed_report, is_silent};
+use crate::cluster_access::{ClusterAccess, QuorumClient, call_error};
+use crate::voters::{confirmed_report, is_silent};
 use anyhow::Context;
+use highwater_admin_api::vote::{self, VoteOutcome, members_of};
+use highwater_proto::admin::{AddVoterRequest, DescribeClusterRequest, DescribeQuorumResponse, RemoveVoterRequest};
 use std::time::Duration;
 
 /// Time for a report. It covers an election, because the removed broker may have been the controller.

@@ -1,9 +1,9 @@
 //! Prints clients, their metrics and the subscriptions.
 
-use crate::admin::proto::{ClientInstance, ListClientInstancesResponse, MetricsSubscription};
-use crate::cli::amounts::millis;
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::times::age;
+use crate::output::{self, Format, Table, or_dash};
+use highwater_proto::admin::{ClientInstance, ListClientInstancesResponse, MetricsSubscription};
+use highwater_text::amounts::millis;
+use highwater_text::times::age;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 

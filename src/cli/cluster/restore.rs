@@ -1,14 +1,15 @@
 //! `highwater cluster restore`: rebuilds a lost cluster, or a single topic, from the bucket.
 
-use crate::admin::doctor::finding::counted;
-use crate::admin::proto::{RestoreDamage, RestoreRequest, RestoreSummary};
-use crate::cli::cluster_access::{ClusterAccess, TierClient, call_error};
-use crate::cli::output::{self, Format};
-use crate::cli::progress::StepProgress;
-use crate::cli::{amounts, confirmation, times};
+use crate::cluster_access::{ClusterAccess, TierClient, call_error};
+use crate::confirmation;
+use crate::output::{self, Format};
+use crate::progress::StepProgress;
 use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use highwater_proto::admin::{RestoreDamage, RestoreRequest, RestoreSummary};
+use highwater_text::words::counted;
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]

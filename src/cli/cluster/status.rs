@@ -1,13 +1,11 @@
 //! `highwater cluster status`.
 
-use crate::admin::proto::{
+use crate::cluster_access::{AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, call_error};
+use crate::output::{self, Format, Table, or_dash};
+use crate::{doctor, staleness, voters};
+use highwater_proto::admin::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, FindProblemsResponse, Liveness, Node,
 };
-use crate::cli::cluster_access::{
-    AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, call_error,
-};
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::{doctor, staleness, voters};
 use serde_json::{Value, json};
 use std::time::Duration;
 

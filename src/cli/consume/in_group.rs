@@ -1,12 +1,12 @@
 //! Prints records as a member of a consumer group. An offset is committed only after its record is printed.
 
 use super::printer::Printer;
-use crate::cli::client::consumer::{Fetched, OutOfRange, Start, start_offset, start_offsets};
-use crate::cli::client::group::member::{Member, Positions};
-use crate::cli::client::metadata::Metadata;
-use crate::cli::client::readers::Readers;
-use crate::cli::output;
+use crate::output;
 use anyhow::Context;
+use highwater_client::consumer::{Fetched, OutOfRange, Start, start_offset, start_offsets};
+use highwater_client::group::member::{Member, Positions};
+use highwater_client::metadata::Metadata;
+use highwater_client::readers::Readers;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;

@@ -4,13 +4,13 @@
 //! and gave back would count a delivery.
 
 use super::printer::Printer;
-use crate::cli::client::metadata::Metadata;
-use crate::cli::client::share::acquired::Acquired;
-use crate::cli::client::share::member::ShareMember;
-use crate::cli::client::share::session::{LedPartitions, ShareSession};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output;
-use crate::wire::share::{ACCEPT, REJECT, RELEASE, RENEW};
+use crate::interrupt::Interrupt;
+use crate::output;
+use highwater_client::metadata::Metadata;
+use highwater_client::share::acquired::Acquired;
+use highwater_client::share::member::ShareMember;
+use highwater_client::share::session::{LedPartitions, ShareSession};
+use highwater_wire::share::{ACCEPT, REJECT, RELEASE, RENEW};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! Finds the newest records of a topic. Offsets alone cannot count them, because markers, aborted records and
 //! compaction leave gaps.
 
-use crate::cli::client::consumer::{ReceivedRecord, Start, start_offset};
-use crate::cli::client::group::member::Positions;
-use crate::cli::client::metadata::Metadata;
-use crate::cli::client::readers::Readers;
 use futures::{StreamExt, stream};
+use highwater_client::consumer::{ReceivedRecord, Start, start_offset};
+use highwater_client::group::member::Positions;
+use highwater_client::metadata::Metadata;
+use highwater_client::readers::Readers;
 use std::collections::VecDeque;
 use std::time::Duration;
 

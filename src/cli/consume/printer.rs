@@ -1,9 +1,9 @@
 //! Prints records, up to a number.
 
-use crate::cli::client::consumer::{Fetched, ReceivedRecord};
-use crate::cli::output::{self, Format};
-use crate::cli::{record_bytes, record_json};
-use crate::platform::threads;
+use crate::output::{self, Format};
+use crate::{record_bytes, record_json};
+use highwater_client::consumer::{Fetched, ReceivedRecord};
+use highwater_platform::threads;
 use std::io::{self, IsTerminal, Write};
 use tokio::sync::watch;
 

@@ -1,22 +1,23 @@
 //! Writes the archive of `highwater doctor --bundle`. A part that cannot be had is named in `missing.txt`.
 
-use crate::admin::proto::cluster_client::ClusterClient;
-use crate::admin::proto::doctor_client::DoctorClient;
-use crate::admin::proto::groups_client::GroupsClient;
-use crate::admin::proto::topics_client::TopicsClient;
-use crate::admin::proto::{
-    DESCRIPTORS, DescribeClusterRequest, ListBundleFilesRequest, ListBundleFilesResponse, ListGroupsRequest,
-    ListTopicsRequest,
-};
-use crate::cli::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
-use crate::cli::{output, times};
-use crate::platform::clock;
-use crate::platform::disk::{self, private};
-use crate::telemetry::escape::escaped;
-use crate::wire::grpc_error;
+use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::output;
 use anyhow::{Context, ensure};
 use flate2::{Compression, write::GzEncoder};
 use futures::StreamExt;
+use highwater_platform::clock;
+use highwater_platform::disk::{self, private};
+use highwater_proto::DESCRIPTORS;
+use highwater_proto::admin::cluster_client::ClusterClient;
+use highwater_proto::admin::doctor_client::DoctorClient;
+use highwater_proto::admin::groups_client::GroupsClient;
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::{
+    DescribeClusterRequest, ListBundleFilesRequest, ListBundleFilesResponse, ListGroupsRequest, ListTopicsRequest,
+};
+use highwater_text::escape::escaped;
+use highwater_text::times;
+use highwater_wire::grpc_error;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -1,15 +1,15 @@
 //! Dials the advertised Kafka addresses as a client would, and asks who answers there.
 
 use super::verdict::{self, Bootstrap, Reach};
-use crate::admin::proto::{AdvertisedListener, FindProblemsResponse, Finding};
-use crate::cli::client_settings::ClientSettings;
-use crate::cli::cluster_access::ClusterAccess;
-use crate::platform::address::{host_and_port, is_loopback};
-use crate::platform::tls::connector::Connector;
-use crate::platform::{disk, network};
-use crate::security::sasl::client::{Login, LoginError, log_in};
-use crate::wire::client::{ClientError, Connection};
+use crate::cluster_access::ClusterAccess;
 use futures::future::join_all;
+use highwater_platform::address::{host_and_port, is_loopback};
+use highwater_platform::tls::connector::Connector;
+use highwater_platform::{disk, network};
+use highwater_proto::admin::{AdvertisedListener, FindProblemsResponse, Finding};
+use highwater_security::client_settings::ClientSettings;
+use highwater_security::sasl::client::{Login, LoginError, log_in};
+use highwater_wire::client::{ClientError, Connection};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest, MetadataResponse};

@@ -1,9 +1,9 @@
 //! Judges what the command met at the advertised addresses. Pure.
 
-use crate::admin::doctor::finding::listed;
-use crate::admin::proto::Severity::{Critical, Note, Warning};
-use crate::admin::proto::{AdvertisedListener, Finding};
-use crate::platform::address::is_loopback;
+use highwater_platform::address::is_loopback;
+use highwater_proto::admin::Severity::{Critical, Note, Warning};
+use highwater_proto::admin::{AdvertisedListener, Finding};
+use highwater_text::words::listed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of dialling one advertised address.

@@ -1,9 +1,9 @@
 //! Watches a cluster through any node that answers. If that node is lost, it continues at another from the same place.
 
-use crate::admin::proto::events_client::EventsClient;
-use crate::admin::proto::{WatchRequest, WatchResponse};
-use crate::cli::cluster_access::{self, ClusterAccess, call_error};
-use crate::wire::grpc_error;
+use crate::cluster_access::{self, ClusterAccess, call_error};
+use highwater_proto::admin::events_client::EventsClient;
+use highwater_proto::admin::{WatchRequest, WatchResponse};
+use highwater_wire::grpc_error;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
 
@@ -138,8 +138,8 @@ fn is_final(status: &Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::event::Kind;
-    use crate::admin::proto::{BrokerShuttingDown, Event};
+    use highwater_proto::admin::event::Kind;
+    use highwater_proto::admin::{BrokerShuttingDown, Event};
 
     fn message(index: u64, events: std::ops::Range<i32>, partial: bool) -> WatchResponse {
         let event = |broker| Event { kind: Some(Kind::BrokerShuttingDown(BrokerShuttingDown { broker })), at_ms: None };

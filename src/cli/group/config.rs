@@ -1,12 +1,12 @@
 //! `highwater group config`. It asks before a change that gives up dead letters.
 
-use crate::cli::cluster_access::ClusterAccess;
-use crate::cli::dynamic_configs::{self, Command, GroupName};
-use crate::cli::output::Format;
-use crate::cli::waiting_letters;
-use crate::config::share::DEAD_LETTER_TOPIC;
+use crate::cluster_access::ClusterAccess;
+use crate::dynamic_configs::{self, Command, GroupName};
+use crate::output::Format;
+use crate::waiting_letters;
 use anyhow::{Context, ensure};
 use clap::Args;
+use highwater_config::share::DEAD_LETTER_TOPIC;
 
 #[derive(Debug, Args)]
 pub struct Config {

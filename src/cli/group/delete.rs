@@ -1,10 +1,10 @@
 //! `highwater group delete`.
 
-use crate::admin::proto::DeleteGroupRequest;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::output::{self, Format};
-use crate::cli::waiting_letters;
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::output::{self, Format};
+use crate::waiting_letters;
 use clap::Args;
+use highwater_proto::admin::DeleteGroupRequest;
 use serde_json::json;
 use tonic::Code;
 

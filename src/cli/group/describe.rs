@@ -1,13 +1,13 @@
 //! `highwater group describe`.
 
 use super::queue;
-use crate::admin::proto::{
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::group_lag;
+use crate::output::{self, Format, Table, or_dash};
+use highwater_proto::admin::{
     DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupMember, GroupPartition, GroupRebalance, TopicSelection,
 };
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::group_lag;
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::times;
+use highwater_text::times;
 use serde_json::{Value, json};
 
 pub async fn run(name: String, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {

@@ -1,9 +1,9 @@
 //! Shows a share group as a queue, for `group list` and `group describe`.
 
-use crate::admin::proto::{DeadLetterTopic, DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
-use crate::cli::group_lag;
-use crate::cli::output::{Table, or_dash, thousands};
-use crate::cli::times;
+use crate::group_lag;
+use crate::output::{Table, or_dash, thousands};
+use highwater_proto::admin::{DeadLetterTopic, DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
+use highwater_text::times;
 use serde_json::{Value, json};
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.

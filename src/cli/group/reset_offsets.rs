@@ -1,11 +1,12 @@
 //! `highwater group reset-offsets`.
 
-use crate::admin::proto::reset_offsets_request::To;
-use crate::admin::proto::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::{times, waiting_letters};
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::output::{self, Format, Table, or_dash};
+use crate::waiting_letters;
 use clap::Args;
+use highwater_proto::admin::reset_offsets_request::To;
+use highwater_proto::admin::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
+use highwater_text::times;
 use serde_json::{Value, json};
 use tonic::Code;
 

@@ -2,16 +2,16 @@
 
 use super::super::output::{self, Format};
 use super::super::record_bytes;
-use crate::ids::Offset;
-use crate::log::inspect::batches::{Found, Rest, SegmentFile, StoredBatch};
-use crate::log::inspect::entries::{Field, entries};
-use crate::log::inspect::error::InspectError;
-use crate::log::inspect::file_kind::{FileKind, FileName};
-use crate::log::inspect::targets::{Target, segments, targets};
-use crate::records::batch::TimestampType;
-use crate::records::control::{self, Marker};
-use crate::records::record::{Record, Records};
 use clap::Args;
+use highwater_ids::Offset;
+use highwater_log::inspect::batches::{Found, Rest, SegmentFile, StoredBatch};
+use highwater_log::inspect::entries::{Field, entries};
+use highwater_log::inspect::error::InspectError;
+use highwater_log::inspect::file_kind::{FileKind, FileName};
+use highwater_log::inspect::targets::{Target, segments, targets};
+use highwater_records::batch::TimestampType;
+use highwater_records::control::{self, Marker};
+use highwater_records::record::{Record, Records};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -2,10 +2,10 @@
 
 use super::super::output::{self, Format};
 use super::dump::{fields_to_json, fields_to_text};
-use crate::log::inspect::report::{FileReport, Problem};
-use crate::log::inspect::segment_check::Progress;
-use crate::log::inspect::verify::{Listener, verify};
-use crate::platform::clock;
+use highwater_log::inspect::report::{FileReport, Problem};
+use highwater_log::inspect::segment_check::Progress;
+use highwater_log::inspect::verify::{Listener, verify};
+use highwater_platform::clock;
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::path::PathBuf;

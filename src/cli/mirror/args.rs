@@ -1,8 +1,8 @@
 //! The arguments of `highwater mirror`.
 
-use crate::admin::proto::MirrorSettings;
-use crate::cli::times;
 use clap::{Args, Subcommand};
+use highwater_proto::admin::MirrorSettings;
+use highwater_text::times;
 
 /// Copy topics from Kafka or another Highwater cluster with their offsets, and take them over.
 ///

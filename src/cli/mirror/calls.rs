@@ -1,8 +1,8 @@
 //! Calls the `Mirrors` service.
 
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse};
-use crate::cli::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use highwater_proto::admin::mirrors_client::MirrorsClient;
+use highwater_proto::admin::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use tonic::{Code, Status};
 
 /// Returns a client without a deadline of its own, because checks and promotions wait for the source.

@@ -1,9 +1,9 @@
 //! Names the records that only one side of a link may have, before a copy or the link is deleted.
 
 use super::calls;
-use crate::admin::proto::{DescribeMirrorsRequest, MirrorState};
-use crate::cli::cluster_access::ClusterAccess;
-use crate::cli::{confirmation, output};
+use crate::cluster_access::ClusterAccess;
+use crate::{confirmation, output};
+use highwater_proto::admin::{DescribeMirrorsRequest, MirrorState};
 
 /// Asks before `highwater topic delete` removes a mirror whose link does not see its source's records now. If the links
 /// cannot be asked it only warns, because deleting is the way out of a full disk.

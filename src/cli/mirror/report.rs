@@ -1,8 +1,8 @@
 //! Prints the outcomes of checks and changes.
 
-use crate::admin::doctor::finding::{counted, named};
-use crate::admin::proto::{ChangeMirrorResponse, MirrorFinding, MirrorReport, MirrorSeverity};
-use crate::cli::output::{self, Format};
+use crate::output::{self, Format};
+use highwater_proto::admin::{ChangeMirrorResponse, MirrorFinding, MirrorReport, MirrorSeverity};
+use highwater_text::words::{counted, named};
 use serde_json::{Value, json};
 
 /// Prints a report, and fails if it has an error. `success` begins the last line of a report without one.

@@ -1,10 +1,12 @@
 //! `highwater mirror status`.
 
 use super::calls;
-use crate::admin::proto::{DescribeMirrorsRequest, MirrorGroup, MirrorLag, MirrorLink, MirrorPartition, MirrorTopic};
-use crate::cli::cluster_access::ClusterAccess;
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::{amounts, times};
+use crate::cluster_access::ClusterAccess;
+use crate::output::{self, Format, Table, or_dash};
+use highwater_proto::admin::{
+    DescribeMirrorsRequest, MirrorGroup, MirrorLag, MirrorLink, MirrorPartition, MirrorTopic,
+};
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 pub async fn run(
@@ -170,7 +172,7 @@ fn with_lag(mut fields: Value, lag: Option<MirrorLag>) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::MirrorState::{self, Mirroring, Paused, Promoted, Stopped};
+    use highwater_proto::admin::MirrorState::{self, Mirroring, Paused, Promoted, Stopped};
 
     #[test]
     fn a_link_is_in_sync_only_if_all_its_topics_are() {

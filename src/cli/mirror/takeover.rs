@@ -3,14 +3,14 @@
 use super::args::{Promote, Target};
 use super::calls::{self, client, mirror_error};
 use super::{report, status};
-use crate::admin::doctor::finding::named;
-use crate::admin::proto::{
+use crate::cluster_access::ClusterAccess;
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format};
+use highwater_proto::admin::{
     ChangeMirrorRequest, DescribeMirrorsRequest, MirrorGroupState, MirrorState, PromoteMirrorRequest,
 };
-use crate::cli::cluster_access::ClusterAccess;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format};
-use crate::telemetry::escape::escaped;
+use highwater_text::escape::escaped;
+use highwater_text::words::named;
 use std::convert::Infallible;
 use std::io::{self, BufRead, IsTerminal};
 use std::time::Duration;

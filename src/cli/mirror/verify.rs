@@ -6,15 +6,15 @@ mod totals;
 use self::totals::{Totals, remark};
 use super::args::{Target, Verify};
 use super::calls::{self, client, mirror_error};
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{
+use crate::cluster_access::{AdminChannel, ClusterAccess};
+use crate::output::{self, Format, thousands};
+use crate::progress::CountProgress;
+use futures::{StreamExt, stream};
+use highwater_proto::admin::mirrors_client::MirrorsClient;
+use highwater_proto::admin::{
     FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceEnd, VerifyMirrorMetadataRequest,
 };
-use crate::cli::amounts;
-use crate::cli::cluster_access::{AdminChannel, ClusterAccess};
-use crate::cli::output::{self, Format, thousands};
-use crate::cli::progress::CountProgress;
-use futures::{StreamExt, stream};
+use highwater_text::amounts;
 use std::cell::{Cell, RefCell};
 use std::io::{self, IsTerminal};
 use std::time::Duration;

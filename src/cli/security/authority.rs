@@ -4,8 +4,8 @@
 //! turns that mode on by default.
 
 use super::secret;
-use crate::platform::clock;
 use anyhow::{Context, ensure};
+use highwater_platform::clock;
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};

@@ -1,7 +1,7 @@
 //! Writes files with secrets: only for their owner, and never over an existing file.
 
-use crate::platform::disk::{self, private};
 use anyhow::{Context, ensure};
+use highwater_platform::disk::{self, private};
 use std::path::{Path, PathBuf};
 
 /// A folder that was new or empty. Invariant: its path is absolute and UTF-8, so that settings can name its files.

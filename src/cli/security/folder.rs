@@ -5,10 +5,10 @@ use super::client_files::{ClientFiles, ClientLogin};
 use super::files::{self, NewFolder, read_text};
 use super::plan::{Node, Plan, Port};
 use super::{secret, token_files};
-use crate::admin::gate::role::Grant;
-use crate::platform::disk;
-use crate::security::sasl::{keys, users_file};
 use anyhow::{Context, ensure};
+use highwater_admin_api::role::Grant;
+use highwater_platform::disk;
+use highwater_security::sasl::{keys, users_file};
 use std::path::{Path, PathBuf};
 
 pub const CERTIFICATE_DAYS: u16 = 730;

@@ -2,9 +2,9 @@
 
 use super::authority::NODE_DOMAIN;
 use super::files::quoted;
-use crate::config::admin::TOKENS_FILE;
-use crate::platform::address::host_and_port;
 use anyhow::{Context, ensure};
+use highwater_config::admin::TOKENS_FILE;
+use highwater_platform::address::host_and_port;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -146,7 +146,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::node::NodeConfig;
+    use highwater_config::node::NodeConfig;
 
     #[test]
     fn nodes_on_one_host_get_their_own_ports_and_the_controllers_are_odd_in_number() {

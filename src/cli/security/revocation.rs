@@ -3,8 +3,8 @@
 use super::authority::Issued;
 use super::files::{self, read_text};
 use super::folder::{CRL, ISSUED, SecurityFolder};
-use crate::platform::disk;
 use anyhow::{Context, ensure};
+use highwater_platform::disk;
 use std::path::{Path, PathBuf};
 
 /// Returns all client certificates that the folder has issued for this name.

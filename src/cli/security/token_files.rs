@@ -1,10 +1,10 @@
 //! Adds and removes lines in files of admin tokens.
 
 use super::{files, secret};
-use crate::admin::gate::role::Grant;
-use crate::admin::gate::tokens;
-use crate::platform::disk;
 use anyhow::ensure;
+use highwater_admin_api::role::Grant;
+use highwater_admin_api::tokens;
+use highwater_platform::disk;
 use std::path::{Path, PathBuf};
 
 /// Makes a token, adds its hash to each file, and returns the token.

@@ -1,10 +1,10 @@
 //! Lets a node check the bucket, and shows its progress.
 
-use crate::admin::proto::{TierProblem, VerifyTierRequest, VerifyTierResponse};
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::output::Format;
-use crate::cli::progress::StepProgress;
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::output::Format;
+use crate::progress::StepProgress;
 use anyhow::ensure;
+use highwater_proto::admin::{TierProblem, VerifyTierRequest, VerifyTierResponse};
 
 /// Returns the totals, and all problems.
 pub async fn run(

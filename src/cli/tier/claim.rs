@@ -1,13 +1,13 @@
 //! `highwater tier claim`.
 
 use super::ranges;
-use crate::admin::proto::{TakeBucketRequest, TakeBucketResponse};
-use crate::admin::tier::ranges::in_words;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::confirmation;
-use crate::cli::output::{self, Format};
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::confirmation;
+use crate::output::{self, Format};
 use anyhow::{Context, bail};
 use clap::Args;
+use highwater_admin_api::ranges::in_words;
+use highwater_proto::admin::{TakeBucketRequest, TakeBucketResponse};
 use serde_json::json;
 
 #[derive(Debug, Args)]

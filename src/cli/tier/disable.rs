@@ -2,15 +2,16 @@
 //! configs deletes those in the bucket.
 
 use super::disks;
-use crate::admin::doctor::finding::{listed, operand};
-use crate::admin::proto::{DisableTierRequest, DisableTierResponse, TierRange};
-use crate::admin::tier::ranges::in_words;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::confirmation;
-use crate::cli::output::{self, Format};
-use crate::cli::progress::StepProgress;
-use crate::config::topic_tiering::{DELETE_ON_DISABLE, DOWNLOAD, ENABLE};
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::confirmation;
+use crate::output::{self, Format};
+use crate::progress::StepProgress;
 use anyhow::ensure;
+use highwater_admin_api::ranges::in_words;
+use highwater_config::topic_tiering::{DELETE_ON_DISABLE, DOWNLOAD, ENABLE};
+use highwater_proto::admin::{DisableTierRequest, DisableTierResponse, TierRange};
+use highwater_text::quoting::operand;
+use highwater_text::words::listed;
 use serde_json::json;
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};

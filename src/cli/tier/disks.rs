@@ -1,7 +1,7 @@
 //! Looks at the disks of all replicas of a tiered topic. They differ, because a new replica begins at the tiered end.
 
-use crate::admin::proto::{DescribeTierRequest, TierDisk, TierPartition};
-use crate::cli::cluster_access::{ClusterAccess, call_error};
+use crate::cluster_access::{ClusterAccess, call_error};
+use highwater_proto::admin::{DescribeTierRequest, TierDisk, TierPartition};
 use tonic::Code;
 
 /// Returns the partitions with their disks; none if the topic is not tiered, or does not exist. A node of release 0.4

@@ -1,7 +1,7 @@
 //! Shows records by their partition and offsets.
 
-use crate::admin::proto::TierRange;
-use crate::cli::output::Table;
+use crate::output::Table;
+use highwater_proto::admin::TierRange;
 use serde_json::{Value, json};
 
 /// Returns words such as "0 to 99". The last offset is included.

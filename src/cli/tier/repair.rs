@@ -1,15 +1,15 @@
 //! `highwater tier repair`.
 
 use super::ranges;
-use crate::admin::doctor::finding::counted;
-use crate::admin::proto::{RepairTierRequest, RepairTierResponse};
-use crate::admin::tier::ranges::in_words;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::confirmation;
-use crate::cli::output::{self, Format};
-use crate::cli::progress::StepProgress;
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::confirmation;
+use crate::output::{self, Format};
+use crate::progress::StepProgress;
 use anyhow::ensure;
 use clap::Args;
+use highwater_admin_api::ranges::in_words;
+use highwater_proto::admin::{RepairTierRequest, RepairTierResponse};
+use highwater_text::words::counted;
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -1,10 +1,10 @@
 //! `highwater tier status`.
 
-use crate::admin::proto::{DescribeTierRequest, DescribeTierResponse, TierLog, TierNode, TierPartition};
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::{amounts, times};
-use crate::platform::clock;
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::output::{self, Format, Table, or_dash};
+use highwater_platform::clock;
+use highwater_proto::admin::{DescribeTierRequest, DescribeTierResponse, TierLog, TierNode, TierPartition};
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 pub async fn run(topic: Option<String>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {

@@ -1,14 +1,14 @@
 //! `highwater topic config`. It asks before an inherited config deletes records, because the command does not show that
 //! value.
 
-use crate::admin::proto::AlterConfigsRequest;
-use crate::admin::proto::configs_client::ConfigsClient;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::confirmation;
-use crate::cli::dynamic_configs::{self, Command, TopicName};
-use crate::cli::output::{self, Format};
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::confirmation;
+use crate::dynamic_configs::{self, Command, TopicName};
+use crate::output::{self, Format};
 use anyhow::ensure;
 use clap::Args;
+use highwater_proto::admin::AlterConfigsRequest;
+use highwater_proto::admin::configs_client::ConfigsClient;
 
 const DELETING_CONFIGS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
 

@@ -1,12 +1,12 @@
 //! `highwater topic elect`: returns leadership to the preferred replicas, or, as a last resort, elects a leader that
 //! may lack records.
 
-use crate::admin::proto::{
+use crate::cluster_access::{ClusterAccess, TopicsClient, call_error};
+use crate::output::{self, Format, Table, or_dash};
+use clap::Args;
+use highwater_proto::admin::{
     DescribeTopicRequest, DescribeTopicResponse, ElectLeadersRequest, ElectionOutcome, ElectionResult,
 };
-use crate::cli::cluster_access::{ClusterAccess, TopicsClient, call_error};
-use crate::cli::output::{self, Format, Table, or_dash};
-use clap::Args;
 use serde_json::{Value, json};
 use std::io::{self, BufRead, IsTerminal};
 
@@ -128,7 +128,7 @@ fn to_json(result: &ElectionResult) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::proto::Partition;
+    use highwater_proto::admin::Partition;
 
     #[test]
     fn unclean_elections_are_only_for_partitions_without_a_leader() {

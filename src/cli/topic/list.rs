@@ -1,10 +1,10 @@
 //! `highwater topic list`: the topics with their health and their sizes.
 
-use crate::admin::proto::traffic_client::TrafficClient;
-use crate::admin::proto::{ListTopicTrafficRequest, ListTopicsRequest, TopicSummary, TopicTraffic};
-use crate::cli::amounts;
-use crate::cli::cluster_access::{ClusterAccess, MESSAGE_BYTES_MAX, TopicsClient, call_error};
-use crate::cli::output::{self, Format, Table, or_dash, or_unknown};
+use crate::cluster_access::{ClusterAccess, MESSAGE_BYTES_MAX, TopicsClient, call_error};
+use crate::output::{self, Format, Table, or_dash, or_unknown};
+use highwater_proto::admin::traffic_client::TrafficClient;
+use highwater_proto::admin::{ListTopicTrafficRequest, ListTopicsRequest, TopicSummary, TopicTraffic};
+use highwater_text::amounts;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

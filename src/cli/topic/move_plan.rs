@@ -1,14 +1,14 @@
 //! Lets a node plan the moves of `topic reassign`, and shows the plan or begins it.
 
-use crate::admin::moves::topic::named_replicas;
-use crate::admin::proto::moves_client::MovesClient;
-use crate::admin::proto::{MovePlan, MoveTopicRequest};
-use crate::cli::amounts;
-use crate::cli::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
-use crate::cli::output::{self, Format, Table, list, or_dash};
-use crate::cli::progress::StepProgress;
-use crate::cli::reassignments::{alter, change};
+use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::output::{self, Format, Table, list, or_dash};
+use crate::progress::StepProgress;
+use crate::reassignments::{alter, change};
 use anyhow::Context;
+use highwater_admin_api::moves::named_replicas;
+use highwater_proto::admin::moves_client::MovesClient;
+use highwater_proto::admin::{MovePlan, MoveTopicRequest};
+use highwater_text::amounts;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 

@@ -1,11 +1,11 @@
 //! `highwater topic purge`: deletes records, and keeps the topic.
 
-use crate::admin::proto::PurgeTopicRequest;
-use crate::cli::cluster_access::{ClusterAccess, call_error};
-use crate::cli::output::{self, Format, Table, or_dash};
-use crate::cli::waiting_letters;
+use crate::cluster_access::{ClusterAccess, call_error};
+use crate::output::{self, Format, Table, or_dash};
+use crate::waiting_letters;
 use anyhow::ensure;
 use clap::Args;
+use highwater_proto::admin::PurgeTopicRequest;
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]

@@ -1,12 +1,14 @@
 //! `highwater topic reassign`: moves the partitions of a topic to other brokers, or changes their number of replicas.
 
 use super::move_plan;
-use crate::admin::proto::{DescribeTopicRequest, ListReassignmentsRequest, MoveTopicRequest, Partition, Reassignment};
-use crate::cli::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
-use crate::cli::output::{self, Format, Table, list, or_dash};
-use crate::cli::progress::MoveProgress;
-use crate::cli::reassignments::{alter, change};
+use crate::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
+use crate::output::{self, Format, Table, list, or_dash};
+use crate::progress::MoveProgress;
+use crate::reassignments::{alter, change};
 use clap::Args;
+use highwater_proto::admin::{
+    DescribeTopicRequest, ListReassignmentsRequest, MoveTopicRequest, Partition, Reassignment,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;

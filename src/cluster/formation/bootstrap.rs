@@ -1,9 +1,9 @@
 //! Learns the node ids of controllers that the configuration lists only by address.
 
-use crate::cluster::node::ClusterMember;
-use crate::cluster::peers;
-use crate::ids::BrokerId;
-use crate::wire::grpc_error;
+use crate::node::ClusterMember;
+use highwater_client::peers;
+use highwater_ids::BrokerId;
+use highwater_wire::grpc_error;
 use std::collections::BTreeMap;
 
 /// Asks each address for its node id, this node's own too, and replaces `found`. Does nothing without addresses.

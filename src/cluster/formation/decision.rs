@@ -1,7 +1,7 @@
 //! Decides what a node without metadata does: join a cluster, initialize one, or wait. Pure.
 
-use crate::ids::*;
-use crate::metadata::raft::types::RaftNodeId;
+use highwater_ids::*;
+use highwater_metadata::raft::types::RaftNodeId;
 use std::collections::BTreeMap;
 
 /// The state of a listed controller, by its answer.

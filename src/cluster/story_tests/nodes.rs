@@ -1,25 +1,25 @@
 //! Several nodes in one process, with the parts that this room needs. Tests can start and kill them, and give them
 //! other addresses.
 
-use crate::cluster::channel::Channel;
-use crate::cluster::node::ClusterMember;
-use crate::cluster::session::{self, SessionParts};
-use crate::cluster::states::{LocalReplicas, ReplicaClient};
-use crate::cluster::{formation, joining, server};
-use crate::config::broker::BrokerConfigs;
-use crate::config::node::{ListenerConfig, NodeConfig};
-use crate::controller::controller::Controller;
-use crate::controller::liveness::Timing;
-use crate::ids::*;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::metadata::image::Image;
-use crate::metadata::intent::*;
-use crate::metadata::quorum::{Quorum, QuorumConfig};
-use crate::metadata::raft::types::RaftNodeId;
-use crate::metadata::voters;
-use crate::metadata::voters::request::{VoterChange, VoterError, VoterOutcome};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::{clock, network, random};
+use crate::channel::Channel;
+use crate::node::ClusterMember;
+use crate::session::{self, SessionParts};
+use crate::states::{LocalReplicas, ReplicaClient};
+use crate::{formation, joining, server};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_controller::controller::Controller;
+use highwater_controller::liveness::Timing;
+use highwater_ids::*;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::*;
+use highwater_metadata::quorum::{Quorum, QuorumConfig};
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_metadata::voters;
+use highwater_metadata::voters::request::{VoterChange, VoterError, VoterOutcome};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::{clock, network, random};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -221,7 +221,7 @@ async fn start_node(
 }
 
 /// Starts the quorum. Retries for a moment, because a killed node releases its folder only shortly after its end.
-async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, crate::metadata::raft::server::RaftService) {
+async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, highwater_metadata::raft::server::RaftService) {
     let start = clock::now();
     loop {
         match Quorum::start(QuorumConfig {

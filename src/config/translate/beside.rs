@@ -4,10 +4,10 @@
 
 use super::settings::{Settings, is_safeguard};
 use super::{bitnami, variables};
-use crate::config::broker;
-use crate::config::definition::Effect;
-use crate::config::findings::Findings;
-use crate::config::tls::FlatKeys;
+use crate::broker;
+use crate::definition::Effect;
+use crate::findings::Findings;
+use crate::tls::FlatKeys;
 use std::collections::BTreeMap;
 
 const REASON: &str = "this node has a node_id, so Kafka's variables do not configure it";

@@ -4,7 +4,7 @@ use super::endpoints::Endpoints;
 use super::per_listener::ListenerSettings;
 use super::settings::Translation;
 use super::stores;
-use crate::config::tls::SecurityProtocol;
+use crate::tls::SecurityProtocol;
 use std::collections::BTreeSet;
 
 pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings, is_secured: bool) {

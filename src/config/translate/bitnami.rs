@@ -1,9 +1,9 @@
 //! Reads the variables and files that only the image bitnami/kafka has.
 
 use super::settings::{Setting, Settings, read_text};
-use crate::config::definition::items;
-use crate::config::findings::Findings;
-use crate::platform::disk;
+use crate::definition::items;
+use crate::findings::Findings;
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,8 @@
 //! Passes the remaining settings on as broker configs, and reports each one that Highwater does not know.
 
 use super::settings::{FLAG, Setting, Translation, is_safeguard};
-use crate::config::broker;
-use crate::config::definition::{Effect, Kind, items};
+use crate::broker;
+use crate::definition::{Effect, Kind, items};
 
 /// Configs for which Kafka has no minimum, and whose lower values mean about the same as our minimum.
 const WITHOUT_MINIMUM: [&str; 9] = [

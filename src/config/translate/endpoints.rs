@@ -1,10 +1,10 @@
 //! Reads Kafka's listeners, their protocols, and the addresses of the controllers.
 
 use super::settings::{Setting, Translation};
-use crate::config::definition::{ConfigError, items};
-use crate::config::listener::host_and_port;
-use crate::config::tls::{SecurityProtocol, choose};
-use crate::platform::{address, network};
+use crate::definition::{ConfigError, items};
+use crate::listener::host_and_port;
+use crate::tls::{SecurityProtocol, choose};
+use highwater_platform::{address, network};
 use std::net::IpAddr;
 
 #[derive(Clone, Debug, PartialEq)]

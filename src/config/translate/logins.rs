@@ -3,9 +3,9 @@
 use super::endpoints::Endpoint;
 use super::per_listener::{JAAS, ListenerSettings, MECHANISMS};
 use super::settings::{Setting, Translation, read_text};
-use crate::config::definition::{ConfigError, items};
-use crate::config::jaas::{self, LoginModule};
-use crate::config::listener::{MECHANISMS_FIELD, USERS_TABLE};
+use crate::definition::{ConfigError, items};
+use crate::jaas::{self, LoginModule};
+use crate::listener::{MECHANISMS_FIELD, USERS_TABLE};
 use std::path::Path;
 
 const MODULES: [&str; 4] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule", "Krb5LoginModule"];

@@ -1,7 +1,7 @@
 //! Sorts the settings `listener.name.NAME.…` by listener, and falls back to the node's settings as Kafka does.
 
 use super::settings::{Setting, Translation};
-use crate::config::broker;
+use crate::broker;
 use std::collections::BTreeMap;
 
 pub const JAAS: &str = "sasl.jaas.config";

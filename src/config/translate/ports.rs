@@ -3,8 +3,8 @@
 
 use super::endpoints::{Address, Endpoint, Endpoints};
 use super::settings::Translation;
-use crate::config::listener::host_and_port;
-use crate::platform::network;
+use crate::listener::host_and_port;
+use highwater_platform::network;
 use std::net::IpAddr;
 
 /// Distances from the node's first Kafka port, for a port whose default may be taken. Nodes on one machine have

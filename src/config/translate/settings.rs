@@ -1,11 +1,11 @@
 //! Kafka's settings with their origins, and the state of their translation.
 
-use crate::config::broker;
-use crate::config::definition::ConfigError;
-use crate::config::findings::Findings;
-use crate::config::properties;
-use crate::config::tls::FlatKeys;
-use crate::platform::disk;
+use crate::broker;
+use crate::definition::ConfigError;
+use crate::findings::Findings;
+use crate::properties;
+use crate::tls::FlatKeys;
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -3,7 +3,7 @@
 use super::endpoints::Endpoint;
 use super::per_listener::{CLIENT_AUTH, ListenerSettings, STORE_FIELDS};
 use super::settings::Translation;
-use crate::config::tls::SecurityProtocol;
+use crate::tls::SecurityProtocol;
 
 /// Writes the TLS keys of a Kafka listener. Returns false if it lacks a store, which is reported.
 pub fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) -> bool {

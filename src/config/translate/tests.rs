@@ -1,8 +1,8 @@
 //! Translates the settings that people write for Kafka's images and machines.
 
-use crate::config::findings::Severity;
-use crate::config::sources::{Loaded, load};
-use crate::config::toml_file;
+use crate::findings::Severity;
+use crate::sources::{Loaded, load};
+use crate::toml_file;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -2,9 +2,9 @@
 
 use super::bitnami;
 use super::settings::{Setting, Settings, is_safeguard, read_text};
-use crate::config::broker;
-use crate::config::environment::is_service_link;
-use crate::config::findings::Findings;
+use crate::broker;
+use crate::environment::is_service_link;
+use crate::findings::Findings;
 use std::collections::BTreeMap;
 use std::path::Path;
 

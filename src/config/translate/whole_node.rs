@@ -4,11 +4,11 @@ use super::endpoints::{self, Endpoint, Endpoints, Voter};
 use super::per_listener::{CLIENT_AUTH, ListenerSettings, MECHANISMS};
 use super::settings::{Settings, Translation};
 use super::{between_nodes, broker_configs, logins, ports, stores};
-use crate::config::acl::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
-use crate::config::definition::items;
-use crate::config::findings::Findings;
-use crate::config::tls::{FlatKeys, SecurityProtocol};
-use crate::config::{broker, keys};
+use crate::acl::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
+use crate::definition::items;
+use crate::findings::Findings;
+use crate::tls::{FlatKeys, SecurityProtocol};
+use crate::{broker, keys};
 
 /// Returns the node's keys. Those in `own` win. `default_dir` holds the data if no setting names a directory.
 pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, findings: &mut Findings) -> FlatKeys {

@@ -6,17 +6,17 @@ use super::notes;
 use super::proposal::Proposal;
 use super::settings::Settings;
 use super::survey::{Survey, off_thread};
-use crate::config::balance::ENABLE;
-use crate::config::node::NodeConfig;
-use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
-use crate::controller::replica_states::ReplicaStates;
-use crate::ids::*;
-use crate::metadata::balance::{Activity, BalanceReport, BalanceRequest, LISTED_MOVES_MAX, PlanReport};
-use crate::metadata::command::{Command, ConfigChange, ConfigResource};
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::platform::stop::stopped;
+use crate::error::{ControllerError, PROPOSE_TIMEOUT};
+use crate::replica_states::ReplicaStates;
+use highwater_config::balance::ENABLE;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::balance::{Activity, BalanceReport, BalanceRequest, LISTED_MOVES_MAX, PlanReport};
+use highwater_metadata::command::{Command, ConfigChange, ConfigResource};
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -118,7 +118,7 @@ impl Balancer {
         }
         for command in notes::hold(&image, topics, now_ms, now_ms.saturating_add(settings.hold_ms)) {
             if let Err(error) = self.propose(command).await {
-                tracing::warn!(%error, "topics that were placed by hand are not held; the balancer may move them");
+                logging::warn!(%error, "topics that were placed by hand are not held; the balancer may move them");
                 return;
             }
         }

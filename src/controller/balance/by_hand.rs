@@ -1,7 +1,7 @@
 //! Recognizes the requests in which a client chooses replicas itself. The balancer must not undo those at once.
 
-use crate::ids::TopicId;
-use crate::metadata::intent::{Intent, IntentAnswer};
+use highwater_ids::TopicId;
+use highwater_metadata::intent::{Intent, IntentAnswer};
 
 /// The items of an intent, in their order.
 pub enum PlacedByHand {

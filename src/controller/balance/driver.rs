@@ -6,15 +6,15 @@ use super::proposal::{History, Proposal};
 use super::queue::MoveQueue;
 use super::settings::{Initiative, Settings};
 use super::survey::{self, Survey, off_thread};
-use crate::config::node::NodeConfig;
-use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
-use crate::controller::replica_states::ReplicaStates;
-use crate::ids::*;
-use crate::metadata::balance::{Activity, BalanceMove};
-use crate::metadata::command::{Answer, Command, ReassignmentChange};
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
+use crate::error::{ControllerError, PROPOSE_TIMEOUT};
+use crate::replica_states::ReplicaStates;
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::balance::{Activity, BalanceMove};
+use highwater_metadata::command::{Answer, Command, ReassignmentChange};
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ impl<'a> Driver<'a> {
 
     pub async fn tick(&mut self) -> Activity {
         let state = self.step().await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "a change of the balancer was not committed; will try again");
+            logging::warn!(%error, "a change of the balancer was not committed; will try again");
             format!("waiting: {error}")
         });
         self.queue.activity(state)
@@ -169,7 +169,7 @@ impl<'a> Driver<'a> {
             (0, false) => format!("nothing more can move: {}", remarks.join("; ")),
             (count, _) => {
                 let bytes: u64 = moves.iter().map(BalanceMove::bytes).sum();
-                tracing::info!(moves = count, bytes, ?initiative, "the balancer begins to even out the brokers");
+                logging::info!(moves = count, bytes, ?initiative, "the balancer begins to even out the brokers");
                 "moving replicas".to_string()
             }
         };
@@ -197,7 +197,7 @@ impl<'a> Driver<'a> {
                 Some(BalanceMove { topic, from, to, reason, .. }) if result.is_ok() => {
                     let numbers = |brokers: &[BrokerId]| Vec::from_iter(brokers.iter().map(|broker| broker.0));
                     let (partition, from, to) = (id.partition, numbers(from), numbers(to));
-                    tracing::info!(%topic, partition, ?from, ?to, %reason, "the balancer moves a partition");
+                    logging::info!(%topic, partition, ?from, ?to, %reason, "the balancer moves a partition");
                 }
                 _ => self.queue.put_back(id),
             }
@@ -224,7 +224,7 @@ impl<'a> Driver<'a> {
         };
         let changes: Vec<ReassignmentChange> = self.queue.running().iter().filter_map(cancel).collect();
         if !changes.is_empty() {
-            tracing::warn!(moves = changes.len(), "the balancer cancels its moves to a broker with a full disk");
+            logging::warn!(moves = changes.len(), "the balancer cancels its moves to a broker with a full disk");
             self.propose(Command::AlterReassignments { changes }).await?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Tells whether the cluster is healthy enough for new moves.
 
-use crate::ids::*;
-use crate::metadata::image::Image;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
@@ -54,7 +54,7 @@ pub fn roster(image: &Image) -> Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{edit, image_with, topic};
+    use crate::testing::{edit, image_with, topic};
 
     #[test]
     fn the_trouble_names_a_partition() {

@@ -3,11 +3,11 @@
 //! They are stored as configs of a broker that cannot exist. Every release applies `SetConfigs` alike and ignores that
 //! broker, so a rolling upgrade and a rollback need no new command.
 
-use crate::controller::plan::PARTITIONS_PER_COMMAND_MAX;
-use crate::ids::TopicId;
-use crate::metadata::command::{Command, ConfigChange};
-use crate::metadata::image::Image;
-use crate::metadata::image::configs::CONTROLLER_NOTES;
+use crate::plan::PARTITIONS_PER_COMMAND_MAX;
+use highwater_ids::TopicId;
+use highwater_metadata::command::{Command, ConfigChange};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::configs::CONTROLLER_NOTES;
 
 const ON_BY_DEFAULT: &str = "balance.default";
 /// Followed by a topic's id. The value is the time at which the hold ends.
@@ -70,8 +70,8 @@ pub fn hold(image: &Image, topics: impl IntoIterator<Item = TopicId>, now_ms: i6
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::image_with;
-    use crate::ids::RaftIndex;
+    use crate::testing::image_with;
+    use highwater_ids::RaftIndex;
     use uuid::Uuid;
 
     #[test]

@@ -3,7 +3,7 @@
 //! Retention and compaction make logs grow and shrink, each at its own times. A balancer that followed the present sizes
 //! would move replicas back and forth for ever. The peaks stand still after one cycle.
 
-use crate::ids::TopicPartition;
+use highwater_ids::TopicPartition;
 use std::collections::HashMap;
 
 /// A peak counts for one to two windows, so that it covers a daily rhythm.
@@ -38,10 +38,10 @@ impl Peaks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::balance::planner::layout::Tolerance;
-    use crate::controller::balance::planner::rounds::plan;
-    use crate::controller::balance::planner::samples::{Dice, MIB, add_topic, brokers};
-    use crate::ids::TopicId;
+    use crate::balance::planner::layout::Tolerance;
+    use crate::balance::planner::rounds::plan;
+    use crate::balance::planner::samples::{Dice, MIB, add_topic, brokers};
+    use highwater_ids::TopicId;
 
     fn id(partition: usize) -> TopicPartition {
         TopicPartition::new(TopicId::default(), i32::try_from(partition).unwrap())

@@ -6,10 +6,10 @@ use super::planner::layout::{BrokerFacts, BrokerLoad, Difference, Layout, Mobili
 use super::planner::rounds;
 use super::settings::{self, Initiative, Settings};
 use super::survey::{Survey, room_bytes};
-use crate::ids::*;
-use crate::metadata::balance::{BalanceMove, BrokerBalance, LoadReport, PlanReport};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
+use highwater_ids::*;
+use highwater_metadata::balance::{BalanceMove, BrokerBalance, LoadReport, PlanReport};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
 use indicatif::BinaryBytes;
 use std::collections::{BTreeMap, HashMap};
 
@@ -168,11 +168,11 @@ fn remarks(image: &Image, survey: &Survey, settings: &Settings, initiative: Init
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::balance::PINNED;
-    use crate::controller::balance::planner::layout::Tolerance;
-    use crate::controller::replica_states::FolderSpace;
-    use crate::controller::testing::{image_with, topic};
-    use crate::metadata::command::ConfigResource;
+    use crate::balance::planner::layout::Tolerance;
+    use crate::replica_states::FolderSpace;
+    use crate::testing::{image_with, topic};
+    use highwater_config::balance::PINNED;
+    use highwater_metadata::command::ConfigResource;
 
     #[test]
     fn held_topics_move_only_on_request_and_pinned_ones_and_full_disks_never() {

@@ -4,10 +4,10 @@
 //! tear exchanges apart.
 
 use super::settings::{self, Initiative};
-use crate::ids::*;
-use crate::metadata::balance::{Activity, BalanceMove};
-use crate::metadata::command::ReassignmentChange;
-use crate::metadata::image::Image;
+use highwater_ids::*;
+use highwater_metadata::balance::{Activity, BalanceMove};
+use highwater_metadata::command::ReassignmentChange;
+use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Moves at a time in the whole cluster. It also bounds the partitions whose clients look for a new leader at once.
@@ -112,8 +112,8 @@ fn change_for(image: &Image, next: &BalanceMove, initiative: Initiative, now_ms:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{edit, image_with, topic};
-    use crate::metadata::command::Command;
+    use crate::testing::{edit, image_with, topic};
+    use highwater_metadata::command::Command;
 
     #[test]
     fn moves_begin_a_few_at_a_time_and_outdated_ones_never() {

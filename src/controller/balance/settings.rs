@@ -2,13 +2,13 @@
 
 use super::notes;
 use super::planner::layout::Tolerance;
-use crate::config::balance::{
+use highwater_config::balance::{
     DISK_FREE_PERCENT, ENABLE, HOLD_MS, MOVES_MAX, PINNED, TOLERANCE_BYTES, TOLERANCE_PERCENT,
 };
-use crate::config::node::NodeConfig;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::topics::Topic;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::topics::Topic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {

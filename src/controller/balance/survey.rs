@@ -1,11 +1,11 @@
 //! Asks the brokers for the facts that the image lacks: the sizes of partitions, and the space on disks.
 
 use super::peaks::Sizes;
-use crate::controller::replica_states::{FolderSpace, ReplicaStates};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::platform::threads;
+use crate::replica_states::{FolderSpace, ReplicaStates};
 use futures::future::join_all;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_platform::threads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@
 //! log ends of all tiered partitions just after that. Once the uploads have reached those ends, the bucket has every
 //! result of the cut's offsets. A checkpoint gets the newest such cut.
 
-use crate::config::topic_tiering::COPY_DISABLE;
-use crate::ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::tier::checkpoint::contents::{GroupOffsets, PartitionOffset, SHARE_START, TopicOffsets};
-use crate::tier::checkpoint::format::Checkpoint;
+use highwater_config::topic_tiering::COPY_DISABLE;
+use highwater_ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_tier::checkpoint::contents::{GroupOffsets, PartitionOffset, SHARE_START, TopicOffsets};
+use highwater_tier::checkpoint::format::Checkpoint;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Cuts that wait for uploads. Each holds all offsets.
@@ -173,9 +173,9 @@ fn at_log_start(image: &Image, topic: &str, present: &PartitionOffset) -> Partit
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{image_with, topic};
-    use crate::metadata::command::ConfigResource;
-    use crate::metadata::image::tiers::{TierSummary, TieredPartition};
+    use crate::testing::{image_with, topic};
+    use highwater_metadata::command::ConfigResource;
+    use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
 
     /// A job whose output has one record for each input.
     struct Job {

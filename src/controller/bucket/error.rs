@@ -1,11 +1,11 @@
 //! The reasons for which the controller cannot keep the bucket up to date.
 
-use crate::controller::error::ControllerError;
-use crate::metadata::command::MetadataError;
-use crate::platform::store::{StoreError, StoreErrorKind};
-use crate::tier::bucket::BucketError;
-use crate::tier::checkpoint::error::CheckpointError;
-use crate::tier::error::TierError;
+use crate::error::ControllerError;
+use highwater_metadata::command::MetadataError;
+use highwater_platform::store::{StoreError, StoreErrorKind};
+use highwater_tier::bucket::BucketError;
+use highwater_tier::checkpoint::error::CheckpointError;
+use highwater_tier::error::TierError;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum KeeperError {

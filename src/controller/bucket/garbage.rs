@@ -3,13 +3,13 @@
 //! Let R be the partition's revision in the oldest kept checkpoint. An object that was written for R or earlier is
 //! garbage unless manifest R leads to it, because each later manifest takes its older objects from the one before it.
 
-use crate::ids::TopicPartition;
-use crate::metadata::image::tiers::{ObjectId, TieredPartition};
-use crate::platform::store::Store;
-use crate::tier::error::TierError;
-use crate::tier::manifest::Manifest;
-use crate::tier::name::{self, ObjectKind};
-use crate::tier::objects::Objects;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_platform::store::Store;
+use highwater_tier::error::TierError;
+use highwater_tier::manifest::Manifest;
+use highwater_tier::name::{self, ObjectKind};
+use highwater_tier::objects::Objects;
 use std::collections::BTreeSet;
 
 type ObjectSet = BTreeSet<(ObjectId, ObjectKind)>;

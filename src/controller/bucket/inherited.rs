@@ -1,16 +1,16 @@
 //! Keeps the configs in force of restored topics. A topic inherits most of them from the nodes' files, and the new
 //! cluster has other files. Where that would change a value, the topic gets the old one as a config of its own.
 
-use crate::config::broker::BrokerConfigs;
-use crate::config::definition::{self, Definition};
-use crate::config::topic;
-use crate::ids::BrokerId;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::config_layers::{ConfigLayer, ConfigLayers};
-use crate::metadata::image::configs::Configs;
-use crate::metadata::image::tiers::TierSummary;
-use crate::tier::checkpoint::contents::ConfigsByResource;
-use crate::tier::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::{self, Definition};
+use highwater_config::topic;
+use highwater_ids::BrokerId;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::config_layers::{ConfigLayer, ConfigLayers};
+use highwater_metadata::image::configs::Configs;
+use highwater_metadata::image::tiers::TierSummary;
+use highwater_tier::checkpoint::contents::ConfigsByResource;
+use highwater_tier::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
 use std::collections::BTreeMap;
 
 pub const RETENTION_MS: &str = "retention.ms";

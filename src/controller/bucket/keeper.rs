@@ -6,11 +6,11 @@ use super::full_store::{self, UnsavedImages};
 use super::ownership;
 use super::peers::BucketPeers;
 use super::writer::Writer;
-use crate::controller::error::check_leads;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::tier::bucket::Bucket;
+use crate::error::check_leads;
+use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_tier::bucket::Bucket;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -193,9 +193,9 @@ impl Keeper {
         let is_same_kind = |a: &KeeperError, b: &KeeperError| std::mem::discriminant(a) == std::mem::discriminant(b);
         match (outcome, &status.problem) {
             (Err(error), Some(known)) if is_same_kind(error, known) => {}
-            (Err(error @ (KeeperError::Waiting(_) | KeeperError::OffsetsMissing(_))), _) => tracing::info!("{error}"),
-            (Err(error), _) => tracing::warn!(%error, "cannot write a checkpoint to the bucket"),
-            (Ok(number), Some(_)) => tracing::info!(checkpoint = number, "the bucket is up to date"),
+            (Err(error @ (KeeperError::Waiting(_) | KeeperError::OffsetsMissing(_))), _) => logging::info!("{error}"),
+            (Err(error), _) => logging::warn!(%error, "cannot write a checkpoint to the bucket"),
+            (Ok(number), Some(_)) => logging::info!(checkpoint = number, "the bucket is up to date"),
             (Ok(_), None) => {}
         }
         status.problem = outcome.as_ref().err().cloned();
@@ -208,7 +208,7 @@ impl Keeper {
     fn report_garbage(&self, problem: Option<KeeperError>) {
         let mut status = self.status.lock();
         if let (Some(error), None) = (&problem, &status.garbage_problem) {
-            tracing::warn!(%error, "cannot delete the garbage in the bucket; the next pass tries again");
+            logging::warn!(%error, "cannot delete the garbage in the bucket; the next pass tries again");
         }
         status.garbage_problem = problem;
     }

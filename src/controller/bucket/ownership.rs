@@ -2,22 +2,22 @@
 
 use super::error::KeeperError;
 use super::peers::BucketPeers;
-use crate::controller::error::{ControllerError, PROPOSE_TIMEOUT};
-use crate::controller::releases::check_all_know_mirrors_and_tiers;
-use crate::controller::tiers::FEATURE;
-use crate::ids::BrokerEpoch;
-use crate::metadata::bucket_change::BucketChange;
-use crate::metadata::command::{Answer, Command};
-use crate::metadata::image::Image;
-use crate::metadata::image::bucket::Ownership;
-use crate::metadata::quorum::Quorum;
-use crate::platform::store::StoreErrorKind;
-use crate::tier::bucket::{Bucket, BucketError};
-use crate::tier::checkpoint::format::Header;
-use crate::tier::checkpoint::storage::{self, Listed};
-use crate::tier::{probe, verify};
+use crate::error::{ControllerError, PROPOSE_TIMEOUT};
+use crate::releases::check_all_know_mirrors_and_tiers;
+use crate::tiers::FEATURE;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use highwater_ids::BrokerEpoch;
+use highwater_metadata::bucket_change::BucketChange;
+use highwater_metadata::command::{Answer, Command};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::store::StoreErrorKind;
+use highwater_tier::bucket::{Bucket, BucketError};
+use highwater_tier::checkpoint::format::Header;
+use highwater_tier::checkpoint::storage::{self, Listed};
+use highwater_tier::{probe, verify};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -207,13 +207,13 @@ async fn commit(quorum: &Quorum, change: BucketChange) -> Result<(), KeeperError
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::RaftIndex;
+    use highwater_ids::RaftIndex;
 
     #[test]
     fn the_first_claim_waits_for_the_last_old_broker() {
-        let mut image = crate::controller::testing::image_with(&[1, 2]);
+        let mut image = crate::testing::image_with(&[1, 2]);
         let mut upgrade = |broker, version: &str| {
-            image.brokers.get_mut(&crate::ids::BrokerId(broker)).unwrap().registration.version = version.into();
+            image.brokers.get_mut(&highwater_ids::BrokerId(broker)).unwrap().registration.version = version.into();
             check_brokers(&image).map_err(|error| error.to_string())
         };
         assert!(upgrade(2, "0.2.0").is_err());

@@ -1,10 +1,10 @@
 //! The facts that the controller and a restore need from other nodes. `cluster/bucket_peers.rs` asks for them.
 
-use crate::controller::replica_states::ReplicaState;
-use crate::ids::{BrokerId, LeaderEpoch, TopicPartition};
-use crate::tier::checkpoint::contents::TopicOffsets;
-use crate::tier::checkpoint::supplement::SavedConfigs;
+use crate::replica_states::ReplicaState;
 use futures::future::BoxFuture;
+use highwater_ids::{BrokerId, LeaderEpoch, TopicPartition};
+use highwater_tier::checkpoint::contents::TopicOffsets;
+use highwater_tier::checkpoint::supplement::SavedConfigs;
 
 pub trait BucketPeers: Send + Sync + 'static {
     /// Returns the committed offsets in one partition of `__consumer_offsets`, which `leader` leads since `epoch`.

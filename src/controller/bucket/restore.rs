@@ -1,15 +1,17 @@
 //! Plans the changes that rebuild a checkpoint in a new cluster. Each may be repeated, so an interrupted restore can run
 //! again from its beginning.
 
-use crate::controller::placement::{self, PlacementError};
-use crate::ids::*;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::bucket_change::{RestoredPartition, RestoredPartitions};
-use crate::metadata::command::{ConfigChange, ConfigResource};
-use crate::metadata::image::Image;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::tier::checkpoint::contents::{Contents, PartitionOffset, SavedPartition, SavedTopic, Secrets, TopicOffsets};
-use crate::tier::checkpoint::supplement;
+use crate::placement::{self, PlacementError};
+use highwater_ids::*;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::bucket_change::{RestoredPartition, RestoredPartitions};
+use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_tier::checkpoint::contents::{
+    Contents, PartitionOffset, SavedPartition, SavedTopic, Secrets, TopicOffsets,
+};
+use highwater_tier::checkpoint::supplement;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -148,11 +150,11 @@ pub fn use_newest_offsets(contents: &mut Contents, newest: &[TopicOffsets]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::image_with;
-    use crate::metadata::bucket_change::BucketChange;
-    use crate::metadata::command::{Answer, Command};
-    use crate::metadata::image::tiers::TierSummary;
-    use crate::metadata::raft::types::{COMMAND_BYTES_MAX, encode};
+    use crate::testing::image_with;
+    use highwater_metadata::bucket_change::BucketChange;
+    use highwater_metadata::command::{Answer, Command};
+    use highwater_metadata::image::tiers::TierSummary;
+    use highwater_metadata::raft::types::{COMMAND_BYTES_MAX, encode};
     use uuid::Uuid;
 
     fn contents(partition_count: usize) -> Contents {

@@ -1,7 +1,7 @@
 //! Groups topics that have the same subscribers, because these members can own any of their partitions.
 
 use super::problem::{Subscriber, Topics};
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A set of topics with the same subscribers. Invariants: `members` are positions in the problem's list, ascending, at

@@ -1,6 +1,6 @@
 //! The input and the output of the assignors.
 
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partition numbers by topic, ascending.

@@ -6,7 +6,7 @@
 
 use super::classes::TopicClass;
 use super::problem::{Owned, Subscriber, Topics};
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use std::collections::BTreeMap;
 
 pub fn assign(members: &[Subscriber<'_>], topics: &Topics, classes: &[TopicClass]) -> Vec<Owned> {

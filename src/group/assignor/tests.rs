@@ -1,7 +1,7 @@
 //! Properties that hold for every input, and a few examples.
 
 use super::*;
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -206,12 +206,12 @@ fn a_thousand_members_and_ten_thousand_partitions() {
                     wanted.iter().copied().filter(|n| !is_mixed || (usize::from(*n) + member) % 7 != 0).collect();
                 world.join(&format!("member-{member:04}"), &own);
             }
-            let started = crate::platform::clock::now();
+            let started = highwater_platform::clock::now();
             world.assign(assignor);
             let first = started.elapsed() / 2;
             world.leave("member-0500");
             world.join("member-1000", &wanted);
-            let started = crate::platform::clock::now();
+            let started = highwater_platform::clock::now();
             let moves = world.assign(assignor);
             println!("{assignor:?} mixed {is_mixed}: {first:?}, then {:?} with {moves} moves", started.elapsed() / 2);
             world.check();

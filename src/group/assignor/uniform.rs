@@ -8,7 +8,7 @@
 
 use super::classes::TopicClass;
 use super::problem::{Owned, Subscriber, Topics};
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 

@@ -1,12 +1,12 @@
 //! Commits the group's state through Raft, and handles the outcome.
 
 use super::group::{CommitKind, Committing, Group};
-use crate::group::effect::{Attempt, Effect};
-use crate::group::error::GroupError;
-use crate::group::settings::COMMIT_RETRY_MS;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupHeader, RebalanceReason};
+use crate::effect::{Attempt, Effect};
+use crate::error::GroupError;
+use crate::settings::COMMIT_RETRY_MS;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::{GroupHeader, RebalanceReason};
 use std::collections::BTreeMap;
 
 impl Group {

@@ -2,13 +2,13 @@
 
 use super::group::{Group, Phase};
 use super::member::Member;
-use crate::group::draft::Draft;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::settings::Rules;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{ClassicMember, GroupMember, RebalanceReason};
+use crate::draft::Draft;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::settings::Rules;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::{ClassicMember, GroupMember, RebalanceReason};
 
 /// The state that the state machine of one protocol hands over to that of the other.
 #[derive(Clone, Debug)]

@@ -7,16 +7,16 @@
 
 use super::requests::{Join, Joined, Leaver, SyncGroup};
 use super::*;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::Limits;
-use crate::group::settings::{ConsumerRules, Rules};
-use crate::group::supporters::Supporters;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupMember, GroupWrite, Rebalance};
-use crate::metadata::image::groups;
-use crate::platform::disk;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::Limits;
+use crate::settings::{ConsumerRules, Rules};
+use crate::supporters::Supporters;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::{GroupMember, GroupWrite, Rebalance};
+use highwater_metadata::image::groups;
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -29,9 +29,9 @@ pub(super) const RULES: Rules = Rules {
     empty_check_ms: 600_000,
     consumer: ConsumerRules::FOR_TESTS,
     limits: Limits::FOR_TESTS,
-    share: crate::group::settings::ShareRules::FOR_TESTS,
-    assignment_intervals: crate::group::assignment_pace::AssignmentIntervals::FOR_TESTS,
-    streams: crate::config::streams::StreamsDefaults::FOR_TESTS,
+    share: crate::settings::ShareRules::FOR_TESTS,
+    assignment_intervals: crate::assignment_pace::AssignmentIntervals::FOR_TESTS,
+    streams: highwater_config::streams::StreamsDefaults::FOR_TESTS,
 };
 
 pub(super) struct Harness {
@@ -326,7 +326,7 @@ fn play(script: &str) -> String {
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/group/classic/golden")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("classic/golden")
 }
 
 #[test]

@@ -2,17 +2,17 @@
 
 use super::member::Member;
 use super::requests::Join;
-use crate::group::causes::Causes;
-use crate::group::draft::Draft;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::MemberPeaks;
-use crate::group::settings::Rules;
-use crate::group::supporters::Supporters;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
-use crate::telemetry::limits;
+use crate::causes::Causes;
+use crate::draft::Draft;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::MemberPeaks;
+use crate::settings::Rules;
+use crate::supporters::Supporters;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_telemetry::limits;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

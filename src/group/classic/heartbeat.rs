@@ -1,8 +1,8 @@
 //! Handles Heartbeat, and checks the member and the generation that a request names.
 
 use super::group::{Group, Phase};
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
+use crate::error::GroupError;
+use crate::timers::Millis;
 
 impl Group {
     /// Handles a heartbeat, which is answered at once.

@@ -4,14 +4,14 @@ use super::group::{CommitKind, Group, Phase};
 use super::member::Member;
 use super::requests::{Join, Joined};
 use super::sizes::{check_group_bytes, pending_bytes};
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::settings::NEW_MEMBER_JOIN_MS_MAX;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
-use crate::telemetry::limits;
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::settings::NEW_MEMBER_JOIN_MS_MAX;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 
 impl Group {

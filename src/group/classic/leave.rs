@@ -2,10 +2,10 @@
 
 use super::group::{Group, Phase};
 use super::requests::Leaver;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::timers::Millis;
+use highwater_metadata::group_change::RebalanceReason;
 
 impl Group {
     /// Handles a LeaveGroup request, and returns a result for each member. An operator may name a static member by its

@@ -1,11 +1,11 @@
 //! One member of a group, as its coordinator holds it.
 
 use super::sizes::member_bytes;
-use crate::group::draft::Draft;
-use crate::group::effect::Ticket;
-use crate::group::timers::{Millis, to_millis};
-use crate::metadata::group_change::{BlobId, ClassicMember, GroupMember};
+use crate::draft::Draft;
+use crate::effect::Ticket;
+use crate::timers::{Millis, to_millis};
 use bytes::Bytes;
+use highwater_metadata::group_change::{BlobId, ClassicMember, GroupMember};
 
 #[derive(Clone, Debug)]
 pub(super) struct Member {

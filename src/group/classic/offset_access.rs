@@ -1,9 +1,9 @@
 //! Decides which members may commit offsets. Anybody may fetch the offsets of a classic group.
 
 use super::group::{Group, Phase};
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::group::timers::Millis;
+use crate::error::GroupError;
+use crate::offsets::requests::OffsetCommit;
+use crate::timers::Millis;
 
 impl Group {
     /// Checks whether the caller may commit offsets now. It may while members are joining again, because it still owns

@@ -2,10 +2,11 @@
 //! equal the state in memory.
 
 use super::golden::{Harness, Line, RULES};
-use crate::group::settings::Rules;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::GroupMember;
+use crate::settings::Rules;
+use crate::timers::Millis;
+use highwater_metadata::group_change::GroupMember;
 use proptest::prelude::*;
+use proptest::test_runner::FileFailurePersistence;
 use std::collections::BTreeMap;
 
 /// Returns an event as a line of a script; empty if it cannot happen now.
@@ -41,7 +42,7 @@ fn line(harness: &Harness, kind: u8, who: usize, what: u8) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_failure_persistence(FileFailurePersistence::WithSource("regressions")))]
 
     #[test]
     fn the_committed_state_equals_the_state_in_memory(

@@ -2,10 +2,10 @@
 //! next generation, with one leader and one protocol.
 
 use super::group::{Barrier, CommitKind, Group, InitialDelay, Phase};
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::timers::Millis;
+use highwater_metadata::group_change::RebalanceReason;
 use std::collections::BTreeMap;
 
 impl Group {

@@ -1,13 +1,13 @@
 //! The requests that members send, the same for all versions, and the answers to them.
 
 use super::sizes::member_bytes;
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::settings::Rules;
-use crate::group::timers::{Millis, to_millis};
-use crate::security::acl::permissions::Permissions;
-use crate::telemetry::limits;
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::settings::Rules;
+use crate::timers::{Millis, to_millis};
 use bytes::Bytes;
+use highwater_security::acl::permissions::Permissions;
+use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -2,11 +2,11 @@
 
 use super::group::{Group, Phase};
 use super::member::Member;
-use crate::group::draft::Draft;
-use crate::group::settings::Rules;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupHeader, GroupMember, RebalanceReason};
-use crate::metadata::image::groups;
+use crate::draft::Draft;
+use crate::settings::Rules;
+use crate::timers::Millis;
+use highwater_metadata::group_change::{GroupHeader, GroupMember, RebalanceReason};
+use highwater_metadata::image::groups;
 
 impl Group {
     /// Restores a group from its committed state when its coordinator moves. Members and generation stay the same, and

@@ -1,8 +1,8 @@
 //! Estimates how many bytes members take, and checks the group's limit.
 
-use crate::group::error::GroupError;
-use crate::group::limits::{Limits, refuses};
-use crate::telemetry::limits;
+use crate::error::GroupError;
+use crate::limits::{Limits, refuses};
+use highwater_telemetry::limits;
 
 /// The size of the length before each text.
 const LENGTH_BYTES: usize = 8;

@@ -3,13 +3,13 @@
 use super::group::{CommitKind, Group, Phase};
 use super::requests::{SyncGroup, Synced};
 use super::sizes::check_group_bytes;
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
-use crate::telemetry::limits;
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::timers::Millis;
 use bytes::Bytes;
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 
 impl Group {
@@ -122,8 +122,8 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::classic::requests::Join;
-    use crate::group::settings::Settings;
+    use crate::classic::requests::Join;
+    use crate::settings::Settings;
 
     fn join(group: &mut Group, ticket: u64, id: &str, member: &str) -> Vec<Effect> {
         let join = Join {

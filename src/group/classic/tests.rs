@@ -2,13 +2,13 @@
 
 use super::requests::{Join, Leaver, SyncGroup};
 use super::*;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::Limits;
-use crate::group::settings::{ConsumerRules, Rules};
-use crate::metadata::group_change::{ClassicMember, GroupHeader, GroupMember, GroupWrite};
-use crate::metadata::image::groups;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::Limits;
+use crate::settings::{ConsumerRules, Rules};
 use bytes::Bytes;
+use highwater_metadata::group_change::{ClassicMember, GroupHeader, GroupMember, GroupWrite};
+use highwater_metadata::image::groups;
 
 const RULES: Rules = Rules {
     initial_delay_ms: 0,
@@ -18,9 +18,9 @@ const RULES: Rules = Rules {
     empty_check_ms: 600_000,
     consumer: ConsumerRules::FOR_TESTS,
     limits: Limits::FOR_TESTS,
-    share: crate::group::settings::ShareRules::FOR_TESTS,
-    assignment_intervals: crate::group::assignment_pace::AssignmentIntervals::FOR_TESTS,
-    streams: crate::config::streams::StreamsDefaults::FOR_TESTS,
+    share: crate::settings::ShareRules::FOR_TESTS,
+    assignment_intervals: crate::assignment_pace::AssignmentIntervals::FOR_TESTS,
+    streams: highwater_config::streams::StreamsDefaults::FOR_TESTS,
 };
 
 #[test]

@@ -2,10 +2,10 @@
 
 use super::group::{CommitKind, Group, Phase};
 use super::member::Member;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::timers::Millis;
+use highwater_metadata::group_change::RebalanceReason;
 
 impl Group {
     /// Handles the deadlines that have passed: removes silent members and unused ids, opens the barrier, and reports a

@@ -6,12 +6,12 @@
 
 use super::group::Group;
 use super::reconcile;
-use crate::group::draft::Draft;
-use crate::group::error::GroupError;
-use crate::group::limits::{MemberPeaks, refuses};
-use crate::group::split::encoded_bytes;
-use crate::metadata::group_change::{ConsumerMember, RebalanceReason, TopicPartitions};
-use crate::telemetry::limits;
+use crate::draft::Draft;
+use crate::error::GroupError;
+use crate::limits::{MemberPeaks, refuses};
+use crate::split::encoded_bytes;
+use highwater_metadata::group_change::{ConsumerMember, RebalanceReason, TopicPartitions};
+use highwater_telemetry::limits;
 
 /// Returns the member's size in a command, in bytes, with the opaque bytes that it names.
 pub(super) fn stored_bytes(id: &str, stored: &ConsumerMember, draft: &Draft) -> usize {
@@ -107,7 +107,7 @@ impl Group {
         };
         let oversized: Vec<String> = self.draft.changed().filter(is_oversized).cloned().collect();
         for id in &oversized {
-            tracing::warn!(
+            logging::warn!(
                 group = self.name,
                 member = id,
                 "the member is too large to store and was removed from the group; let it subscribe to fewer topics"
@@ -122,14 +122,14 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::consumer::requests::Heartbeat;
-    use crate::group::consumer::testing::topic;
-    use crate::group::effect::{Effect, Ticket};
-    use crate::group::machine::Machine;
-    use crate::group::settings::{Rules, Settings};
-    use crate::group::split::split;
-    use crate::metadata::group_change::GroupWrite;
-    use crate::metadata::image::Image;
+    use crate::consumer::requests::Heartbeat;
+    use crate::consumer::testing::topic;
+    use crate::effect::{Effect, Ticket};
+    use crate::machine::Machine;
+    use crate::settings::{Rules, Settings};
+    use crate::split::split;
+    use highwater_metadata::group_change::GroupWrite;
+    use highwater_metadata::image::Image;
     use std::sync::Arc;
 
     fn rules() -> Rules {

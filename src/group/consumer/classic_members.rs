@@ -8,14 +8,14 @@
 use super::group::Group;
 use super::member::{Member, ParkedRequest, Request};
 use super::visibility::may_see;
-use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
-use crate::group::effect::{Effect, Ticket};
-use crate::group::embedded::{self, CONSUMER, Named, Subscription};
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
-use crate::ids::TopicId;
-use crate::metadata::group_change::*;
-use crate::metadata::image::Image;
+use crate::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::timers::Millis;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::*;
+use highwater_metadata::image::Image;
+use highwater_wire::embedded::{self, CONSUMER, Named, Subscription};
 
 impl Group {
     /// Handles the JoinGroup of a classic member, which joins the group or takes its next step. `fresh_id` becomes the

@@ -3,11 +3,11 @@
 use super::group::Group;
 use super::member::Request;
 use super::requests::HeartbeatAnswer;
-use crate::group::effect::{Attempt, Effect};
-use crate::group::error::GroupError;
-use crate::group::settings::WAITING_MEMBER_INTERVAL_MS;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupHeader, GroupMember, MemberState, TopicPartitions};
+use crate::effect::{Attempt, Effect};
+use crate::error::GroupError;
+use crate::settings::WAITING_MEMBER_INTERVAL_MS;
+use crate::timers::Millis;
+use highwater_metadata::group_change::{GroupHeader, GroupMember, MemberState, TopicPartitions};
 
 /// The pause before a failed write is repeated.
 const RETRY_MS: Millis = 500;

@@ -8,19 +8,19 @@
 use super::classic_members::to_topic_names;
 use super::group::Group;
 use super::member::Member;
-use crate::group::classic::{self, Handover};
-use crate::group::effect::Effect;
-use crate::group::embedded::{self, CONSUMER};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::settings::Rules;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{
+use crate::classic::{self, Handover};
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::settings::Rules;
+use crate::timers::Millis;
+use bytes::Bytes;
+use highwater_metadata::group_change::{
     ClassicMember, ClassicPart, ConsumerMember, GroupMember, MemberState, RebalanceReason,
 };
-use crate::metadata::image::{Image, groups};
-use crate::telemetry::limits;
-use bytes::Bytes;
+use highwater_metadata::image::{Image, groups};
+use highwater_telemetry::limits;
+use highwater_wire::embedded::{self, CONSUMER};
 use std::sync::Arc;
 
 /// Checks whether a member of the new protocol may convert this classic group.

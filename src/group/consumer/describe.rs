@@ -1,7 +1,7 @@
 //! Describes a group for ConsumerGroupDescribe, ListGroups and operators.
 
 use super::group::Group;
-use crate::metadata::group_change::TopicPartitions;
+use highwater_metadata::group_change::TopicPartitions;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {

@@ -1,6 +1,6 @@
 //! Golden scripts of one group of the consumer protocol. Each script is a file in `golden/`.
 
-use crate::group::golden_scripts::{ScriptWorld, assert_all_play_as_written};
+use crate::golden_scripts::{ScriptWorld, assert_all_play_as_written};
 use world::World;
 
 mod commands;
@@ -23,5 +23,5 @@ impl ScriptWorld for World {
 
 #[test]
 fn every_script_plays_as_written() {
-    assert_all_play_as_written::<World>("src/group/consumer/golden");
+    assert_all_play_as_written::<World>("consumer/golden");
 }

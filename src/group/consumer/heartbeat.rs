@@ -6,13 +6,13 @@ use super::reconcile::is_subset;
 use super::regex::{Pattern, PatternError};
 use super::requests::{Heartbeat, HeartbeatAnswer, JOIN, LEAVE, LEAVE_STATIC};
 use super::visibility::Visibility;
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::timers::Millis;
-use crate::ids::TopicId;
-use crate::metadata::group_change::{ConsumerMember, MemberState, RebalanceReason, TopicPartitions};
-use crate::telemetry::limits;
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::timers::Millis;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{ConsumerMember, MemberState, RebalanceReason, TopicPartitions};
+use highwater_telemetry::limits;
 
 impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].

@@ -2,12 +2,12 @@
 
 use super::reconcile;
 use super::visibility::Visibility;
-use crate::group::draft::Draft;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::timers::{Millis, to_millis};
-use crate::ids::TopicId;
-use crate::metadata::group_change::{ConsumerMember, MemberState, TopicPartitions};
+use crate::draft::Draft;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::timers::{Millis, to_millis};
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{ConsumerMember, MemberState, TopicPartitions};
 
 /// Sizes in bytes, of one member or of all members of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -28,7 +28,7 @@ mod offset_access;
 mod ownership;
 mod rebalance;
 mod reconcile;
-pub(crate) mod regex;
+pub mod regex;
 pub mod requests;
 mod restore;
 mod target;

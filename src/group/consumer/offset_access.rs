@@ -2,8 +2,8 @@
 
 use super::group::Group;
 use super::member::Member;
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::OffsetCommit;
+use crate::error::GroupError;
+use crate::offsets::requests::OffsetCommit;
 
 impl Group {
     /// Checks whether the caller may commit offsets of these partitions now. `epoch` is the member's epoch, or a

@@ -1,8 +1,8 @@
 //! Keeps track of the member that holds each partition, so that no two members hold the same one.
 
 use super::group::{Group, Owner};
-use crate::ids::TopicId;
-use crate::metadata::group_change::MemberState;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::MemberState;
 
 impl Group {
     /// Notes that the member holds its partitions from its present epoch on.

@@ -3,11 +3,11 @@
 use super::group::Group;
 use super::member::Member;
 use super::{bound, reconcile, target};
-use crate::config::assignment_interval::Protocol;
-use crate::group::causes::Causes;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::MemberState;
-use crate::telemetry::limits;
+use crate::causes::Causes;
+use crate::timers::Millis;
+use highwater_config::assignment_interval::Protocol;
+use highwater_metadata::group_change::MemberState;
+use highwater_telemetry::limits;
 
 impl Group {
     /// Completes an event: begins a new epoch if there is a reason for one, moves waiting members towards their
@@ -82,7 +82,7 @@ impl Group {
             let (target, left_out) =
                 bound::cut_to_fit(&id, &member.stored, target, &self.draft, self.rules.limits.member_bytes);
             if left_out > 0 {
-                tracing::debug!(group = self.name, member = id, left_out, "the member's target was cut to its limit");
+                logging::debug!(group = self.name, member = id, left_out, "the member's target was cut to its limit");
             }
             cut = (cut.0 + usize::from(left_out > 0), cut.1 + left_out);
             if member.stored.target != target {

@@ -1,8 +1,8 @@
 //! Computes a member's next step towards its target: partitions to revoke first, then partitions to take, and
 //! partitions to wait for.
 
-use crate::ids::TopicId;
-use crate::metadata::group_change::{ConsumerMember, MemberState, TopicPartitions};
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{ConsumerMember, MemberState, TopicPartitions};
 
 /// The member's state after the step. Invariant: `assigned` and `pending_revocation` share no partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Subscriptions by pattern (RE2's syntax), resolved on the coordinator, which knows all topics.
 
-use crate::group::error::GroupError;
-use crate::group::settings::REGEX_NESTING_MAX;
-use crate::ids::TopicId;
-use crate::metadata::image::Image;
+use crate::error::GroupError;
+use crate::settings::REGEX_NESTING_MAX;
+use highwater_ids::TopicId;
+use highwater_metadata::image::Image;
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 
@@ -160,7 +160,7 @@ fn take<'a>(text: &'a str, count: usize, out: &mut String) -> &'a str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::consumer::testing::topic;
+    use crate::consumer::testing::topic;
 
     fn matching(text: &str) -> Vec<String> {
         let mut image = Image::default();

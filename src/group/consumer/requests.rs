@@ -1,11 +1,11 @@
 //! The requests that members send, and the answers to them.
 
-use crate::group::assignor::Assignor;
-use crate::group::error::GroupError;
-use crate::group::limits::{Limits, refuses};
-use crate::metadata::group_change::TopicPartitions;
-use crate::security::acl::permissions::Permissions;
-use crate::telemetry::limits;
+use crate::assignor::Assignor;
+use crate::error::GroupError;
+use crate::limits::{Limits, refuses};
+use highwater_metadata::group_change::TopicPartitions;
+use highwater_security::acl::permissions::Permissions;
+use highwater_telemetry::limits;
 use std::sync::Arc;
 
 /// The epoch of a member that joins, or joins again without partitions.
@@ -111,7 +111,7 @@ impl Heartbeat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
+    use highwater_ids::TopicId;
     use uuid::Uuid;
 
     fn join() -> Heartbeat {

@@ -2,11 +2,11 @@
 
 use super::member::Member;
 use super::visibility::VisibilityKey;
-use crate::group::assignor::{Assignor, Subscriber, TopicShape, Topics, assign};
-use crate::ids::TopicId;
-use crate::metadata::group_change::{ConsumerMember, TopicPartitions};
-use crate::metadata::image::Image;
-use crate::metadata::raft::types::digest;
+use crate::assignor::{Assignor, Subscriber, TopicShape, Topics, assign};
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{ConsumerMember, TopicPartitions};
+use highwater_metadata::image::Image;
+use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of partitions of each subscribed topic.

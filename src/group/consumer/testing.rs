@@ -1,8 +1,8 @@
 //! Builds metadata images for the tests of this module.
 
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Topic};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::{Partition, Topic};
 use std::sync::Arc;
 use uuid::Uuid;
 

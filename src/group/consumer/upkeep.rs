@@ -4,12 +4,12 @@ use super::group::Group;
 use super::member::Member;
 use super::regex::Pattern;
 use super::target;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::timers::{Millis, to_millis};
-use crate::ids::TopicId;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_change::{MemberState, RebalanceReason};
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::timers::{Millis, to_millis};
+use highwater_ids::TopicId;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::group_change::{MemberState, RebalanceReason};
 use imbl::ordmap::DiffItem;
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ impl Group {
         let rules = &self.rules.consumer;
         let own = self.image.configs.overrides.get(&ConfigResource::Group(self.name.clone()));
         let own = |name: &str| own?.get(name)?.trim().parse::<i32>().ok();
-        let session = own(crate::config::group::SESSION_TIMEOUT).unwrap_or(rules.session_ms);
-        let interval = own(crate::config::group::HEARTBEAT_INTERVAL).unwrap_or(rules.interval_ms);
+        let session = own(highwater_config::group::SESSION_TIMEOUT).unwrap_or(rules.session_ms);
+        let interval = own(highwater_config::group::HEARTBEAT_INTERVAL).unwrap_or(rules.interval_ms);
         // The brokers' limits apply even if they became narrower after the group's configs were set.
         let session = session.clamp(rules.session_min_ms, rules.session_max_ms);
         let interval = interval.clamp(rules.interval_min_ms, rules.interval_max_ms);
@@ -195,17 +195,17 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::settings::Settings;
-    use crate::ids::RaftIndex;
-    use crate::metadata::image::Image;
+    use crate::settings::Settings;
+    use highwater_ids::RaftIndex;
+    use highwater_metadata::image::Image;
     use std::sync::Arc;
 
     #[test]
     fn the_interval_is_less_than_the_session() {
         let times = |session: &str, interval: &str| {
             let own = [
-                (crate::config::group::SESSION_TIMEOUT, session),
-                (crate::config::group::HEARTBEAT_INTERVAL, interval),
+                (highwater_config::group::SESSION_TIMEOUT, session),
+                (highwater_config::group::HEARTBEAT_INTERVAL, interval),
             ];
             let own = own.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
             let mut image = Image { index: RaftIndex(1), ..Image::default() };

@@ -3,11 +3,11 @@
 //! Each heartbeat brings its sender's permissions, so a changed ACL takes effect with the next heartbeat. Permissions
 //! are not stored. A member moves towards its target only at its own heartbeat, so it never gets a topic unchecked.
 
-use crate::ids::TopicId;
-use crate::metadata::access::acl::Operation;
-use crate::metadata::image::Image;
-use crate::security::acl::permissions::{Permissions, PermissionsKey};
-use crate::security::acl::resource::Resource;
+use highwater_ids::TopicId;
+use highwater_metadata::access::acl::Operation;
+use highwater_metadata::image::Image;
+use highwater_security::acl::permissions::{Permissions, PermissionsKey};
+use highwater_security::acl::resource::Resource;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

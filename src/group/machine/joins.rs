@@ -1,14 +1,14 @@
 //! Lets members join a group, and converts the group if their protocol is not the group's.
 
 use super::{Machine, NOT_FOR_CONSUMERS};
-use crate::group::classic::requests::Join;
-use crate::group::consumer::requests::{Heartbeat, JOIN};
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::streams::requests::Heartbeat as StreamsHeartbeat;
-use crate::group::timers::Millis;
-use crate::group::{classic, consumer, streams};
-use crate::metadata::image::Image;
+use crate::classic::requests::Join;
+use crate::consumer::requests::{Heartbeat, JOIN};
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::streams::requests::Heartbeat as StreamsHeartbeat;
+use crate::timers::Millis;
+use crate::{classic, consumer, streams};
+use highwater_metadata::image::Image;
 use std::sync::Arc;
 
 impl Machine {

@@ -1,9 +1,9 @@
 //! Decides who may fetch and commit the offsets of a group.
 
 use super::{Machine, NOT_FOR_CONSUMERS};
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::group::timers::Millis;
+use crate::error::GroupError;
+use crate::offsets::requests::OffsetCommit;
+use crate::timers::Millis;
 
 impl Machine {
     /// Checks that this caller may fetch offsets now; `None` if it names no member.

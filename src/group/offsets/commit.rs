@@ -2,13 +2,13 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::OffsetCommit;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::handle::GroupHandle;
-use crate::group::machine::Machine;
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::settings::OFFSET_METADATA_BYTES_MAX;
-use crate::platform::bugs::{self, Bug};
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::handle::GroupHandle;
+use crate::machine::Machine;
+use crate::offsets_partition::OffsetsPartition;
+use crate::settings::OFFSET_METADATA_BYTES_MAX;
+use highwater_platform::bugs::{self, Bug};
 use std::sync::Arc;
 
 impl Coordinator {

@@ -9,9 +9,9 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::Committed;
-use crate::group::share::states::ShareStates;
-use crate::ids::{Offset, ProducerId, TopicId};
-use crate::metadata::image::Image;
+use crate::share::states::ShareStates;
+use highwater_ids::{Offset, ProducerId, TopicId};
+use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -2,10 +2,10 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::DeletedOffsets;
-use crate::group::activity::GroupActivity;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
+use crate::activity::GroupActivity;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::machine::Machine;
 use std::collections::BTreeSet;
 
 impl Coordinator {

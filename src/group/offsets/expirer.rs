@@ -1,13 +1,13 @@
 //! Searches at intervals for expired offsets, and for groups that have neither members nor offsets.
 
 use super::expiry::Expiry;
-use crate::group::activity::GroupActivity;
-use crate::group::effect::Effect;
-use crate::group::handle::GroupHandle;
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::runtime::GroupRuntime;
-use crate::group::settings::{EXPIRED_PER_GROUP_MAX, EXPIRED_PER_PASS_MAX};
-use crate::platform::{clock, threads};
+use crate::activity::GroupActivity;
+use crate::effect::Effect;
+use crate::handle::GroupHandle;
+use crate::offsets_partition::OffsetsPartition;
+use crate::runtime::GroupRuntime;
+use crate::settings::{EXPIRED_PER_GROUP_MAX, EXPIRED_PER_PASS_MAX};
+use highwater_platform::{clock, threads};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -107,8 +107,8 @@ impl Expirer {
             return 0;
         }
         match runtime.write_offsets(partition, handle, &mut state, tombstones) {
-            Ok(_heard_by_nobody) => tracing::info!(group = handle.group, offsets = count, "deleting expired offsets"),
-            Err(error) => tracing::warn!(
+            Ok(_heard_by_nobody) => logging::info!(group = handle.group, offsets = count, "deleting expired offsets"),
+            Err(error) => logging::warn!(
                 group = handle.group,
                 %error,
                 "cannot delete expired offsets; the next check tries again"

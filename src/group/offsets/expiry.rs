@@ -13,7 +13,7 @@
 use super::committed::Offsets;
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::Committed;
-use crate::group::activity::GroupActivity;
+use crate::activity::GroupActivity;
 use std::sync::Arc;
 
 /// The state of one group at the time of one check.
@@ -64,7 +64,7 @@ impl Expiry<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Offset;
+    use highwater_ids::Offset;
     use std::collections::BTreeSet;
 
     const DAY_MS: i64 = 24 * 3_600_000;

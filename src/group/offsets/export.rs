@@ -1,12 +1,12 @@
 //! Exports committed offsets for the checkpoints of tiered storage, and commits those of a restore.
 
 use super::requests::{Committed, OffsetCommit, OffsetWrite};
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
-use crate::ids::{LeaderEpoch, Offset, TopicPartition};
-use crate::platform::clock;
-use crate::tier::checkpoint::contents::{PartitionOffset, SHARE_START, TopicOffsets};
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::machine::Machine;
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_platform::clock;
+use highwater_tier::checkpoint::contents::{PartitionOffset, SHARE_START, TopicOffsets};
 
 /// The size from which a page takes no further offset.
 const PAGE_BYTES: usize = 1 << 20;

@@ -2,10 +2,10 @@
 
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::{FetchedOffsets, WantedOffsets};
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
-use crate::platform::clock;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_platform::clock;
 use std::collections::BTreeMap;
 
 impl Coordinator {

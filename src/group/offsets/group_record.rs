@@ -9,13 +9,14 @@
 //! Those programs know only classic groups, so consumer groups and streams groups take this form too.
 
 use super::records::put_text;
-use crate::group::assigned::{Partitions, by_member};
-use crate::group::{embedded, pieces};
-use crate::metadata::group_change::{GroupHeader, GroupMember};
-use crate::metadata::image::Image;
-use crate::metadata::image::groups::Group;
-use crate::metadata::streams_group::STREAMS_ASSIGNOR;
+use crate::assigned::{Partitions, by_member};
+use crate::pieces;
 use bytes::{BufMut, Bytes};
+use highwater_metadata::group_change::{GroupHeader, GroupMember};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::groups::Group;
+use highwater_metadata::streams_group::STREAMS_ASSIGNOR;
+use highwater_wire::embedded;
 
 const KEY_VERSION: [u8; 2] = 2i16.to_be_bytes();
 const VALUE_VERSION: i16 = 3;

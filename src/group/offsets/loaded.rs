@@ -3,11 +3,11 @@
 use super::committed::Offsets;
 use super::group_record;
 use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
-use crate::group::error::OffsetRecordError;
-use crate::group::names::Names;
-use crate::group::share::records as share_records;
-use crate::ids::{Offset, ProducerId};
-use crate::metadata::raft::types::digest;
+use crate::error::OffsetRecordError;
+use crate::names::Names;
+use crate::share::records as share_records;
+use highwater_ids::{Offset, ProducerId};
+use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl LoadedOffsets {
         chunk: &[u8],
         names: &Names,
     ) -> Result<Option<Offset>, OffsetRecordError> {
-        let skipped = |at: Offset, error| tracing::warn!(%at, %error, "skipping an unreadable offset record");
+        let skipped = |at: Offset, error| logging::warn!(%at, %error, "skipping an unreadable offset record");
         // Most records are for the same topic as the record before.
         let mut topic: Arc<str> = Arc::default();
         records::visit_chunk(chunk, skipped, |entry| {

@@ -3,14 +3,14 @@
 use super::loaded::LoadedOffsets;
 use super::reading::{self, Markers};
 use super::records::{self, OffsetRecord, Pair};
-use crate::group::error::{GroupError, OffsetRecordError};
-use crate::group::names::Names;
-use crate::group::settings::BATCH_BYTES_MAX;
-use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use crate::records::validate::ValidBatches;
-use crate::replica::partition::Partition;
-use crate::replica::request::{HighWatermarkWait, TransactionGuard};
+use crate::error::{GroupError, OffsetRecordError};
+use crate::names::Names;
+use crate::settings::BATCH_BYTES_MAX;
 use futures::future::BoxFuture;
+use highwater_ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use highwater_records::validate::ValidBatches;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::{HighWatermarkWait, TransactionGuard};
 use std::sync::Arc;
 
 /// The transaction to which appended records belong.
@@ -107,7 +107,7 @@ fn append_batches(
     transaction: Option<&Transaction>,
 ) -> Result<PendingAppend, GroupError> {
     let batches = batches.map_err(|error| {
-        tracing::error!(%error, "cannot encode offset records");
+        logging::error!(%error, "cannot encode offset records");
         GroupError::NotAvailable
     })?;
     let outcome = match transaction {
@@ -129,12 +129,12 @@ fn append_batches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::group::offsets::committed::Offsets;
-    use crate::group::offsets::records::OffsetKey;
-    use crate::group::offsets::requests::Committed;
-    use crate::platform::{clock, process};
-    use crate::replica::testing::{Alone, alone};
+    use crate::offsets::committed::Offsets;
+    use crate::offsets::records::OffsetKey;
+    use crate::offsets::requests::Committed;
+    use highwater_config::topic::Durability;
+    use highwater_platform::{clock, process};
+    use highwater_replica::testing::{Alone, alone};
 
     /// Group `i % groups` commits partition `i / groups % 100` of one of a hundred topics.
     fn record(names: &Names, number: usize, groups: usize) -> OffsetRecord {

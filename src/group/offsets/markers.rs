@@ -5,10 +5,10 @@
 
 use super::loaded::OpenTransactions;
 use super::records::TransactionEnd;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::ids::{Offset, ProducerId};
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::offsets_partition::OffsetsPartition;
+use highwater_ids::{Offset, ProducerId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Coordinator {
 impl OffsetsPartition {
     /// Takes over the transactions that were open at the `end` of a load, before the groups are restored. Returns true
     /// if there are any. The caller then runs [`OffsetsPartition::read_markers`] once the groups are restored.
-    pub(in crate::group) fn restore_transactions(&self, transactions: OpenTransactions, end: Offset) -> bool {
+    pub(crate) fn restore_transactions(&self, transactions: OpenTransactions, end: Offset) -> bool {
         let are_open = !transactions.is_empty();
         *self.transactions.lock() = transactions;
         self.markers_end.send_replace(are_open.then_some(end));
@@ -61,7 +61,7 @@ impl OffsetsPartition {
     }
 
     /// Applies the markers from `next` on, until no transaction is open.
-    pub(in crate::group) async fn read_markers(self: Arc<Self>, mut next: Offset) {
+    pub(crate) async fn read_markers(self: Arc<Self>, mut next: Offset) {
         while !self.is_gone() {
             let Ok(markers) = self.log.clone().markers(self.epoch, next).await else {
                 tokio::time::sleep(PAUSE).await;

@@ -1,9 +1,9 @@
 //! Stores the offsets that a link copies from another cluster, unless the group has run here.
 
 use super::requests::OffsetCommit;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::machine::Machine;
 
 /// An unchanged copy is written again this often within the retention of offsets. Otherwise it could expire just after
 /// a cut-over, when the link no longer brings it back.

@@ -9,11 +9,11 @@
 
 use super::group_record;
 use super::loaded::Published;
-use crate::group::error::GroupError;
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::runtime::GroupRuntime;
-use crate::metadata::raft::types::digest;
-use crate::platform::{clock, threads};
+use crate::error::GroupError;
+use crate::offsets_partition::OffsetsPartition;
+use crate::runtime::GroupRuntime;
+use highwater_metadata::raft::types::digest;
+use highwater_platform::{clock, threads};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -62,7 +62,7 @@ impl GroupRuntime {
         for _ in 0..GROUPS_PER_PASS_MAX {
             let Some(group) = partition.unpublished.lock().pop_first() else { return };
             if let Err(error) = self.publish(partition, &group) {
-                tracing::debug!(group, %error, "cannot write a group's record; trying again later");
+                logging::debug!(group, %error, "cannot write a group's record; trying again later");
                 return self.publish_later(partition, group);
             }
         }

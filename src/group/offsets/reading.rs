@@ -3,11 +3,11 @@
 use super::committed::Offsets;
 use super::loaded::LoadedOffsets;
 use super::records::{self, TransactionEnd};
-use crate::group::error::GroupError;
-use crate::group::names::Names;
-use crate::ids::{LeaderEpoch, Offset};
-use crate::replica::partition::Partition;
-use crate::replica::replay::{Replayed, follow, replay};
+use crate::error::GroupError;
+use crate::names::Names;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_replica::partition::Partition;
+use highwater_replica::replay::{Replayed, follow, replay};
 use std::sync::Arc;
 
 /// Loads the offsets of all groups. Waits until the high watermark has reached the present end of the log.
@@ -66,11 +66,11 @@ impl Replayed for Markers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::group::offsets::records::{OffsetKey, OffsetRecord};
-    use crate::group::offsets::requests::Committed;
-    use crate::replica::replay::ReplayError;
-    use crate::replica::testing::{Alone, alone};
+    use crate::offsets::records::{OffsetKey, OffsetRecord};
+    use crate::offsets::requests::Committed;
+    use highwater_config::topic::Durability;
+    use highwater_replica::replay::ReplayError;
+    use highwater_replica::testing::{Alone, alone};
 
     fn write(log: &Alone, group: &str, offset: Option<i64>) {
         let key = OffsetKey { group: group.into(), topic: "t".into(), partition: 0 };

@@ -8,15 +8,15 @@
 //! big-endian.
 
 use super::requests::Committed;
-use crate::group::error::OffsetRecordError;
-use crate::ids::{Offset, ProducerEpoch, ProducerId};
-use crate::records::batch::{BatchAt, BatchHeader, batches};
-use crate::records::builder::BatchBuilder;
-use crate::records::control::{self, Outcome};
-use crate::records::error::RecordError;
-use crate::records::record::Records;
-use crate::records::validate::ValidBatches;
+use crate::error::OffsetRecordError;
 use bytes::Bytes;
+use highwater_ids::{Offset, ProducerEpoch, ProducerId};
+use highwater_records::batch::{BatchAt, BatchHeader, batches};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::{self, Outcome};
+use highwater_records::error::RecordError;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
 use std::sync::Arc;
 
 /// A commit record is a few hundred bytes, so a batch that a broker wrote is never near this size.

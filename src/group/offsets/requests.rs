@@ -1,6 +1,6 @@
 //! The requests about committed offsets, and the answers to them.
 
-use crate::group::error::GroupError;
+use crate::error::GroupError;
 use std::sync::Arc;
 
 /// An OffsetCommit or TxnOffsetCommit request, after its topics and metadata were checked.

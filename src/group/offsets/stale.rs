@@ -5,7 +5,7 @@
 
 use super::committed::{Offsets, Origin};
 use super::records::{OffsetKey, OffsetRecord};
-use crate::ids::{Offset, TopicId};
+use highwater_ids::{Offset, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ impl Offsets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::offsets::requests::Committed;
+    use crate::offsets::requests::Committed;
 
     fn commit(partition: i32, offset: i64) -> OffsetRecord {
         OffsetRecord {

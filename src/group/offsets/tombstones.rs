@@ -5,10 +5,10 @@
 //! replicated are written again until no offset of a deleted topic is left.
 
 use super::records::OffsetRecord;
-use crate::group::error::GroupError;
-use crate::group::handle::{GroupHandle, GroupState};
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::runtime::GroupRuntime;
+use crate::error::GroupError;
+use crate::handle::{GroupHandle, GroupState};
+use crate::offsets_partition::OffsetsPartition;
+use crate::runtime::GroupRuntime;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 impl GroupRuntime {
     /// Writes tombstones for the offsets of deleted topics. Where that fails, a task tries again until none are left.
-    pub(in crate::group) fn delete_stale_offsets(&self, partitions: &[Arc<OffsetsPartition>]) {
+    pub(crate) fn delete_stale_offsets(&self, partitions: &[Arc<OffsetsPartition>]) {
         for partition in partitions {
             if self.write_all_tombstones(partition) && !partition.tombstones_are_due.swap(true, Ordering::SeqCst) {
                 let (runtime, partition) = (self.downgrade(), partition.clone());
@@ -62,7 +62,7 @@ impl GroupRuntime {
         let id = |name: &str| image.topic_ids.get(name).copied();
         let tombstones = state.offsets.stale_tombstones(&handle.group, || partition.log.end(), id);
         if let Err(error) = self.write_offsets(partition, handle, state, tombstones) {
-            tracing::warn!(
+            logging::warn!(
                 group = handle.group,
                 %error,
                 "cannot delete the offsets of a deleted topic; trying again later"

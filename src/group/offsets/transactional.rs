@@ -7,12 +7,12 @@
 use super::log::{PendingAppend, Transaction};
 use super::records::OffsetRecord;
 use super::requests::OffsetCommit;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::handle::{GroupHandle, GroupState};
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::platform::clock;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::handle::{GroupHandle, GroupState};
+use crate::offsets_partition::OffsetsPartition;
+use highwater_ids::{ProducerEpoch, ProducerId};
+use highwater_platform::clock;
 use std::sync::Arc;
 
 /// A producer's transaction in the offsets partition of a group. A marker of the producer makes it outdated.

@@ -5,9 +5,9 @@
 
 use super::committed::Offsets;
 use super::records::OffsetRecord;
-use crate::ids::{Offset, ProducerId};
-use crate::platform::bugs::{self, Bug};
-use crate::records::control::Outcome;
+use highwater_ids::{Offset, ProducerId};
+use highwater_platform::bugs::{self, Bug};
+use highwater_records::control::Outcome;
 use std::slice;
 
 impl Offsets {
@@ -56,8 +56,8 @@ impl Offsets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::offsets::records::OffsetKey;
-    use crate::group::offsets::requests::Committed;
+    use crate::offsets::records::OffsetKey;
+    use crate::offsets::requests::Committed;
 
     const PRODUCER: ProducerId = ProducerId(1);
 

@@ -1,11 +1,11 @@
 //! Appends offset records to the log, and makes them visible once they are replicated.
 
 use super::records::OffsetRecord;
-use crate::group::error::GroupError;
-use crate::group::handle::{GroupHandle, GroupState};
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::runtime::GroupRuntime;
-use crate::platform::clock;
+use crate::error::GroupError;
+use crate::handle::{GroupHandle, GroupState};
+use crate::offsets_partition::OffsetsPartition;
+use crate::runtime::GroupRuntime;
+use highwater_platform::clock;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

@@ -3,8 +3,8 @@
 //! Each topic is assigned by itself. All its partitions get the same number of members, so that they are drained at
 //! the same pace, and each subscriber gets at least one. Members keep their partitions where that balance allows it.
 
-use crate::ids::TopicId;
-use crate::metadata::group_change::TopicPartitions;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::TopicPartitions;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A topic with the members that subscribe to it.

@@ -14,15 +14,15 @@
 
 use super::group::Group;
 use super::requests::Heartbeat;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::settings::Settings;
-use crate::group::timers::Millis;
-use crate::ids::{LeaderEpoch, PartitionEpoch, TopicId};
-use crate::metadata::group_change::{GroupHeader, GroupMember, GroupWrite, TopicPartitions};
-use crate::metadata::image::topics::{Partition, Topic};
-use crate::metadata::image::{Image, groups};
-use crate::platform::disk;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::settings::Settings;
+use crate::timers::Millis;
+use highwater_ids::{LeaderEpoch, PartitionEpoch, TopicId};
+use highwater_metadata::group_change::{GroupHeader, GroupMember, GroupWrite, TopicPartitions};
+use highwater_metadata::image::topics::{Partition, Topic};
+use highwater_metadata::image::{Image, groups};
+use highwater_platform::disk;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -161,7 +161,7 @@ fn play(script: &str) -> String {
 
 #[test]
 fn every_script_plays_as_written() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/group/share/golden");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("share/golden");
     let scripts = disk::list(&directory).unwrap();
     assert!(scripts.len() >= 5, "scripts are missing");
     for path in scripts.into_iter().map(|entry| directory.join(entry.name)) {

@@ -5,20 +5,20 @@
 //! told only what is committed.
 
 use super::requests::{Description, text_bytes};
-use crate::group::assignment_pace::AssignmentPace;
-use crate::group::causes::Causes;
-use crate::group::consumer::Phase;
-use crate::group::consumer::requests::{HeartbeatAnswer, LEAVE};
-use crate::group::draft::Draft;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::settings::{COMMIT_RETRY_MS, Rules};
-use crate::group::timers::{Millis, to_millis};
-use crate::ids::{TopicId, TopicPartition};
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_change::*;
-use crate::metadata::image::{Image, groups};
-use crate::telemetry::limits;
+use crate::assignment_pace::AssignmentPace;
+use crate::causes::Causes;
+use crate::consumer::Phase;
+use crate::consumer::requests::{HeartbeatAnswer, LEAVE};
+use crate::draft::Draft;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::settings::{COMMIT_RETRY_MS, Rules};
+use crate::timers::{Millis, to_millis};
+use highwater_ids::{TopicId, TopicPartition};
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::group_change::*;
+use highwater_metadata::image::{Image, groups};
+use highwater_telemetry::limits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

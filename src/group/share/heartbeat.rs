@@ -2,14 +2,14 @@
 
 use super::group::{Group, member_bytes};
 use super::requests::Heartbeat;
-use crate::group::causes::Causes;
-use crate::group::consumer::requests::{JOIN, LEAVE};
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{RebalanceReason, ShareMember};
-use crate::telemetry::limits;
+use crate::causes::Causes;
+use crate::consumer::requests::{JOIN, LEAVE};
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::timers::Millis;
+use highwater_metadata::group_change::{RebalanceReason, ShareMember};
+use highwater_telemetry::limits;
 
 impl Group {
     /// Responds at once, unless the member has changes that are not committed yet.

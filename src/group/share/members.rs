@@ -2,13 +2,13 @@
 
 use super::group::Group;
 use super::requests::{Description, Heartbeat};
-use crate::group::consumer::requests::{HeartbeatAnswer, JOIN};
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::handle::{AnswerSender, GroupState};
-use crate::group::machine::Machine;
-use crate::group::offsets_partition::LedGroup;
-use crate::metadata::group_change::GroupFeature;
+use crate::consumer::requests::{HeartbeatAnswer, JOIN};
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::handle::{AnswerSender, GroupState};
+use crate::machine::Machine;
+use crate::offsets_partition::LedGroup;
+use highwater_metadata::group_change::GroupFeature;
 use tokio::sync::oneshot;
 
 impl Coordinator {

@@ -4,11 +4,11 @@ use super::members::share_group;
 use super::requests::WaitingLetters;
 use super::state_store::{Replicated, fresh_state_epoch, partition_count};
 use super::states::StateChanges;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::handle::GroupState;
-use crate::ids::{Offset, TopicPartition};
-use crate::metadata::share_state::NO_START;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::handle::GroupState;
+use highwater_ids::{Offset, TopicPartition};
+use highwater_metadata::share_state::NO_START;
 
 impl Coordinator {
     /// Resolves once the starts are replicated. Returns false, and stores nothing, if the group has had a member here

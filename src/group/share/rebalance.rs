@@ -2,13 +2,13 @@
 
 use super::assignor::{self, SubscribedTopic};
 use super::group::Group;
-use crate::config::assignment_interval::Protocol;
-use crate::group::causes::Causes;
-use crate::group::effect::Effect;
-use crate::group::timers::Millis;
-use crate::ids::TopicId;
-use crate::metadata::group_change::RebalanceReason;
-use crate::metadata::raft::types::digest;
+use crate::causes::Causes;
+use crate::effect::Effect;
+use crate::timers::Millis;
+use highwater_config::assignment_interval::Protocol;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_metadata::raft::types::digest;
 use std::collections::BTreeMap;
 
 impl Group {

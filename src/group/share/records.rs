@@ -9,11 +9,11 @@
 //! Kafka's tools and releases before 0.4 skip keys of an unknown version.
 
 use super::states::PartitionState;
-use crate::group::error::OffsetRecordError;
-use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use crate::metadata::share_state::{RunState, StoredRun};
-use crate::records::varint::{put_long, take_long};
+use crate::error::OffsetRecordError;
 use bytes::{Buf, BufMut, BytesMut};
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::share_state::{RunState, StoredRun};
+use highwater_records::varint::{put_long, take_long};
 use uuid::Uuid;
 
 /// "HW". Kafka numbers its own keys from 0.
@@ -92,7 +92,7 @@ fn decode_run(bytes: &mut &[u8], next: i64) -> Option<StoredRun> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::offsets;
+    use crate::offsets;
     use proptest::prelude::*;
 
     const STATES: [RunState; 4] =

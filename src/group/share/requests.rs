@@ -1,13 +1,13 @@
 //! The requests about a share group, and the responses to them.
 
-use crate::group::consumer::Phase;
-use crate::group::consumer::requests::{JOIN, LEAVE};
-use crate::group::error::GroupError;
-use crate::group::limits::{Limits, refuses};
-use crate::ids::{LeaderEpoch, Offset, TopicPartition};
-use crate::metadata::group_change::ShareMember;
-use crate::metadata::share_state::StoredRun;
-use crate::telemetry::limits;
+use crate::consumer::Phase;
+use crate::consumer::requests::{JOIN, LEAVE};
+use crate::error::GroupError;
+use crate::limits::{Limits, refuses};
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::group_change::ShareMember;
+use highwater_metadata::share_state::StoredRun;
+use highwater_telemetry::limits;
 
 /// Kafka's name of the only assignor of share groups.
 pub const ASSIGNOR: &str = "simple";

@@ -4,18 +4,18 @@ use super::members::share_group;
 use super::records;
 use super::requests::{StateWrite, WaitingLetters};
 use super::states::{PartitionState, ShareStates, StateChanges};
-use crate::config::share::DEAD_LETTER_TOPIC;
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError;
-use crate::group::handle::GroupState;
-use crate::group::offsets_partition::OffsetsPartition;
-use crate::group::runtime::GroupRuntime;
-use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
-use crate::metadata::share_state::NO_START;
-use crate::platform::clock;
+use crate::coordinator::Coordinator;
+use crate::error::GroupError;
+use crate::handle::GroupState;
+use crate::offsets_partition::OffsetsPartition;
+use crate::runtime::GroupRuntime;
 use futures::future::BoxFuture;
+use highwater_config::share::DEAD_LETTER_TOPIC;
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::NO_START;
+use highwater_platform::clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -132,7 +132,7 @@ impl Coordinator {
 impl GroupRuntime {
     /// Refuses changes that would give up dead letters, unless an operator has agreed. It logs both outcomes, because
     /// Kafka's DeleteGroups cannot carry a reason.
-    pub(in crate::group) fn check_letters(
+    pub(crate) fn check_letters(
         &self,
         group: &str,
         states: &ShareStates,
@@ -147,15 +147,15 @@ impl GroupRuntime {
         let configs = image.configs.of(&ConfigResource::Group(group.to_string()));
         let has_topic = configs.get(DEAD_LETTER_TOPIC).is_some_and(|name| !name.is_empty());
         if has_topic && letters == WaitingLetters::Protect {
-            tracing::info!(group, records, "refused to reset or delete a share group whose dead letters wait");
+            logging::info!(group, records, "refused to reset or delete a share group whose dead letters wait");
             return Err(GroupError::WaitingLetters(records));
         }
-        tracing::warn!(group, records, "a reset or deletion gives up dead letters that were not written");
+        logging::warn!(group, records, "a reset or deletion gives up dead letters that were not written");
         Ok(())
     }
 
     /// Appends the changes and applies them. The caller holds the group's lock.
-    pub(in crate::group) fn append_share_states(
+    pub(crate) fn append_share_states(
         &self,
         partition: &Arc<OffsetsPartition>,
         group: &str,
@@ -187,7 +187,7 @@ impl GroupRuntime {
     }
 
     /// Deletes the group's states in deleted topics. Returns true if the log refused that, so that some are left.
-    pub(in crate::group) fn delete_stale_share_states(
+    pub(crate) fn delete_stale_share_states(
         &self,
         partition: &Arc<OffsetsPartition>,
         group: &str,
@@ -197,7 +197,7 @@ impl GroupRuntime {
         let stale = state.offsets.shares.deletions(|topic| image.topic(topic).is_none());
         let records = state.offsets.shares.waiting_letters_in(stale.keys());
         if records > 0 {
-            tracing::warn!(group, records, "the deletion of a topic gives up dead letters that were not written");
+            logging::warn!(group, records, "the deletion of a topic gives up dead letters that were not written");
         }
         !stale.is_empty() && self.append_share_states(partition, group, state, stale).is_err()
     }

@@ -4,11 +4,11 @@
 //! states in memory are those at the end of the log. A leader relies on a state only after a replicated append.
 
 use super::requests::StateWrite;
-use crate::group::error::GroupError;
-use crate::group::lag::unconsumed;
-use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
+use crate::error::GroupError;
+use crate::lag::unconsumed;
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 

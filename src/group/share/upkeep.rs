@@ -3,11 +3,11 @@
 use super::members::share_group;
 use super::state_store::fresh_state_epoch;
 use super::states::StateChanges;
-use crate::group::coordinator::Coordinator;
-use crate::group::runtime::GroupRuntime;
-use crate::ids::{Offset, TopicId, TopicPartition};
-use crate::metadata::group_change::GroupHeader;
-use crate::metadata::image::Image;
+use crate::coordinator::Coordinator;
+use crate::runtime::GroupRuntime;
+use highwater_ids::{Offset, TopicId, TopicPartition};
+use highwater_metadata::group_change::GroupHeader;
+use highwater_metadata::image::Image;
 
 impl Coordinator {
     /// Returns the share partitions of this broker's groups that their leaders should load now, by group.
@@ -27,7 +27,7 @@ impl Coordinator {
 impl GroupRuntime {
     /// Starts a new topic at offset 0 in the groups that subscribe to it already. All its records are newer than the
     /// subscription, and `latest` would skip those that arrive before the first load.
-    pub(in crate::group) fn begin_created_topic(&self, id: TopicId) {
+    pub(crate) fn begin_created_topic(&self, id: TopicId) {
         let image = self.image();
         let Some(topic) = image.topic(id) else { return };
         for name in share_group_names(&image) {
@@ -45,7 +45,7 @@ impl GroupRuntime {
             }
             if let Err(error) = self.append_share_states(partition, &handle.group, &mut state, changes) {
                 let (group, topic) = (&handle.group, &topic.name);
-                tracing::warn!(group, topic, %error, "cannot store a start; share.auto.offset.reset applies");
+                logging::warn!(group, topic, %error, "cannot store a start; share.auto.offset.reset applies");
             }
         }
     }

@@ -5,7 +5,7 @@
 //! Otherwise it goes to a member that has its state, then to a process that has it, and last to any member.
 
 use super::standbys;
-use crate::metadata::streams_group::{Task, Tasks};
+use highwater_metadata::streams_group::{Task, Tasks};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

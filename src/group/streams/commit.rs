@@ -1,11 +1,11 @@
 //! Commits the group's state through Raft, and then responds to the members that wait for it.
 
 use super::group::Group;
-use crate::group::effect::{Attempt, Effect};
-use crate::group::error::GroupError;
-use crate::group::settings::COMMIT_RETRY_MS;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupHeader, GroupMember};
+use crate::effect::{Attempt, Effect};
+use crate::error::GroupError;
+use crate::settings::COMMIT_RETRY_MS;
+use crate::timers::Millis;
+use highwater_metadata::group_change::{GroupHeader, GroupMember};
 
 impl Group {
     /// Starts a commit of the group's state. [`Group::committed`] handles its outcome.

@@ -2,9 +2,9 @@
 
 use super::group::Group;
 use super::plan::Plan;
-use crate::metadata::streams_group::{StreamsMember, Topology};
-use crate::telemetry::limits;
-use crate::wire::streams::topology_description::TopologyDescription;
+use highwater_metadata::streams_group::{StreamsMember, Topology};
+use highwater_telemetry::limits;
+use highwater_wire::streams::topology_description::TopologyDescription;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use super::group::Group;
 use super::requests::Endpoints;
-use crate::metadata::raft::types::digest;
-use crate::metadata::streams_group::Task;
+use highwater_metadata::raft::types::digest;
+use highwater_metadata::streams_group::Task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

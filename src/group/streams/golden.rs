@@ -1,6 +1,6 @@
 //! Golden scripts of one streams group, and random scripts that check its invariants. `commands` lists the events.
 
-use crate::group::golden_scripts::{ScriptWorld, assert_all_play_as_written, play};
+use crate::golden_scripts::{ScriptWorld, assert_all_play_as_written, play};
 use proptest::prelude::*;
 use world::World;
 
@@ -24,7 +24,7 @@ impl ScriptWorld for World {
 
 #[test]
 fn every_script_plays_as_written() {
-    assert_all_play_as_written::<World>("src/group/streams/golden");
+    assert_all_play_as_written::<World>("streams/golden");
 }
 
 fn event() -> impl Strategy<Value = String> {

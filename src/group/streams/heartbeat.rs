@@ -4,14 +4,14 @@
 use super::group::{Group, Leaver};
 use super::member::ParkedHeartbeat;
 use super::requests::{Heartbeat, NamedTasks};
-use crate::group::consumer::requests::{JOIN, LEAVE, LEAVE_STATIC};
-use crate::group::effect::{Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::timers::{Millis, to_millis};
-use crate::metadata::group_change::RebalanceReason;
-use crate::metadata::streams_group::{INSTANCE_TAG, StreamsMember, Task, Tasks, Topology};
-use crate::telemetry::limits;
+use crate::consumer::requests::{JOIN, LEAVE, LEAVE_STATIC};
+use crate::effect::{Effect, Ticket};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::timers::{Millis, to_millis};
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_metadata::streams_group::{INSTANCE_TAG, StreamsMember, Task, Tasks, Topology};
+use highwater_telemetry::limits;
 use std::collections::BTreeSet;
 
 impl Group {
@@ -194,7 +194,7 @@ impl Group {
 
     fn note_shutdown_request(&mut self, beat: &Heartbeat) {
         if beat.requests_shutdown && self.shutdown_by.is_none() {
-            tracing::warn!(
+            logging::warn!(
                 group = self.name,
                 member = beat.member,
                 "a member asks all instances of its application to stop"

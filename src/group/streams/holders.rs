@@ -1,6 +1,6 @@
 //! Keeps track of the members that hold each task: those that are assigned it, and those that still revoke it.
 
-use crate::metadata::streams_group::{StreamsMember, Task};
+use highwater_metadata::streams_group::{StreamsMember, Task};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! One member: the state that is stored in Raft, and the state that only this coordinator knows.
 
-use crate::group::effect::{Attempt, Ticket};
-use crate::group::timers::{Millis, to_millis};
-use crate::metadata::streams_group::{StreamsMember, Tasks};
+use crate::effect::{Attempt, Ticket};
+use crate::timers::{Millis, to_millis};
+use highwater_metadata::streams_group::{StreamsMember, Tasks};
 
 /// The approximate memory of one task in one of a member's lists.
 const TASK_BYTES: usize = 32;

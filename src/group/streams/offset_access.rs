@@ -1,9 +1,9 @@
 //! Decides which members may commit and fetch offsets.
 
 use super::group::Group;
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::metadata::streams_group::Task;
+use crate::error::GroupError;
+use crate::offsets::requests::OffsetCommit;
+use highwater_metadata::streams_group::Task;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Group {

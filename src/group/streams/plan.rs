@@ -4,8 +4,8 @@
 //! repartition topic takes its number from the first of these: the topology, the existing topic, a topic that it is
 //! joined with, its reader's existing changelog, and the subtopology that writes to it.
 
-use crate::metadata::image::Image;
-use crate::metadata::streams_group::{InternalTopic, Subtopology, Topology};
+use highwater_metadata::image::Image;
+use highwater_metadata::streams_group::{InternalTopic, Subtopology, Topology};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

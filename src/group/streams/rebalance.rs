@@ -3,12 +3,12 @@
 use super::assignor::{self, Candidate};
 use super::group::Group;
 use super::reconcile;
-use crate::config::assignment_interval::Protocol;
-use crate::group::causes::Causes;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::RebalanceReason;
-use crate::metadata::raft::types::digest;
-use crate::metadata::streams_group::{STREAMS_ASSIGNOR, StreamsMember, Task};
+use crate::causes::Causes;
+use crate::timers::Millis;
+use highwater_config::assignment_interval::Protocol;
+use highwater_metadata::group_change::RebalanceReason;
+use highwater_metadata::raft::types::digest;
+use highwater_metadata::streams_group::{STREAMS_ASSIGNOR, StreamsMember, Task};
 
 impl Group {
     /// Completes an event: begins a new epoch if there is a reason for one, moves waiting members towards their

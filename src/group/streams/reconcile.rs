@@ -3,7 +3,7 @@
 //! A task that only changes its role stays with the member throughout. The client then keeps the task's state open, so
 //! a standby takes over at once, even with a store in memory.
 
-use crate::metadata::streams_group::{StreamsMember, Task, Tasks};
+use highwater_metadata::streams_group::{StreamsMember, Task, Tasks};
 
 /// Returns the member after its next step, or `None` if it has none to take now. `owned` holds the tasks that the member
 /// reports; `None` if it reports nothing. `is_free` tells whether the member may take a task, as active or not.

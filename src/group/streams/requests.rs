@@ -2,13 +2,13 @@
 
 use super::plan::Obstacle;
 use super::topology;
-use crate::group::consumer::requests::{JOIN, LEAVE_STATIC};
-use crate::group::error::GroupError;
-use crate::group::limits::{Limits, refuses};
-use crate::group::settings::STREAMS_TEXT_BYTES_MAX;
-use crate::group::split::encoded_bytes;
-use crate::metadata::streams_group::{Endpoint, INSTANCE_TAG, Tasks, Topology};
-use crate::telemetry::limits;
+use crate::consumer::requests::{JOIN, LEAVE_STATIC};
+use crate::error::GroupError;
+use crate::limits::{Limits, refuses};
+use crate::settings::STREAMS_TEXT_BYTES_MAX;
+use crate::split::encoded_bytes;
+use highwater_metadata::streams_group::{Endpoint, INSTANCE_TAG, Tasks, Topology};
+use highwater_telemetry::limits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -2,10 +2,10 @@
 
 use super::group::{Group, Leaver};
 use super::requests::{HeartbeatResponse, NamedTasks};
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::settings::STREAMS_WAITING_INTERVAL_MS;
-use crate::group::timers::Millis;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::settings::STREAMS_WAITING_INTERVAL_MS;
+use crate::timers::Millis;
 
 impl Group {
     /// Responds to a member's parked heartbeat with the member's committed state.

@@ -2,15 +2,15 @@
 
 use super::group::Group;
 use super::plan::Plan;
-use crate::group::classic::Handover;
-use crate::group::draft::Draft;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::settings::Rules;
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupHeader, GroupMember, RebalanceReason};
-use crate::metadata::image::{Image, groups};
-use crate::metadata::streams_group::StreamsMember;
+use crate::classic::Handover;
+use crate::draft::Draft;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::settings::Rules;
+use crate::timers::Millis;
+use highwater_metadata::group_change::{GroupHeader, GroupMember, RebalanceReason};
+use highwater_metadata::image::{Image, groups};
+use highwater_metadata::streams_group::StreamsMember;
 use std::sync::Arc;
 
 impl Group {

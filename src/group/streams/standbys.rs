@@ -1,6 +1,6 @@
 //! Assigns standby tasks. The copies of a task lie in different processes, and stay where its state is already.
 
-use crate::metadata::streams_group::{Task, Tasks};
+use highwater_metadata::streams_group::{Task, Tasks};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the cost of one more task for a process that has `tasks` on `threads` members. Choosing the lowest cost each

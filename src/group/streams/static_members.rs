@@ -7,10 +7,10 @@
 
 use super::group::Group;
 use super::requests::Heartbeat;
-use crate::group::consumer::requests::{JOIN, LEAVE_STATIC};
-use crate::group::error::GroupError;
-use crate::group::timers::Millis;
-use crate::metadata::streams_group::Tasks;
+use crate::consumer::requests::{JOIN, LEAVE_STATIC};
+use crate::error::GroupError;
+use crate::timers::Millis;
+use highwater_metadata::streams_group::Tasks;
 
 impl Group {
     /// Checks that the member may use the instance id that it names. Returns the member that it replaces.

@@ -1,14 +1,14 @@
 //! Checks a topology without regard to the topics that exist.
 
 use super::plan;
-use crate::controller::topic_names;
-use crate::group::error::GroupError;
-use crate::group::limits::{Limits, refuses};
-use crate::group::settings::{STREAMS_SUBTOPOLOGIES_MAX, STREAMS_TEXT_BYTES_MAX};
-use crate::group::split::encoded_bytes;
-use crate::metadata::group_partition::is_internal;
-use crate::metadata::streams_group::{Subtopology, Topology};
-use crate::telemetry::limits;
+use crate::error::GroupError;
+use crate::limits::{Limits, refuses};
+use crate::settings::{STREAMS_SUBTOPOLOGIES_MAX, STREAMS_TEXT_BYTES_MAX};
+use crate::split::encoded_bytes;
+use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::streams_group::{Subtopology, Topology};
+use highwater_metadata::topic_names;
+use highwater_telemetry::limits;
 use std::collections::BTreeSet;
 
 /// Checks that a group can store the topology, and can derive tasks from it.

@@ -4,11 +4,11 @@
 //! follows a new version of the application that has the same topics.
 
 use super::group::Group;
-use crate::group::error::GroupError;
-use crate::group::limits::refuses;
-use crate::group::settings::STREAMS_TEXT_BYTES_MAX;
-use crate::telemetry::limits;
-use crate::wire::streams::topology_description::{Node, TopologyDescription};
+use crate::error::GroupError;
+use crate::limits::refuses;
+use crate::settings::STREAMS_TEXT_BYTES_MAX;
+use highwater_telemetry::limits;
+use highwater_wire::streams::topology_description::{Node, TopologyDescription};
 use std::sync::Arc;
 
 impl Group {

@@ -2,10 +2,10 @@
 
 use super::group::Group;
 use super::plan::Plan;
-use crate::group::effect::Effect;
-use crate::group::error::GroupError;
-use crate::group::timers::{Millis, to_millis};
-use crate::metadata::group_change::RebalanceReason;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::timers::{Millis, to_millis};
+use highwater_metadata::group_change::RebalanceReason;
 
 impl Group {
     pub(super) fn refresh_session(&mut self, id: &str, now: Millis) {

@@ -1,6 +1,6 @@
 //! The way to the controller, closed to all but the audit log.
 
-use crate::metadata::intent::ControllerChannel;
+use highwater_metadata::intent::ControllerChannel;
 use std::sync::Arc;
 
 /// A channel that handlers can use only through `RequestContext::controller`.

@@ -41,7 +41,7 @@ impl CommitStreaks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn a_streak_belongs_to_one_connection_and_group_and_ends_with_a_pause() {

@@ -1,8 +1,8 @@
 //! Sends the intents of a client to the controller, and audits them.
 
 use super::pending::Pending;
-use crate::kafka::context::RequestContext;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
+use crate::context::RequestContext;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
 use std::time::Duration;
 
 /// The channel to the controller, in the name of one request's client.

@@ -3,12 +3,12 @@
 use super::lines::{self, ItemResult};
 use super::objects::{self, ITEMS_MAX, topic_name};
 use super::pending::Change;
-use crate::ids::{BrokerId, TopicPartition};
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, ErrorReply};
-use crate::metadata::image::Image;
-use crate::metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError};
-use crate::metadata::voters::request::VoterChange;
+use crate::context::RequestContext;
+use crate::errors::{self, ErrorReply};
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError};
+use highwater_metadata::voters::request::VoterChange;
 use serde_json::{Value, json};
 
 type Submitted = Result<IntentAnswer, SubmitError>;

@@ -1,10 +1,10 @@
 //! Makes the audit lines of a request. A line is built only if the log takes it.
 
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::security::audit::entry::{Class, Entry};
-use crate::security::identity::Proof;
-use crate::telemetry::api_names::api_name;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use highwater_security::audit::entry::{Class, Entry};
+use highwater_security::identity::Proof;
+use highwater_telemetry::api_names::api_name;
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 

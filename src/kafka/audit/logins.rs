@@ -1,11 +1,11 @@
 //! The audit lines of failed logins and of refused certificates.
 
 use super::lines::entry;
-use crate::kafka::context::RequestContext;
-use crate::kafka::login::error::LoginFailure;
-use crate::kafka::outcome::{CloseReason, Outcome};
-use crate::security::audit::entry::Class;
-use crate::security::sasl::error::Refusal;
+use crate::context::RequestContext;
+use crate::login::error::LoginFailure;
+use crate::outcome::{CloseReason, Outcome};
+use highwater_security::audit::entry::Class;
+use highwater_security::sasl::error::Refusal;
 use serde_json::{Value, json};
 use std::fmt::Display;
 

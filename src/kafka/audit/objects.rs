@@ -1,13 +1,13 @@
 //! The objects of audit lines. None of them holds a key, a password or the HMAC of a token.
 
-use crate::config::broker;
-use crate::ids::TopicId;
-use crate::metadata::access::acl::Acl;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
-use crate::quota::entity;
-use crate::security::sasl::mechanism::Mechanism;
+use highwater_config::broker;
+use highwater_ids::TopicId;
+use highwater_metadata::access::acl::Acl;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
+use highwater_quota::entity;
+use highwater_security::sasl::mechanism::Mechanism;
 use serde_json::{Value, json};
 
 /// The most items of a list in one line.

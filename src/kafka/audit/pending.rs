@@ -1,8 +1,8 @@
 //! Holds a change until its result is known. A client cannot avoid the log by hanging up.
 
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use highwater_metadata::image::Image;
 use std::sync::Arc;
 
 /// A request or an intent that changes something.

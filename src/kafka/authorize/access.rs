@@ -2,9 +2,9 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict};
-use crate::kafka::names::text;
-use crate::metadata::access::acl::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
-use crate::security::acl::resource::Resource;
+use crate::names::text;
+use highwater_metadata::access::acl::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;

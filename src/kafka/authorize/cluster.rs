@@ -2,10 +2,10 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial};
-use crate::kafka::endpoints::CONTROLLERS;
-use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::metadata::access::acl::Operation::{Alter, Describe};
-use crate::security::acl::resource::Resource;
+use crate::endpoints::CONTROLLERS;
+use crate::handlers::operations::NOT_ASKED;
+use highwater_metadata::access::acl::Operation::{Alter, Describe};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };

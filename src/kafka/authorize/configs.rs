@@ -2,9 +2,9 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
-use crate::kafka::handlers::configs::resource::{GROUP, TOPIC};
-use crate::metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs};
-use crate::security::acl::resource::Resource;
+use crate::handlers::configs::resource::{GROUP, TOPIC};
+use highwater_metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::*;
 
 /// Configs of brokers and loggers belong to the cluster, and so do those of unknown types.

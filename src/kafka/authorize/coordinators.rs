@@ -2,12 +2,12 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, DeniedRows, Verdict, denial};
-use crate::group::error::GroupError;
-use crate::kafka::errors;
-use crate::kafka::handlers::groups::find_coordinator::{GROUP, TRANSACTION, WITH_SEVERAL_KEYS};
-use crate::kafka::names::text;
-use crate::metadata::access::acl::Operation::Describe;
-use crate::security::acl::resource::Resource;
+use crate::errors;
+use crate::handlers::groups::find_coordinator::{GROUP, TRANSACTION, WITH_SEVERAL_KEYS};
+use crate::names::text;
+use highwater_group::error::GroupError;
+use highwater_metadata::access::acl::Operation::Describe;
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;

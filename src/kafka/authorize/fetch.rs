@@ -3,13 +3,13 @@
 
 use super::proof::Permitted;
 use super::rights::Rights;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::fetch::session::TopicKey;
-use crate::metadata::access::acl::Operation::Read;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
-use crate::security::acl::resource::Resource;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::handlers::fetch::session::TopicKey;
+use highwater_metadata::access::acl::Operation::Read;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_security::acl::resource::Resource;
 
 /// Finds the topics that a client may read, under the ACLs of one moment. Make a new gate after a wait.
 pub struct FetchGate<'a> {

@@ -3,12 +3,12 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
-use crate::kafka::audit::lines;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::metadata::access::acl::Operation::{Delete, Describe, Read};
-use crate::security::acl::permissions::Permissions;
-use crate::security::acl::resource::Resource;
+use crate::audit::lines;
+use crate::errors::Code;
+use crate::handlers::operations::NOT_ASKED;
+use highwater_metadata::access::acl::Operation::{Delete, Describe, Read};
+use highwater_security::acl::permissions::Permissions;
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::*;

@@ -2,11 +2,11 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, DeniedRows, Verdict, name_of_topic};
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::groups::offset_requests::{BY_GROUP, BY_ID};
-use crate::kafka::repeated::{each_partition_once, first_of_each};
-use crate::metadata::access::acl::Operation::Describe;
-use crate::security::acl::resource::Resource;
+use crate::errors::Code;
+use crate::handlers::groups::offset_requests::{BY_GROUP, BY_ID};
+use crate::repeated::{each_partition_once, first_of_each};
+use highwater_metadata::access::acl::Operation::Describe;
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

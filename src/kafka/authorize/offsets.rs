@@ -3,9 +3,9 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, name_of_topic, take_denied};
-use crate::kafka::handlers::groups::offset_requests::BY_ID;
-use crate::metadata::access::acl::Operation::{Delete, Read, Write};
-use crate::security::acl::resource::Resource;
+use crate::handlers::groups::offset_requests::BY_ID;
+use highwater_metadata::access::acl::Operation::{Delete, Read, Write};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::txn_offset_commit_response::{

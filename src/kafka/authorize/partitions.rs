@@ -2,8 +2,8 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
-use crate::metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
-use crate::security::acl::resource::Resource;
+use highwater_metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, TopicResponse};
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};

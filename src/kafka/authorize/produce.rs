@@ -1,12 +1,12 @@
 //! The permission to write records.
 
 use super::rights::Rights;
-use crate::ids::TopicId;
-use crate::kafka::context::RequestContext;
-use crate::metadata::access::acl::Operation::Write;
-use crate::metadata::image::Image;
-use crate::records::batch::BatchHeader;
-use crate::security::acl::resource::Resource;
+use crate::context::RequestContext;
+use highwater_ids::TopicId;
+use highwater_metadata::access::acl::Operation::Write;
+use highwater_metadata::image::Image;
+use highwater_records::batch::BatchHeader;
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::protocol::StrBytes;

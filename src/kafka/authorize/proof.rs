@@ -1,6 +1,6 @@
 //! The types that prove a check of the ACLs. Only `authorize` can make them.
 
-use crate::security::acl::permissions::Permissions;
+use highwater_security::acl::permissions::Permissions;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;

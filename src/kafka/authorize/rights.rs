@@ -1,13 +1,13 @@
 //! Tells whether the client of a request may perform an operation, and reports denials.
 
 use super::proof::Scope;
-use crate::kafka::audit::lines;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::metadata::access::acl::Operation;
-use crate::security::acl::denials;
-use crate::security::acl::permissions::Permissions;
-use crate::security::acl::resource::{Resource, operations_of};
+use crate::audit::lines;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use highwater_metadata::access::acl::Operation;
+use highwater_security::acl::denials;
+use highwater_security::acl::permissions::Permissions;
+use highwater_security::acl::resource::{Resource, operations_of};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -84,7 +84,7 @@ impl Rights<'_> {
         lines::denial(self.context, code, (operation, resource, name), object);
         let Some(left_out) = self.context.services.state.denial_log_limit.admit() else { return };
         let shortened = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
-        tracing::info!(
+        logging::info!(
             principal = shortened(&self.context.identity.principal.to_string()),
             ?operation,
             ?resource,

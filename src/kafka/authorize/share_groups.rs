@@ -2,10 +2,10 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
-use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
-use crate::security::acl::resource::Resource;
-use crate::wire::share::offsets::{self, DescribedPartition, DescribedTopic};
+use crate::handlers::operations::NOT_ASKED;
+use highwater_metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
+use highwater_security::acl::resource::Resource;
+use highwater_wire::share::offsets::{self, DescribedPartition, DescribedTopic};
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };

@@ -2,10 +2,10 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict};
-use crate::kafka::errors::Code;
-use crate::metadata::access::acl::Operation::Read;
-use crate::security::acl::resource::Resource;
-use crate::wire::share::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
+use crate::errors::Code;
+use highwater_metadata::access::acl::Operation::Read;
+use highwater_security::acl::resource::Resource;
+use highwater_wire::share::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse};
 
 impl Authorize for ShareFetchRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<ShareFetchResponse> {

@@ -3,13 +3,13 @@
 use super::proof::{Permitted, Scope};
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
-use crate::kafka::context::RequestContext;
-use crate::kafka::handlers::operations::NOT_ASKED;
-use crate::metadata::access::acl::Operation::{Describe, Read};
-use crate::security::acl::resource::Resource;
-use crate::wire::streams::describe::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
-use crate::wire::streams::heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use crate::wire::streams::topology_description::{
+use crate::context::RequestContext;
+use crate::handlers::operations::NOT_ASKED;
+use highwater_metadata::access::acl::Operation::{Describe, Read};
+use highwater_security::acl::resource::Resource;
+use highwater_wire::streams::describe::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use highwater_wire::streams::heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use highwater_wire::streams::topology_description::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
 };
 

@@ -3,15 +3,15 @@
 use super::proof::{Permitted, Scope};
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict};
-use crate::kafka::audit::lines;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::credentials::tokens::{owner_of, rules};
-use crate::metadata::access::acl::Operation::{CreateTokens, Describe, DescribeTokens};
-use crate::metadata::access::credential::DelegationToken;
-use crate::metadata::image::access::Access;
-use crate::security::acl::resource::Resource;
-use crate::security::sasl::tokens::is_managed_by;
+use crate::audit::lines;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::handlers::credentials::tokens::{owner_of, rules};
+use highwater_metadata::access::acl::Operation::{CreateTokens, Describe, DescribeTokens};
+use highwater_metadata::access::credential::DelegationToken;
+use highwater_metadata::image::access::Access;
+use highwater_security::acl::resource::Resource;
+use highwater_security::sasl::tokens::is_managed_by;
 use kafka_protocol::messages::*;
 use serde_json::json;
 

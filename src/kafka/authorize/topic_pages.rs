@@ -3,10 +3,10 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::topics::describe::failed;
-use crate::metadata::access::acl::Operation::Describe;
-use crate::security::acl::resource::Resource;
+use crate::errors::Code;
+use crate::handlers::topics::describe::failed;
+use highwater_metadata::access::acl::Operation::Describe;
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 impl Authorize for DescribeTopicPartitionsRequest {

@@ -3,12 +3,12 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, take_denied};
-use crate::group::topic::is_internal;
-use crate::kafka::audit::lines;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::transactions::add::FOR_BROKERS;
-use crate::metadata::access::acl::Operation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
-use crate::security::acl::resource::Resource;
+use crate::audit::lines;
+use crate::errors::Code;
+use crate::handlers::transactions::add::FOR_BROKERS;
+use highwater_group::topic::is_internal;
+use highwater_metadata::access::acl::Operation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
+use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };

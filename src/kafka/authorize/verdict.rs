@@ -2,10 +2,10 @@
 
 use super::proof::Authorized;
 use super::rights::Rights;
-use crate::ids::TopicId;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
+use crate::context::RequestContext;
+use crate::errors::Code;
 use futures::FutureExt;
+use highwater_ids::TopicId;
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::convert::Infallible;
 use std::mem;

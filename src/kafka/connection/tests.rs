@@ -1,7 +1,7 @@
 use super::*;
-use crate::kafka::reply::Reply;
-use crate::telemetry::traffic::clients::ConnectionTraffic;
+use crate::reply::Reply;
 use bytes::{BufMut, BytesMut};
+use highwater_telemetry::traffic::clients::ConnectionTraffic;
 use std::collections::HashMap;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};

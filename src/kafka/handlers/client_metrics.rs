@@ -1,14 +1,14 @@
 //! GetTelemetrySubscriptions and PushTelemetry: clients learn which of their metrics to push, and push them (KIP-714).
 
-use crate::client_metrics::client::{Client, InstanceId};
-use crate::client_metrics::collector::{Decoding, Push};
-use crate::client_metrics::error::TelemetryError;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
-use crate::kafka::throttle::{Meter, charged};
-use crate::records::compression::Compression;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::text;
+use crate::throttle::{Meter, charged};
+use highwater_client_metrics::client::{Client, InstanceId};
+use highwater_client_metrics::collector::{Decoding, Push};
+use highwater_client_metrics::error::TelemetryError;
+use highwater_records::compression::Compression;
 use kafka_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest, PushTelemetryResponse,
 };
@@ -54,7 +54,7 @@ pub async fn push(
     match collector.push(&image.configs, client, push, run).await {
         Ok(()) => PushTelemetryResponse::default(),
         Err(refusal) => {
-            tracing::debug!(peer = %context.peer, "refused a client's metrics: {refusal}");
+            logging::debug!(peer = %context.peer, "refused a client's metrics: {refusal}");
             PushTelemetryResponse::default().with_error_code(code(&refusal).code())
         }
     }

@@ -1,8 +1,8 @@
 //! Sends the items of a request to the controller as one intent, and returns the outcome of each item.
 
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::metadata::intent::{Intent, IntentAnswer, SubmitError, TopicOutcome};
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use highwater_metadata::intent::{Intent, IntentAnswer, SubmitError, TopicOutcome};
 use std::time::Duration;
 
 /// The longest time that a client waits here for the controller.
@@ -31,7 +31,7 @@ pub fn outcomes(
     if outcomes.len() == count {
         return outcomes;
     }
-    tracing::error!(count, answered = outcomes.len(), "the controller's answer does not match the request");
+    logging::error!(count, answered = outcomes.len(), "the controller's answer does not match the request");
     vec![Err(ErrorReply::new(Code::UnknownServerError, "the controller's answer does not match the request")); count]
 }
 
@@ -75,7 +75,7 @@ pub async fn catch_up(context: &RequestContext) -> Result<(), ErrorReply> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::intent::IntentError;
+    use highwater_metadata::intent::IntentError;
 
     #[tokio::test]
     async fn results_keep_the_order_of_their_items() {

@@ -1,14 +1,14 @@
 //! DescribeClientQuotas and AlterClientQuotas.
 
 use super::intents::submit_valid;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::names::text;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::quota::QuotaEntity;
-use crate::metadata::intent::{Intent, IntentAnswer};
-use crate::quota::entity::{self, Filter, InvalidQuota, NameMatch};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::names::text;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::access::quota::QuotaEntity;
+use highwater_metadata::intent::{Intent, IntentAnswer};
+use highwater_quota::entity::{self, Filter, InvalidQuota, NameMatch};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     alter_client_quotas_request as asked, alter_client_quotas_response as altered,

@@ -1,12 +1,12 @@
 //! A small cluster for tests: brokers 1 and 2 live, 3 fenced; topics `orders` and `__consumer_offsets`.
 
-use crate::ids::*;
-use crate::metadata::command::{BrokerRegistration, Endpoint};
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::topics::{Partition, Topic};
-use crate::wire::codec;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::image::topics::{Partition, Topic};
+use highwater_wire::codec;
 use kafka_protocol::protocol::Encodable;
 use std::sync::Arc;
 use uuid::Uuid;

@@ -1,21 +1,21 @@
 //! Answers the SaslHandshake and SaslAuthenticate requests of one connection.
 
 use super::error::LoginFailure;
-use crate::kafka::context::Services;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
-use crate::kafka::outcome::{CloseReason, Outcome};
-use crate::kafka::reply::Reply;
-use crate::kafka::versions::{self, SASL_HANDSHAKE};
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::clock;
-use crate::security::identity::Identity;
-use crate::security::sasl::counts;
-use crate::security::sasl::error::Refusal;
-use crate::security::sasl::exchange::{Basis, Exchange, Step};
-use crate::security::sasl::mechanism::Mechanism;
-use crate::wire::codec::{self, Header};
+use crate::context::Services;
+use crate::errors::Code;
+use crate::names::text;
+use crate::outcome::{CloseReason, Outcome};
+use crate::reply::Reply;
+use crate::versions::{self, SASL_HANDSHAKE};
 use bytes::Bytes;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::clock;
+use highwater_security::identity::Identity;
+use highwater_security::sasl::counts;
+use highwater_security::sasl::error::Refusal;
+use highwater_security::sasl::exchange::{Basis, Exchange, Step};
+use highwater_security::sasl::mechanism::Mechanism;
+use highwater_wire::codec::{self, Header};
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };

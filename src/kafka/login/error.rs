@@ -1,6 +1,6 @@
 //! The reasons for which a connection to a SASL listener is closed.
 
-use crate::security::sasl::error::Refusal;
+use highwater_security::sasl::error::Refusal;
 use std::time::Duration;
 
 #[derive(Debug, thiserror::Error)]

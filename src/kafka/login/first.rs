@@ -5,18 +5,18 @@
 use super::conversation::Conversation;
 use super::error::LoginFailure;
 use super::session::Session;
-use crate::kafka::audit::logins;
-use crate::kafka::authorize::verdict;
-use crate::kafka::context::RequestContext;
-use crate::kafka::handlers::cluster::api_versions;
-use crate::kafka::outcome::{CloseReason, Outcome};
-use crate::kafka::reply::Reply;
-use crate::kafka::versions::{self, API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE};
-use crate::platform::stop::stopped;
-use crate::security::sasl::counts;
-use crate::wire::codec::{self, Header};
-use crate::wire::frame::FrameError;
+use crate::audit::logins;
+use crate::authorize::verdict;
+use crate::context::RequestContext;
+use crate::handlers::cluster::api_versions;
+use crate::outcome::{CloseReason, Outcome};
+use crate::reply::Reply;
+use crate::versions::{self, API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE};
 use bytes::Bytes;
+use highwater_platform::stop::stopped;
+use highwater_security::sasl::counts;
+use highwater_wire::codec::{self, Header};
+use highwater_wire::frame::FrameError;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ async fn log_in(
             Outcome::Close(reason) => return Err(reason),
         }
         if let Some(login) = &conversation.login {
-            tracing::debug!(peer = %context.peer, principal = %login.identity.principal, "a client logged in");
+            logging::debug!(peer = %context.peer, principal = %login.identity.principal, "a client logged in");
             context.identity = Arc::new(login.identity.clone());
             return Ok(Session::after(conversation));
         }

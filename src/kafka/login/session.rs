@@ -2,17 +2,17 @@
 
 use super::conversation::Conversation;
 use super::error::LoginFailure;
-use crate::kafka::audit::logins;
-use crate::kafka::context::RequestContext;
-use crate::kafka::outcome::{CloseReason, Outcome, Started};
-use crate::kafka::versions::{
+use crate::audit::logins;
+use crate::context::RequestContext;
+use crate::outcome::{CloseReason, Outcome, Started};
+use crate::versions::{
     ALTER_USER_SCRAM_CREDENTIALS, API_VERSIONS, CREATE_DELEGATION_TOKEN, DESCRIBE_DELEGATION_TOKEN, SASL_AUTHENTICATE,
     SASL_HANDSHAKE,
 };
-use crate::platform::clock;
-use crate::security::sasl::counts;
-use crate::wire::codec::Header;
 use bytes::Bytes;
+use highwater_platform::clock;
+use highwater_security::sasl::counts;
+use highwater_wire::codec::Header;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -94,7 +94,7 @@ async fn answer(state: Arc<Mutex<State>>, context: RequestContext, header: Heade
         // Log before the delay: if the client hangs up meanwhile, this future is dropped.
         if let Some(left_out) = context.services.state.log_limit.admit() {
             let (peer, principal) = (context.peer, &context.identity.principal);
-            tracing::warn!(%peer, %principal, %reason, left_out, "a client failed to log in again");
+            logging::warn!(%peer, %principal, %reason, left_out, "a client failed to log in again");
         }
         logins::note_outcome(&context, &outcome);
         conversation.delay_failure(&outcome).await;

@@ -1,9 +1,9 @@
 //! Answers SASL requests on listeners without SASL, so that a misconfigured client fails at once.
 
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::text;
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };

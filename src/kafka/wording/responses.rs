@@ -2,9 +2,9 @@
 
 use super::pattern::parts;
 use super::sentences::{Rule, reworded};
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::configs::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::wire::streams::describe::StreamsGroupDescribeResponse;
+use crate::errors::Code;
+use crate::handlers::configs::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
+use highwater_wire::streams::describe::StreamsGroupDescribeResponse;
 use kafka_protocol::messages::*;
 
 pub trait KafkaWording {

@@ -2,7 +2,7 @@
 
 use super::invalid_values;
 use super::pattern::{fill, parts};
-use crate::kafka::errors::Code;
+use crate::errors::Code;
 
 /// A message may quote a client's text twice, and Java's client refuses a string of 32 KiB.
 const MESSAGE_BYTES_MAX: usize = 4096;

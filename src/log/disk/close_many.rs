@@ -9,7 +9,7 @@
 
 use super::folder::context::Context;
 use super::parallel;
-use crate::log::partition::log::PartitionLog;
+use crate::partition::log::PartitionLog;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

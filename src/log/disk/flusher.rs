@@ -4,8 +4,8 @@
 //! While a log waits in the queue or its earlier flush is under way, appends go on. One fdatasync then makes all of
 //! them durable: the longer the disk takes, the more records a flush carries.
 
-use crate::log::partition::flush::FlushTask;
-use crate::platform::threads::worker::{self, Next, Signal, WorkerHandle};
+use crate::partition::flush::FlushTask;
+use highwater_platform::threads::worker::{self, Next, Signal, WorkerHandle};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;

@@ -2,7 +2,7 @@
 
 use super::flusher::Flusher;
 use super::folder_set::FolderSet;
-use crate::log::partition::log::PartitionLog;
+use crate::partition::log::PartitionLog;
 use std::path::PathBuf;
 use std::sync::Arc;
 

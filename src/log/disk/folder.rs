@@ -11,13 +11,13 @@ use self::shared_sync::SharedSync;
 use self::strays::{Stray, StrayTotals, Strays};
 use super::journal::checkpointer::Checkpointer;
 use super::journal::writer::Journal;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::error::{FolderError, ReadError};
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::recovery;
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::{clock, disk};
+use crate::config::LogConfig;
+use crate::error::{FolderError, ReadError};
+use crate::partition::log::PartitionLog;
+use crate::partition::recovery;
+use highwater_ids::*;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::{clock, disk};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,15 +27,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
 mod canary;
-pub(in crate::log) mod context;
+pub(crate) mod context;
 mod copies;
-pub(in crate::log) mod high_watermarks;
+pub(crate) mod high_watermarks;
 mod journaling;
-pub(in crate::log) mod new_folders;
-pub(in crate::log) mod open_files;
-pub(in crate::log) mod open_logs;
-pub(in crate::log) mod remover;
-pub(in crate::log) mod shared_sync;
+pub(crate) mod new_folders;
+pub(crate) mod open_files;
+pub(crate) mod open_logs;
+pub(crate) mod remover;
+pub(crate) mod shared_sync;
 pub mod strays;
 
 /// Bound on files open at once over all logs of a node. A third of them is for the segments in the journals.
@@ -46,7 +46,7 @@ const TOPIC_NAME_CHARS: usize = 170;
 /// Disk space that a new partition's folder takes.
 const FOLDER_BYTES: u64 = 16 * 1024;
 /// The folder with the partitions' folders, within a node's data folder.
-pub(in crate::log) const PARTITIONS: &str = "partitions";
+pub(crate) const PARTITIONS: &str = "partitions";
 pub(super) const LOSS_MARKER: &str = ".lossy";
 /// The file that tells this folder from the node's other log folders.
 pub(super) const IDENTITY_FILE: &str = "folder.json";
@@ -145,7 +145,7 @@ impl LogFolder {
                 }
                 _ if entry.name.starts_with(IDENTITY_FILE) || entry.name.ends_with(COPY_SUFFIX) => {}
                 _ if entry.name.starts_with('.') || entry.name.starts_with(high_watermarks::FILE_NAME) => {}
-                _ => tracing::warn!(
+                _ => logging::warn!(
                     folder = %path.display(), name = entry.name,
                     "a file or folder that Highwater did not make is left alone"
                 ),
@@ -281,7 +281,7 @@ impl LogFolder {
                     removed.push(StrayFolder { path, bytes });
                 }
                 Err(error) => {
-                    tracing::warn!(
+                    logging::warn!(
                         path = %path.display(), %error,
                         "cannot remove a stray folder; it will be tried again"
                     )
@@ -325,7 +325,7 @@ impl LogFolder {
     /// Takes the folder offline for the rest of this run.
     pub fn go_offline(&self, error: &dyn std::fmt::Display) {
         if !self.is_offline() {
-            tracing::error!(
+            logging::error!(
                 folder = %self.path().display(), %error,
                 "the log folder goes offline; replace the disk and restart the node"
             );
@@ -346,7 +346,7 @@ impl LogFolder {
         self.inner.names.lock().contains_key(&id)
     }
 
-    pub(in crate::log) fn free_space(&self) -> &FreeSpace {
+    pub(crate) fn free_space(&self) -> &FreeSpace {
         &self.inner.context.free_space
     }
 
@@ -383,7 +383,7 @@ impl LogFolder {
         let bytes = disk::read_file(&path).map_err(|source| FolderError::Io { path: path.clone(), source })?;
         Ok(bytes.map_or_else(BTreeMap::new, |bytes| {
             high_watermarks::decode(&bytes).unwrap_or_else(|| {
-                tracing::warn!(path = %path.display(), "the high-watermark checkpoint is damaged and is ignored");
+                logging::warn!(path = %path.display(), "the high-watermark checkpoint is damaged and is ignored");
                 BTreeMap::new()
             })
         }))
@@ -399,7 +399,7 @@ impl LogFolder {
     }
 
     #[cfg(test)]
-    pub(in crate::log) fn context(&self) -> &Context {
+    pub(crate) fn context(&self) -> &Context {
         &self.inner.context
     }
 }
@@ -407,7 +407,7 @@ impl LogFolder {
 /// Raises the process's limit on open files, and returns how many all logs together may have open.
 pub(super) fn open_files_max() -> usize {
     let limit = disk::raise_open_files_limit().unwrap_or_else(|error| {
-        tracing::warn!(%error, "the limit on open files cannot be raised");
+        logging::warn!(%error, "the limit on open files cannot be raised");
         OTHER_FILES_MIN
     });
     let for_logs = limit.saturating_sub(OTHER_FILES_MIN).max(limit / 4);
@@ -423,7 +423,7 @@ fn folder_name(topic: &str, id: TopicPartition) -> String {
 }
 
 /// Whether a path has the name of a partition's folder, also of one that is set aside or being removed.
-pub(in crate::log) fn is_partition_folder(path: &Path) -> bool {
+pub(crate) fn is_partition_folder(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name = match name.strip_suffix(DELETED_SUFFIX) {
         Some(removed) => removed.rsplit_once('.').map_or(removed, |(name, _)| name),
@@ -433,7 +433,7 @@ pub(in crate::log) fn is_partition_folder(path: &Path) -> bool {
     parse_name(name).is_some()
 }
 
-pub(in crate::log) fn parse_name(name: &str) -> Option<TopicPartition> {
+pub(crate) fn parse_name(name: &str) -> Option<TopicPartition> {
     let (shown, topic) = name.rsplit_once('.')?;
     let (_, partition) = shown.rsplit_once('-')?;
     let is_ours = topic.len() == 32 && topic.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
@@ -446,7 +446,7 @@ pub(in crate::log) fn parse_name(name: &str) -> Option<TopicPartition> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::testing::{Batch, config, valid};
+    use crate::testing::{Batch, config, valid};
 
     fn id(topic: u128, partition: i32) -> TopicPartition {
         TopicPartition::new(TopicId(Uuid::from_u128(topic)), partition)

@@ -11,10 +11,10 @@ use self::known::KnownFolders;
 use self::member::{FolderStatus, Member};
 use super::folder::strays::StrayTotals;
 use super::folder::{LogFolder, PartitionFolder, StrayFolder};
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::error::FolderError;
-use crate::log::partition::log::PartitionLog;
+use crate::config::LogConfig;
+use crate::error::FolderError;
+use crate::partition::log::PartitionLog;
+use highwater_ids::*;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -217,7 +217,7 @@ impl FolderSet {
         for (number, folder) in self.numbered() {
             let loaded = match folder.load_high_watermarks() {
                 Err(error) if self.members.len() > 1 => {
-                    tracing::warn!(%error, "the high watermarks of one log folder could not be read; check its disk");
+                    logging::warn!(%error, "the high watermarks of one log folder could not be read; check its disk");
                     continue;
                 }
                 loaded => loaded?,

@@ -1,6 +1,6 @@
 //! Runs one step for many files or logs on several threads, so that a disk can merge their syncs.
 
-use crate::platform::threads::in_parallel;
+use highwater_platform::threads::in_parallel;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::OnceLock;

@@ -1,8 +1,8 @@
 //! The batches that the leaders of one log folder appended last. Followers and consumers at the end of a log share
 //! these bytes, and read no file.
 
-use crate::ids::Offset;
 use bytes::Bytes;
+use highwater_ids::Offset;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

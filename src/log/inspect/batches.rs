@@ -4,12 +4,12 @@
 //! again for a moment, before they count as damaged.
 
 use super::error::InspectError;
-use crate::ids::*;
-use crate::log::segment::batch_check::{FileWindow, Place, check};
-use crate::log::segment::scan::next_good_batch;
-use crate::platform::disk::File;
-use crate::platform::threads;
-use crate::records::batch::{BatchHeader, HEADER_BYTES};
+use crate::segment::batch_check::{FileWindow, Place, check};
+use crate::segment::scan::next_good_batch;
+use highwater_ids::*;
+use highwater_platform::disk::File;
+use highwater_platform::threads;
+use highwater_records::batch::{BatchHeader, HEADER_BYTES};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

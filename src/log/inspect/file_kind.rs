@@ -1,16 +1,16 @@
 //! Tells by its name what a file of a log holds.
 
 use super::error::InspectError;
-use crate::ids::Offset;
-use crate::log::damage::DAMAGE_FILE;
-use crate::log::disk::folder::high_watermarks;
-use crate::log::disk::folder::remover::DELETED_SUFFIX;
-use crate::log::disk::journal;
-use crate::log::partition::checkpoint::{CHECKPOINT_FILE, EPOCH_FILE};
-use crate::log::partition::compaction::state::COMPACTION_FILE;
-use crate::log::partition::compaction::swap::SWAP_FILE;
-use crate::log::segment::parse_file_name;
-use crate::platform::disk::TEMPORARY_SUFFIX;
+use crate::damage::DAMAGE_FILE;
+use crate::disk::folder::high_watermarks;
+use crate::disk::folder::remover::DELETED_SUFFIX;
+use crate::disk::journal;
+use crate::partition::checkpoint::{CHECKPOINT_FILE, EPOCH_FILE};
+use crate::partition::compaction::state::COMPACTION_FILE;
+use crate::partition::compaction::swap::SWAP_FILE;
+use crate::segment::parse_file_name;
+use highwater_ids::Offset;
+use highwater_platform::disk::TEMPORARY_SUFFIX;
 use std::path::Path;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

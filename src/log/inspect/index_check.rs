@@ -1,11 +1,11 @@
 //! Compares both indexes of a segment with its batches, in one pass over all three files.
 
 use super::entries::IndexRows;
-use crate::ids::*;
-use crate::log::segment::offset_index::OffsetIndexRow;
-use crate::log::segment::table::Row;
-use crate::log::segment::time_index::TimeIndexRow;
-use crate::records::batch::BatchHeader;
+use crate::segment::offset_index::OffsetIndexRow;
+use crate::segment::table::Row;
+use crate::segment::time_index::TimeIndexRow;
+use highwater_ids::*;
+use highwater_records::batch::BatchHeader;
 use std::io;
 use std::iter::Peekable;
 use std::path::Path;

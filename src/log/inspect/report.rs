@@ -1,7 +1,7 @@
 //! The result of a check: good, or what is wrong, where, and what to do.
 
 use super::entries::Entry;
-use crate::ids::Offset;
+use highwater_ids::Offset;
 use std::path::PathBuf;
 
 /// Problems of one file that are listed. The rest is counted.

@@ -5,9 +5,9 @@ use super::entries::{Entry, Field};
 use super::index_check::{IndexCheck, IndexState};
 use super::report::{FileReport, Problem, REMOVE_INDEXES, REPAIR};
 use super::surroundings::Surroundings;
-use crate::ids::*;
-use crate::log::segment::batch_check::Place;
-use crate::records::batch::BatchHeader;
+use crate::segment::batch_check::Place;
+use highwater_ids::*;
+use highwater_records::batch::BatchHeader;
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -1,16 +1,16 @@
 //! The other files of a partition's folder, as far as they tell how its log must look.
 
 use super::entries::read_small;
-use crate::ids::*;
-use crate::log::disk::folder::is_partition_folder;
-use crate::log::partition::checkpoint::{CHECKPOINT_FILE, Content, EPOCH_FILE};
-use crate::log::partition::compaction::state::{COMPACTION_FILE, CompactionState};
-use crate::log::partition::compaction::swap::SWAP_FILE;
-use crate::log::partition::epochs::Epochs;
-use crate::log::partition::view::View;
-use crate::log::segment::parse_file_name;
-use crate::platform::disk;
-use crate::records::batch::BatchHeader;
+use crate::disk::folder::is_partition_folder;
+use crate::partition::checkpoint::{CHECKPOINT_FILE, Content, EPOCH_FILE};
+use crate::partition::compaction::state::{COMPACTION_FILE, CompactionState};
+use crate::partition::compaction::swap::SWAP_FILE;
+use crate::partition::epochs::Epochs;
+use crate::partition::view::View;
+use crate::segment::parse_file_name;
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_records::batch::BatchHeader;
 use std::io;
 use std::path::Path;
 

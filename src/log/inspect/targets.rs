@@ -2,9 +2,9 @@
 
 use super::error::InspectError;
 use super::file_kind::{FileKind, FileName};
-use crate::log::disk::folder::{PARTITIONS, is_partition_folder};
-use crate::log::segment::parse_file_name;
-use crate::platform::disk::{self, Entry, PathKind};
+use crate::disk::folder::{PARTITIONS, is_partition_folder};
+use crate::segment::parse_file_name;
+use highwater_platform::disk::{self, Entry, PathKind};
 use std::path::{Path, PathBuf};
 
 /// What a path on the command line stands for.

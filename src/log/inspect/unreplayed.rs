@@ -1,9 +1,9 @@
 //! Finds the segments whose newest records are only in the journal. A power cut leaves them so until the next start.
 
-use crate::log::disk::folder::{PARTITIONS, parse_name};
-use crate::log::disk::journal::file::FILE_NAMES;
-use crate::log::disk::journal::replay::{LogDirectories, Replay};
-use crate::platform::disk;
+use crate::disk::folder::{PARTITIONS, parse_name};
+use crate::disk::journal::file::FILE_NAMES;
+use crate::disk::journal::replay::{LogDirectories, Replay};
+use highwater_platform::disk;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -10,9 +10,9 @@ use super::report::{CHECK_DISK, COPY_AGAIN, FileReport, LOST_WRITES, NOTHING, Pr
 use super::segment_check::{Progress, SegmentPaths, SegmentReports, check_segment};
 use super::surroundings::Surroundings;
 use super::targets::{Target, targets};
-use crate::ids::Offset;
-use crate::log::segment::file_name;
-use crate::platform::disk;
+use crate::segment::file_name;
+use highwater_ids::Offset;
+use highwater_platform::disk;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

@@ -4,14 +4,14 @@
 
 use super::log::PartitionLog;
 use super::producers::{Producers, Staged};
-use crate::ids::*;
-use crate::log::disk::recent::BATCH_BYTES_MAX;
-use crate::log::error::AppendError;
-use crate::platform::disk;
-use crate::records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
-use crate::records::control::marker_in;
-use crate::records::error::RecordError;
-use crate::records::validate::ValidBatches;
+use crate::disk::recent::BATCH_BYTES_MAX;
+use crate::error::AppendError;
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
+use highwater_records::control::marker_in;
+use highwater_records::error::RecordError;
+use highwater_records::validate::ValidBatches;
 use std::io::{self, IoSlice};
 
 /// The result of an append: the offsets that its records have.
@@ -248,7 +248,7 @@ impl PartitionLog {
             self.durability.note_new_name();
             // Cut them off. Otherwise a recovery could take whole batches among them for part of the log.
             file.set_len(position).map_err(|e| {
-                tracing::error!(
+                logging::error!(
                     folder = %self.folder.display(), error = %e,
                     "cannot cut off the remains of a failed append"
                 );

@@ -9,18 +9,18 @@
 
 use super::checksum_line;
 use super::epochs::{DamagedEpochs, Epochs};
-use crate::ids::*;
-use crate::platform::{disk, threads};
+use highwater_ids::*;
+use highwater_platform::{disk, threads};
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(in crate::log) const CHECKPOINT_FILE: &str = "checkpoint";
-pub(in crate::log) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
+pub(crate) const CHECKPOINT_FILE: &str = "checkpoint";
+pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct Content {
+pub(crate) struct Content {
     pub recovery_point: Offset,
     pub log_start: Offset,
     /// After a clean close: whether a producer snapshot was written at the log's end. If not, there were no producers.
@@ -52,7 +52,7 @@ impl Content {
 
 /// Owns both files of one log. The log and its flushes write them from different threads, so a lock guards them. A
 /// flush that began before a truncation has an older generation, so it cannot overwrite the truncation's files.
-pub(in crate::log) struct Checkpoint {
+pub(crate) struct Checkpoint {
     folder: Arc<Path>,
     state: Mutex<State>,
 }
@@ -73,7 +73,7 @@ pub struct PendingLogStart {
 }
 
 impl PendingLogStart {
-    pub(in crate::log) fn new(checkpoint: Arc<Checkpoint>, generation: u64, offset: Offset) -> PendingLogStart {
+    pub(crate) fn new(checkpoint: Arc<Checkpoint>, generation: u64, offset: Offset) -> PendingLogStart {
         PendingLogStart { checkpoint, generation, offset }
     }
 

@@ -2,9 +2,9 @@
 
 use super::checkpoint::Content;
 use super::log::PartitionLog;
-use crate::ids::Offset;
-use crate::log::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
-use crate::platform::disk;
+use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
+use highwater_ids::Offset;
+use highwater_platform::disk;
 use std::io;
 
 impl PartitionLog {
@@ -42,7 +42,7 @@ impl PartitionLog {
     }
 
     fn warn_of_failed_close(&self, error: &io::Error) {
-        tracing::warn!(
+        logging::warn!(
             folder = %self.folder.display(), %error,
             "the log was not closed cleanly; the next start checks its records"
         );
@@ -81,7 +81,7 @@ impl PartitionLog {
 impl PartitionLog {
     /// Whether only the active segment is left to close. The stored epochs then reach up to that segment, so a crash
     /// may keep either of the two renames without the other.
-    pub(in crate::log) fn can_share_syncs(&self) -> bool {
+    pub(crate) fn can_share_syncs(&self) -> bool {
         !self.is_offline()
             && !self.has_unsynced_segments()
             && self.integrity.is_whole()
@@ -90,12 +90,12 @@ impl PartitionLog {
 
     /// Writes the files of a clean close, without a sync. A log that needs none is closed by this. Returns false after
     /// an error.
-    pub(in crate::log) fn prepare_shared_close(&mut self) -> bool {
+    pub(crate) fn prepare_shared_close(&mut self) -> bool {
         self.closing_step(PartitionLog::prepare_close)
     }
 
     /// Gives the synced checkpoint its name. Returns false after an error.
-    pub(in crate::log) fn finish_shared_close(&mut self) -> bool {
+    pub(crate) fn finish_shared_close(&mut self) -> bool {
         self.closing_step(PartitionLog::finish_close)
     }
 

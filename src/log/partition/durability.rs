@@ -1,10 +1,10 @@
 //! How far a log is durable, and which sealed segments and file names still need a sync.
 
-use crate::ids::Offset;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::open_files::HeldFile;
-use crate::log::segment::Segment;
-use crate::platform::disk::File;
+use crate::config::LogConfig;
+use crate::disk::folder::open_files::HeldFile;
+use crate::segment::Segment;
+use highwater_ids::Offset;
+use highwater_platform::disk::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

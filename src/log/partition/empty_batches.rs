@@ -5,12 +5,12 @@
 //! batches. kafka-go returns to offset 1 after one, and misreads several in a row.
 
 use super::view::View;
-use crate::ids::Offset;
-use crate::log::error::ReadError;
-use crate::log::segment::walk::Walk;
-use crate::platform::disk::Reach;
-use crate::records::batch;
+use crate::error::ReadError;
+use crate::segment::walk::Walk;
 use bytes::{Bytes, BytesMut};
+use highwater_ids::Offset;
+use highwater_platform::disk::Reach;
+use highwater_records::batch;
 use std::io;
 
 /// Empty batches that a read from the page cache skips at most, because its thread serves all clients.

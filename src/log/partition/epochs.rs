@@ -4,18 +4,18 @@
 //! recovery rebuilds the rest from the headers. A crash may lose an epoch without a record. That is harmless, because
 //! no other replica can have got a record of it from this one.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::ops::Range;
 
 /// Invariant: epochs and start offsets both rise strictly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct Epochs {
+pub(crate) struct Epochs {
     entries: Vec<(LeaderEpoch, Offset)>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the leader-epoch file is damaged: {0}")]
-pub(in crate::log) struct DamagedEpochs(String);
+pub(crate) struct DamagedEpochs(String);
 
 impl Epochs {
     pub fn latest(&self) -> Option<(LeaderEpoch, Offset)> {

@@ -4,9 +4,9 @@
 //! whole ─ note ─→ damaged ─ patches, end_repair ─→ repaired in the page cache ─ a flush ─→ whole
 //! ```
 
-use crate::ids::Offset;
-use crate::log::damage::Damage;
-use crate::platform::disk::File;
+use crate::damage::Damage;
+use highwater_ids::Offset;
+use highwater_platform::disk::File;
 use std::sync::Arc;
 
 /// No method touches the disk. Those that outdate the note beside the log say so, and the caller removes it.

@@ -7,10 +7,10 @@
 use super::integrity::DamageNote;
 use super::log::PartitionLog;
 use super::truncation::TruncationPlan;
-use crate::ids::Offset;
-use crate::log::damage::Damage;
-use crate::log::error::ReadError;
-use crate::platform::disk;
+use crate::damage::Damage;
+use crate::error::ReadError;
+use highwater_ids::Offset;
+use highwater_platform::disk;
 use std::io;
 
 impl PartitionLog {
@@ -25,7 +25,7 @@ impl PartitionLog {
             && let Err(error) = damage.store(&self.folder)
         {
             // In memory the damage counts all the same. After a restart it would have to be found again.
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.folder.display(), %error,
                 "cannot store the note of damage; after a restart the damage must be found again"
             );
@@ -42,7 +42,7 @@ impl PartitionLog {
         if note == DamageNote::Remove
             && let Err(error) = Damage::remove_note(&self.folder)
         {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.folder.display(), %error,
                 "cannot remove the note of damage that was repaired"
             );
@@ -70,7 +70,7 @@ impl PartitionLog {
                         return Err(error);
                     }
                     Err(error) => {
-                        tracing::warn!(
+                        logging::warn!(
                             folder = %self.folder.display(), %error,
                             "the log is also damaged below the known damage; this copy is emptied"
                         );

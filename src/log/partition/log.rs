@@ -15,14 +15,14 @@ use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
 use super::view::Published;
 use super::writer::SegmentWriter;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::damage::Damage;
-use crate::log::disk::folder::context::Context;
-use crate::log::disk::folder::open_logs::OpenLogGuard;
-use crate::log::segment::Segment;
-use crate::platform::disk;
-use crate::platform::threads;
+use crate::config::LogConfig;
+use crate::damage::Damage;
+use crate::disk::folder::context::Context;
+use crate::disk::folder::open_logs::OpenLogGuard;
+use crate::segment::Segment;
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_platform::threads;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -68,7 +68,7 @@ pub struct PartitionLog {
 
 /// The state of a log that was just opened or recovered.
 #[derive(Default)]
-pub(in crate::log) struct Opened {
+pub(crate) struct Opened {
     pub segments: Vec<Arc<Segment>>,
     pub log_start: Offset,
     pub log_end: Offset,
@@ -85,7 +85,7 @@ pub(in crate::log) struct Opened {
 
 impl PartitionLog {
     /// `is_folder_new` says that the name of the log's folder may not be durable.
-    pub(in crate::log) fn new(
+    pub(crate) fn new(
         id: TopicPartition,
         folder: Arc<Path>,
         context: Arc<Context>,
@@ -210,12 +210,12 @@ impl PartitionLog {
         self.published.publish_view(self.segments.view(&self.epochs));
     }
 
-    pub(in crate::log) fn context(&self) -> &Arc<Context> {
+    pub(crate) fn context(&self) -> &Arc<Context> {
         &self.context
     }
 
     /// Whether this log itself was closed or has failed, whatever the state of its folder.
-    pub(in crate::log) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.offline
     }
 
@@ -224,14 +224,14 @@ impl PartitionLog {
     }
 
     /// Closes the log for a move, and lets its folder delete it. Returns whether the close was clean.
-    pub(in crate::log) fn leave_folder(&mut self) -> bool {
+    pub(crate) fn leave_folder(&mut self) -> bool {
         let is_clean = self.close().inspect_err(|error| self.go_offline_unless_transient(error)).is_ok();
         self.open_guard = None;
         is_clean
     }
 
     /// Takes appends again after a failed move. This opens no file and needs no space.
-    pub(in crate::log) fn return_to_folder(&mut self, open_guard: Option<OpenLogGuard>) {
+    pub(crate) fn return_to_folder(&mut self, open_guard: Option<OpenLogGuard>) {
         (self.offline, self.open_guard) = (false, open_guard);
     }
 
@@ -246,9 +246,9 @@ impl PartitionLog {
         }
     }
 
-    pub(in crate::log) fn go_offline(&mut self, error: &io::Error) {
+    pub(crate) fn go_offline(&mut self, error: &io::Error) {
         if !self.is_offline() {
-            tracing::error!(
+            logging::error!(
                 folder = %self.folder.display(), %error,
                 "a disk error is final: the data folder goes offline; replace the disk and restart the node"
             );

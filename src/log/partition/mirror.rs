@@ -2,10 +2,10 @@
 
 use super::append::Appended;
 use super::log::PartitionLog;
-use crate::ids::Offset;
-use crate::log::error::AppendError;
-use crate::records::validate::ValidBatches;
-use crate::wire::compaction::LeaderCompaction;
+use crate::error::AppendError;
+use highwater_ids::Offset;
+use highwater_records::validate::ValidBatches;
+use highwater_wire::compaction::LeaderCompaction;
 
 impl PartitionLog {
     /// Appends a source's batches as the leader. They carry this leader's epoch already. Their sequences, sizes and

@@ -11,16 +11,16 @@
 
 use super::checkpoint::Content;
 use super::log::PartitionLog;
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::error::ReadError;
-use crate::log::segment::Segment;
-use crate::log::segment::batch_check::{FileWindow, check_for_repair};
-use crate::log::segment::walk::Walk;
-use crate::platform::disk::direct::BLOCK_BYTES;
-use crate::platform::disk::{self, File};
-use crate::records::batch::{BatchHeader, HEADER_BYTES};
-use crate::records::validate::ValidBatches;
+use crate::damage::Damage;
+use crate::error::ReadError;
+use crate::segment::Segment;
+use crate::segment::batch_check::{FileWindow, check_for_repair};
+use crate::segment::walk::Walk;
+use highwater_ids::*;
+use highwater_platform::disk::direct::BLOCK_BYTES;
+use highwater_platform::disk::{self, File};
+use highwater_records::batch::{BatchHeader, HEADER_BYTES};
+use highwater_records::validate::ValidBatches;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -142,7 +142,7 @@ impl PartitionLog {
         self.check_writable()?;
         let mut epochs = self.epochs.clone();
         let from = epochs.forget_newer_than(newest).map_or(from, |(_, from)| from);
-        tracing::warn!(
+        logging::warn!(
             folder = %self.folder.display(), %from, %epoch, %newest,
             "the log has leader epochs that no leader had; they are replaced by the newest one"
         );

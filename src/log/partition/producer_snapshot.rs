@@ -11,14 +11,14 @@ use super::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producer, Producers, S
 use super::transactions::aborted::{AbortedIndex, Block};
 use super::transactions::aborted_file::{decode_row, encode_rows};
 use super::transactions::unstable::Ended;
-use crate::ids::*;
-use crate::log::error::ReadError;
-use crate::log::segment::walk::{LocatedBatch, Walk};
-use crate::log::segment::{Segment, file_name};
-use crate::platform::disk;
-use crate::platform::disk::free_space::FreeSpace;
-use crate::records::batch::BatchHeader;
-use crate::records::control::{Marker, marker_in};
+use crate::error::ReadError;
+use crate::segment::walk::{LocatedBatch, Walk};
+use crate::segment::{Segment, file_name};
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_records::batch::BatchHeader;
+use highwater_records::control::{Marker, marker_in};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::RangeBounds;
@@ -32,9 +32,9 @@ const BATCH_BYTES: usize = 24;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the producer snapshot is damaged: {0}")]
-pub(in crate::log) struct DamagedSnapshot(&'static str);
+pub(crate) struct DamagedSnapshot(&'static str);
 
-pub(in crate::log) fn encode(producers: &Producers) -> Vec<u8> {
+pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD_BYTES + 4 + producers.len() * (28 + BATCH_BYTES));
     bytes.push(if producers.has_transactions { VERSION_WITH_TRANSACTIONS } else { VERSION });
     bytes.extend_from_slice(&[0; 4]);
@@ -66,7 +66,7 @@ pub(in crate::log) fn encode(producers: &Producers) -> Vec<u8> {
     bytes
 }
 
-pub(in crate::log) fn decode(bytes: &[u8]) -> Result<Producers, DamagedSnapshot> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Producers, DamagedSnapshot> {
     let mut cursor = Cursor(bytes);
     let [version] = cursor.take()?;
     if version != VERSION && version != VERSION_WITH_TRANSACTIONS {
@@ -192,7 +192,7 @@ impl Snapshots {
     pub fn remove_at(&mut self, offset: Offset) {
         self.offsets.remove(&offset);
         if let Err(error) = disk::remove_file(&self.path(offset)) {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.folder.display(), %error,
                 "cannot remove an old producer snapshot; it only wastes space"
             );
@@ -210,7 +210,7 @@ pub(super) fn load_snapshot(folder: &Path, offset: Offset) -> Option<Producers> 
     match decode(&bytes) {
         Ok(producers) => Some(producers),
         Err(error) => {
-            tracing::warn!(
+            logging::warn!(
                 folder = %folder.display(), %offset, %error,
                 "a producer snapshot cannot be used; an older one is used instead"
             );

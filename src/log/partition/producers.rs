@@ -7,12 +7,12 @@
 use super::transactions::aborted::AbortedIndex;
 use super::transactions::types::{AbortedTransaction, ProducerState, TransactionMarker};
 use super::transactions::unstable::{Ended, Unstable};
-use crate::ids::*;
-use crate::log::error::AppendError;
-use crate::platform::bugs::{self, Bug};
-use crate::records::batch::{BatchHeader, sequence_after};
-use crate::records::control::{Marker, Outcome};
-use crate::telemetry::limits;
+use crate::error::AppendError;
+use highwater_ids::*;
+use highwater_platform::bugs::{self, Bug};
+use highwater_records::batch::{BatchHeader, sequence_after};
+use highwater_records::control::{Marker, Outcome};
+use highwater_telemetry::limits;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) const PRODUCERS_MAX: usize = 1_000_000;
 
 /// One batch of a producer, as the log holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct SentBatch {
+pub(crate) struct SentBatch {
     pub first_sequence: i32,
     pub last_sequence: i32,
     pub base_offset: Offset,
@@ -32,7 +32,7 @@ pub(in crate::log) struct SentBatch {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Producer {
+pub(crate) struct Producer {
     pub epoch: ProducerEpoch,
     /// The newest last; `batches[..count]` are in use, all of the current epoch.
     batches: [SentBatch; BATCHES_REMEMBERED],
@@ -180,7 +180,7 @@ fn has_sequence(header: &BatchHeader) -> bool {
 
 /// Producers as they will be once the batches of one append are in the log.
 #[derive(Default)]
-pub(in crate::log) struct Staged(Vec<StagedBatch>);
+pub(crate) struct Staged(Vec<StagedBatch>);
 
 struct StagedBatch {
     header: BatchHeader,
@@ -190,7 +190,7 @@ struct StagedBatch {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct Producers {
+pub(crate) struct Producers {
     producers: HashMap<ProducerId, Producer>,
     pub unstable: Unstable,
     /// `None` while no transaction was aborted. Readers share it, and a change copies it if one of them is reading.

@@ -4,13 +4,13 @@ use super::empty_batches;
 use super::timestamps;
 use super::transactions::types::AbortedTransaction;
 use super::view::{Published, View};
-use crate::ids::*;
-use crate::log::error::ReadError;
-use crate::log::segment::Segment;
-use crate::log::segment::walk::LocatedBatch;
-use crate::platform::disk::Reach;
-use crate::records::batch::{BatchHeader, HEADER_BYTES, batches};
+use crate::error::ReadError;
+use crate::segment::Segment;
+use crate::segment::walk::LocatedBatch;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_platform::disk::Reach;
+use highwater_records::batch::{BatchHeader, HEADER_BYTES, batches};
 use std::io;
 use std::sync::Arc;
 
@@ -57,11 +57,11 @@ pub enum Remaining {
 /// appends.
 #[derive(Clone)]
 pub struct LogReader {
-    pub(in crate::log) published: Arc<Published>,
+    pub(crate) published: Arc<Published>,
 }
 
 impl LogReader {
-    pub(in crate::log) fn new(published: Arc<Published>) -> LogReader {
+    pub(crate) fn new(published: Arc<Published>) -> LogReader {
         LogReader { published }
     }
 

@@ -16,18 +16,18 @@ use super::producer_snapshot::{self, load_producers, load_snapshot, rebuild_prod
 use super::producers::Producers;
 use super::scrub::first_damage;
 use super::view::View;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::damage::{DAMAGE_FILE, Damage};
-use crate::log::disk::folder::context::Context;
-use crate::log::disk::folder::remover::DELETED_SUFFIX;
-use crate::log::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
-use crate::log::error::ReadError;
-use crate::log::segment::batch_check::Place;
-use crate::log::segment::reindex::make_indexes;
-use crate::log::segment::scan::{first_epoch, scan};
-use crate::log::segment::{Segment, file_name, parse_file_name};
-use crate::platform::disk::{self, File};
+use crate::config::LogConfig;
+use crate::damage::{DAMAGE_FILE, Damage};
+use crate::disk::folder::context::Context;
+use crate::disk::folder::remover::DELETED_SUFFIX;
+use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
+use crate::error::ReadError;
+use crate::segment::batch_check::Place;
+use crate::segment::reindex::make_indexes;
+use crate::segment::scan::{first_epoch, scan};
+use crate::segment::{Segment, file_name, parse_file_name};
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -38,7 +38,7 @@ use std::sync::atomic::Ordering;
 const BYTES_WITHOUT_INDEX_MAX: u64 = 1024 * 1024;
 
 /// Opens the log in `folder`, which exists. `clean` says that the node's last stop was clean.
-pub(in crate::log) fn open(
+pub(crate) fn open(
     id: TopicPartition,
     folder: &Arc<Path>,
     context: &Context,
@@ -55,7 +55,7 @@ pub(in crate::log) fn open(
     let epochs = match Checkpoint::load_epochs(folder)? {
         Some(Ok(epochs)) => Some(epochs),
         Some(Err(error)) => {
-            tracing::warn!(
+            logging::warn!(
                 folder = %folder.display(), %error,
                 "the leader epochs are read from the log's batches instead"
             );
@@ -79,7 +79,7 @@ pub(in crate::log) fn open(
     }
     let opened = match recovery.recover(&files, checkpoint, epochs) {
         Err(ReadError::Damaged(reason)) => {
-            tracing::warn!(
+            logging::warn!(
                 folder = %folder.display(), reason,
                 "the log is damaged below its recovery point: all of it is checked"
             );
@@ -133,7 +133,7 @@ fn list_log_files(folder: &Path, context: &Context) -> io::Result<LogFiles> {
             _ if name.ends_with(disk::TEMPORARY_SUFFIX) => disk::remove_file(&folder.join(&name))?,
             _ if name.ends_with(DELETED_SUFFIX) => context.remover.remove(folder.join(&name)),
             _ if [CHECKPOINT_FILE, EPOCH_FILE, DAMAGE_FILE, COMPACTION_FILE].contains(&name.as_str()) => {}
-            _ => tracing::warn!(folder = %folder.display(), name, "an unknown file is left alone"),
+            _ => logging::warn!(folder = %folder.display(), name, "an unknown file is left alone"),
         }
     }
     files.bases.sort_unstable();
@@ -177,7 +177,7 @@ impl Recovery<'_> {
         if files.lacks_index(base, size) {
             match make_indexes(open_files, folder, (base, size), self.config.index_interval_bytes) {
                 Err(ReadError::Disk(error)) => return self.offline_if_failed(Err(error)),
-                made => tracing::warn!(
+                made => logging::warn!(
                     folder = %folder.display(), segment = %base, ?made,
                     "an index of the segment was missing and is made again, as far as its batches can be read"
                 ),
@@ -256,7 +256,7 @@ impl Recovery<'_> {
         let mut dirty: Vec<Arc<File>> = Vec::new();
         for (index, base) in bases.iter().enumerate().skip(start) {
             if *base != next {
-                tracing::warn!(
+                logging::warn!(
                     folder = %self.folder.display(), end = %next,
                     "the segments from {base} on do not follow the log's end and are removed"
                 );
@@ -347,7 +347,7 @@ impl Recovery<'_> {
             Err(ReadError::Disk(error)) if disk::is_transient(&error) => return Err(error.into()),
             Err(_) => return Ok(Some(noted)),
         }
-        tracing::info!(
+        logging::info!(
             folder = %self.folder.display(), from = %noted.from, to = %noted.to,
             "the records that were noted as damaged are good again"
         );
@@ -401,7 +401,7 @@ impl Recovery<'_> {
             Ok(())
         })?;
         if let Some(reason) = &end.damage {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.folder.display(), segment = %base, cut = length - end.position,
                 "recovery cuts the log at offset {}: {reason}", end.next_offset
             );
@@ -431,7 +431,7 @@ impl Recovery<'_> {
     fn keep_copy(&self, base: Offset, bytes: &[u8]) -> io::Result<()> {
         let path = self.folder.join(file_name(base, &format!("{}.uncut", self.now_ms)));
         self.offline_if_failed(disk::write_atomic(&path, bytes))?;
-        tracing::warn!(
+        logging::warn!(
             path = %path.display(),
             "kept a copy of the damaged segment; remove it once the replica has its records again"
         );
@@ -447,7 +447,7 @@ impl Recovery<'_> {
             && !disk::is_open_failure(error)
             && !self.context.offline.load(Ordering::Relaxed)
         {
-            tracing::error!(
+            logging::error!(
                 folder = %self.folder.display(), %error,
                 "a disk error during recovery is final: the data folder goes offline; \
                  replace the disk and restart the node"

@@ -3,10 +3,10 @@
 
 use super::checkpoint::PendingLogStart;
 use super::log::PartitionLog;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::segment::Segment;
-use crate::platform::disk;
+use crate::config::LogConfig;
+use crate::segment::Segment;
+use highwater_ids::*;
+use highwater_platform::disk;
 use std::io;
 
 /// The facts about a sealed segment by which retention decides.
@@ -132,7 +132,7 @@ impl PartitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::testing::config;
+    use crate::testing::config;
 
     fn ages(segments: &[(i64, u64, i64)]) -> Vec<SegmentSummary> {
         segments

@@ -2,9 +2,9 @@
 
 use super::log::PartitionLog;
 use super::writer::{SegmentWriter, segment_bytes};
-use crate::log::segment::{SEGMENT_BYTES_MAX, Segment};
-use crate::platform::disk;
-use crate::records::batch::{BatchAt, BatchHeader};
+use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use highwater_platform::disk;
+use highwater_records::batch::{BatchAt, BatchHeader};
 use std::io;
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 
 use super::reader::LogReader;
 use super::view::View;
-use crate::ids::*;
-use crate::log::damage::{Damage, UNREADABLE};
-use crate::log::error::ReadError;
-use crate::log::segment::Segment;
-use crate::log::segment::batch_check::{FileWindow, Place, check_for_repair};
+use crate::damage::{Damage, UNREADABLE};
+use crate::error::ReadError;
+use crate::segment::Segment;
+use crate::segment::batch_check::{FileWindow, Place, check_for_repair};
+use highwater_ids::*;
 
 /// The search for good batches behind a bad sector begins this far behind it.
 const FIRST_LEAP_BYTES: u64 = 8 << 10;

@@ -1,10 +1,10 @@
 //! The age of the active segment, by this node's clock and by its records' own time. Either rolls it at `segment.ms`.
 
-use crate::log::config::LogConfig;
-use crate::log::segment::Segment;
-use crate::log::segment::walk::Walk;
-use crate::platform::random;
-use crate::records::batch::BatchHeader;
+use crate::config::LogConfig;
+use crate::segment::Segment;
+use crate::segment::walk::Walk;
+use highwater_platform::random;
+use highwater_records::batch::BatchHeader;
 use std::io;
 
 const MILLION: u64 = 1_000_000;

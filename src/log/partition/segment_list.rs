@@ -2,9 +2,9 @@
 
 use super::epochs::Epochs;
 use super::view::{Published, View};
-use crate::ids::Offset;
-use crate::log::segment::Segment;
-use crate::log::segment::batch_check::Place;
+use crate::segment::Segment;
+use crate::segment::batch_check::Place;
+use highwater_ids::Offset;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 

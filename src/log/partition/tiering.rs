@@ -8,11 +8,11 @@ use super::producer_snapshot::{self, Snapshots, rebuild_producers};
 use super::producers::Producers;
 use super::reader::LogReader;
 use super::retention;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::error::ReadError;
-use crate::records::batch::{self, BatchHeader};
-use crate::records::control::marker_in;
+use crate::config::LogConfig;
+use crate::error::ReadError;
+use highwater_ids::*;
+use highwater_records::batch::{self, BatchHeader};
+use highwater_records::control::marker_in;
 use std::io;
 
 /// The producers of a partition at one offset, apart from any log.

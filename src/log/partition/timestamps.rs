@@ -2,13 +2,13 @@
 //! batch's records are read one by one.
 
 use super::view::View;
-use crate::ids::*;
-use crate::log::error::ReadError;
-use crate::log::segment::Segment;
-use crate::log::segment::walk::{LocatedBatch, Walk};
-use crate::records::batch::{BatchHeader, TimestampType};
-use crate::records::error::RecordError;
-use crate::records::record::Records;
+use crate::error::ReadError;
+use crate::segment::Segment;
+use crate::segment::walk::{LocatedBatch, Walk};
+use highwater_ids::*;
+use highwater_records::batch::{BatchHeader, TimestampType};
+use highwater_records::error::RecordError;
+use highwater_records::record::Records;
 use std::io;
 
 /// Most bytes that a search decompresses of one batch. For a larger batch it returns the first record.
@@ -180,10 +180,10 @@ fn whole_batch(header: &BatchHeader, timestamp_ms: i64, from: Offset) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::testing::Batch;
-    use crate::records::batch::HEADER_BYTES;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::compression::Compression;
+    use crate::testing::Batch;
+    use highwater_records::batch::HEADER_BYTES;
+    use highwater_records::builder::BatchBuilder;
+    use highwater_records::compression::Compression;
     use proptest::prelude::*;
 
     #[test]

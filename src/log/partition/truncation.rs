@@ -7,11 +7,11 @@ use super::producers::Producers;
 use super::segment_age::SegmentAge;
 use super::segment_list::{SegmentList, bytes_of};
 use super::writer::SegmentWriter;
-use crate::ids::*;
-use crate::log::error::{ReadError, TruncateError};
-use crate::log::segment::Segment;
-use crate::log::segment::walk::Walk;
-use crate::platform::{clock, disk, threads};
+use crate::error::{ReadError, TruncateError};
+use crate::segment::Segment;
+use crate::segment::walk::Walk;
+use highwater_ids::*;
+use highwater_platform::{clock, disk, threads};
 use std::io;
 
 /// A planned cut, with everything that had to be read for it. So damage in those bytes shows before anything is

@@ -1,12 +1,12 @@
 //! The part of a log's state that readers see. They take no lock, so they never wait behind appends.
 
 use super::epochs::Epochs;
-use crate::ids::Offset;
-use crate::log::disk::recent::{RecentBatches, SegmentVersion};
-use crate::log::error::ReadError;
-use crate::log::segment::Segment;
-use crate::records::batch::BatchHeader;
+use crate::disk::recent::{RecentBatches, SegmentVersion};
+use crate::error::ReadError;
+use crate::segment::Segment;
 use arc_swap::ArcSwap;
+use highwater_ids::Offset;
+use highwater_records::batch::BatchHeader;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
 

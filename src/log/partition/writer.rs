@@ -1,12 +1,12 @@
 //! Writes to the end of the active segment: its open file, its reserved blocks, and its bytes for the journal.
 
 use super::segment_age::SegmentAge;
-use crate::log::config::LogConfig;
-use crate::log::disk::journal::writer::APPEND_BYTES_MAX;
-use crate::log::segment::{SEGMENT_BYTES_MAX, Segment};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::disk::{self, File};
-use crate::records::batch::BatchHeader;
+use crate::config::LogConfig;
+use crate::disk::journal::writer::APPEND_BYTES_MAX;
+use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::disk::{self, File};
+use highwater_records::batch::BatchHeader;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 

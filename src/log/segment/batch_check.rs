@@ -1,9 +1,9 @@
 //! Checks one batch where it lies in a segment: its header, place, epoch and CRC.
 
-use crate::ids::*;
-use crate::log::damage::UNREADABLE;
-use crate::platform::disk::{self, File};
-use crate::records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use crate::damage::UNREADABLE;
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
+use highwater_records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 use std::io;
 
 /// Bytes that are read at once, and the most that one batch may take in memory. A larger batch is checked piece by

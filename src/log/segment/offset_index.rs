@@ -3,8 +3,8 @@
 //! starts.
 
 use super::table::{Row, Table};
-use crate::log::disk::folder::open_files::LazyFile;
-use crate::platform::disk::{File, Reach};
+use crate::disk::folder::open_files::LazyFile;
+use highwater_platform::disk::{File, Reach};
 use std::io;
 use std::sync::Arc;
 
@@ -81,8 +81,8 @@ impl OffsetIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::disk::folder::open_files::OpenFiles;
-    use crate::platform::disk::free_space::FreeSpace;
+    use crate::disk::folder::open_files::OpenFiles;
+    use highwater_platform::disk::free_space::FreeSpace;
     use proptest::prelude::*;
     use std::path::Path;
 

@@ -2,10 +2,10 @@
 
 use super::walk::Walk;
 use super::{Segment, file_name};
-use crate::ids::Offset;
-use crate::log::disk::folder::open_files::OpenFiles;
-use crate::log::error::ReadError;
-use crate::platform::disk::{self, File};
+use crate::disk::folder::open_files::OpenFiles;
+use crate::error::ReadError;
+use highwater_ids::Offset;
+use highwater_platform::disk::{self, File};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Reading a segment whose end is not known: checks every batch's header, CRC and offsets, until the first bad one.
 
 use super::batch_check::{FileWindow, Place, check};
-use crate::ids::*;
-use crate::platform::disk::File;
-use crate::records::batch::{BatchHeader, HEADER_BYTES};
+use highwater_ids::*;
+use highwater_platform::disk::File;
+use highwater_records::batch::{BatchHeader, HEADER_BYTES};
 use std::io;
 
 /// Where a batch's magic stands in its header.
@@ -122,8 +122,8 @@ pub fn next_good_batch(window: &mut FileWindow<'_>, position: u64, next: Offset)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::segment::batch_check::BLOCK_BYTES;
-    use crate::log::testing::Batch;
+    use crate::segment::batch_check::BLOCK_BYTES;
+    use crate::testing::Batch;
 
     fn scan_bytes(bytes: &[u8]) -> (Vec<i64>, ScanEnd) {
         let folder = tempfile::tempdir().unwrap();

@@ -3,9 +3,9 @@
 //! Rows are written to the file when enough have gathered, when a segment is sealed and on a clean close, never for a
 //! single append. After a crash, recovery rebuilds them. A missing file is an empty table.
 
-use crate::log::disk::folder::open_files::LazyFile;
-use crate::platform::disk::{self, File, Reach};
-use crate::platform::threads;
+use crate::disk::folder::open_files::LazyFile;
+use highwater_platform::disk::{self, File, Reach};
+use highwater_platform::threads;
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Walking the batches of a segment by their headers, without reading their records.
 
-use crate::log::error::ReadError;
-use crate::platform::disk::{File, Reach};
-use crate::records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
+use crate::error::ReadError;
+use highwater_platform::disk::{File, Reach};
+use highwater_records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 use std::borrow::Cow;
 
 /// A batch and where it starts in its segment.

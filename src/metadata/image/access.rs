@@ -1,9 +1,9 @@
 //! The users, delegation tokens, ACLs and quotas of the cluster.
 
-use crate::metadata::access::acl::{AclEntry, ResourcePattern};
-use crate::metadata::access::credential::{DelegationToken, ScramCredential, ScramMechanism};
-use crate::metadata::access::quota::QuotaEntity;
-use crate::telemetry::limits;
+use crate::access::acl::{AclEntry, ResourcePattern};
+use crate::access::credential::{DelegationToken, ScramCredential, ScramMechanism};
+use crate::access::quota::QuotaEntity;
+use highwater_telemetry::limits;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

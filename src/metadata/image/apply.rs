@@ -27,9 +27,9 @@ mod topics;
 mod transition;
 
 use super::Image;
-use crate::ids::*;
-use crate::metadata::command::{Answer, Command, ElectionReason, MetadataError};
-use crate::metadata::event::Event;
+use crate::command::{Answer, Command, ElectionReason, MetadataError};
+use crate::event::Event;
+use highwater_ids::*;
 use std::sync::Arc;
 use transition::{Decision, apply_decision, damaged, lost};
 

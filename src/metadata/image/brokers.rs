@@ -1,7 +1,7 @@
 //! Registered brokers in the image.
 
-use crate::ids::*;
-use crate::metadata::command::BrokerRegistration;
+use crate::command::BrokerRegistration;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

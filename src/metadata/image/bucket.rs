@@ -1,6 +1,6 @@
 //! The cluster's relation to its bucket.
 
-use crate::ids::ClusterId;
+use highwater_ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

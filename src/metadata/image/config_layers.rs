@@ -11,12 +11,12 @@
 //! the built-in default.
 
 use super::configs::{Configs, DURABILITY, DURABILITY_PAGE_CACHE, MIN_INSYNC_REPLICAS, given_min_isr};
-use crate::config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
-use crate::config::definition::{self, Definition};
-use crate::config::topic::{self, Durability, INTERNAL_SEGMENT_BYTES, TopicConfig};
-use crate::config::topic_tiering::{COPY_DISABLE, DOWNLOAD, Tiering};
-use crate::ids::BrokerId;
-use crate::metadata::command::ConfigResource;
+use crate::command::ConfigResource;
+use highwater_config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
+use highwater_config::definition::{self, Definition};
+use highwater_config::topic::{self, Durability, INTERNAL_SEGMENT_BYTES, TopicConfig};
+use highwater_config::topic_tiering::{COPY_DISABLE, DOWNLOAD, Tiering};
+use highwater_ids::BrokerId;
 use imbl::OrdMap;
 use std::borrow::Cow;
 
@@ -184,7 +184,7 @@ fn read<'a>(definition: &'static Definition, stored: &'a str) -> Option<Cow<'a, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::image::configs::min_isr;
+    use crate::image::configs::min_isr;
 
     const ME: BrokerId = BrokerId(1);
 

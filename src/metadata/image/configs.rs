@@ -2,9 +2,9 @@
 //! in force on a broker.
 
 use super::persistent;
-use crate::config::{share, topic_tiering};
-use crate::ids::BrokerId;
-use crate::metadata::command::ConfigResource;
+use crate::command::ConfigResource;
+use highwater_config::{share, topic_tiering};
+use highwater_ids::BrokerId;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use super::Image;
 use super::groups::HISTORY_MAX;
 use super::topics::{Partition, Reassignment};
-use crate::ids::*;
+use highwater_ids::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Image {

@@ -1,9 +1,9 @@
 //! The committed members and assignments of consumer groups.
 
 use super::persistent;
-use crate::metadata::command::MetadataError;
-use crate::metadata::group_change::*;
-use crate::metadata::streams_group::Topology;
+use crate::command::MetadataError;
+use crate::group_change::*;
+use crate::streams_group::Topology;
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};

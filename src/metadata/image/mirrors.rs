@@ -2,8 +2,8 @@
 
 use super::persistent;
 use super::topics::Partition;
-use crate::ids::*;
-use crate::metadata::access::acl::Acl;
+use crate::access::acl::Acl;
+use highwater_ids::*;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,9 @@
 
 use super::groups::Group;
 use super::root::Image;
-use crate::config::share::{ShareDefaults, ShareSettings};
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_change::GroupHeader;
+use crate::command::ConfigResource;
+use crate::group_change::GroupHeader;
+use highwater_config::share::{ShareDefaults, ShareSettings};
 
 /// A share group as it is committed.
 #[derive(Clone, Copy, Debug)]

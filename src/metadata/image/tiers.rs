@@ -5,7 +5,7 @@
 
 use super::bucket::BucketState;
 use super::persistent;
-use crate::ids::*;
+use highwater_ids::*;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! Topics and their partitions in the image.
 
 use super::persistent;
-use crate::ids::*;
+use highwater_ids::*;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 

@@ -2,11 +2,11 @@
 
 use super::Quorum;
 use super::status::{HalfWay, QuorumMember, QuorumStatus};
-use crate::ids::*;
-use crate::metadata::raft::contacts::CUT_OFF_AFTER;
-use crate::metadata::raft::leader_signs::LeaderSign;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::clock;
+use crate::raft::contacts::CUT_OFF_AFTER;
+use crate::raft::leader_signs::LeaderSign;
+use crate::raft::types::RaftNodeId;
+use highwater_ids::*;
+use highwater_platform::clock;
 use openraft::ServerState;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! The errors of the metadata quorum.
 
-use crate::ids::*;
-use crate::metadata::raft::identity::WrongCluster;
-use crate::metadata::raft::log_store::LogStoreError;
-use crate::metadata::raft::snapshot::SnapshotError;
-use crate::metadata::raft::types::RaftNodeId;
+use crate::raft::identity::WrongCluster;
+use crate::raft::log_store::LogStoreError;
+use crate::raft::snapshot::SnapshotError;
+use crate::raft::types::RaftNodeId;
+use highwater_ids::*;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -71,7 +71,7 @@ pub enum StartError {
 }
 
 /// Returns the message of a node that is not the controller. It names the node to ask instead, if that is known.
-pub(crate) fn not_controller(leader: Option<&RaftNodeId>) -> String {
+pub fn not_controller(leader: Option<&RaftNodeId>) -> String {
     match leader {
         Some(leader) => format!("this node is not the controller; ask node {}, or retry in a moment", leader.node),
         None => "this node is not the controller, and no other one is known; retry in a moment".to_string(),

@@ -2,9 +2,9 @@
 
 use super::Quorum;
 use super::error::MembershipError;
-use crate::ids::*;
-use crate::metadata::raft::types::{RaftNode, RaftNodeId};
-use crate::metadata::voters::rules::LEARNER_LAG_MAX;
+use crate::raft::types::{RaftNode, RaftNodeId};
+use crate::voters::rules::LEARNER_LAG_MAX;
+use highwater_ids::*;
 use openraft::ChangeMembers;
 use openraft::error::{ClientWriteError, InitializeError, RaftError};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! The timing and the sizes that openraft works with.
 
 use super::error::StartError;
-use crate::metadata::raft::types::SNAPSHOT_CHUNK_BYTES;
+use crate::raft::types::SNAPSHOT_CHUNK_BYTES;
 use openraft::{Config, SnapshotPolicy};
 
 const HEARTBEAT_MS: u64 = 50;

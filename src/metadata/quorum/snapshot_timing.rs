@@ -1,7 +1,7 @@
 //! Asks for a snapshot after many changes. openraft counts only entries, but one entry can change every partition, and
 //! a start applies all entries since the last snapshot again.
 
-use crate::metadata::update::Update;
+use crate::update::Update;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 /// Events between two snapshots.

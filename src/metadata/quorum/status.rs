@@ -1,7 +1,7 @@
 //! Plain data about the quorum: its leader, its members, and how far each member's log reaches.
 
-use crate::ids::*;
-use crate::metadata::raft::types::{LogId, RaftMetrics, RaftNodeId};
+use crate::raft::types::{LogId, RaftMetrics, RaftNodeId};
+use highwater_ids::*;
 use openraft::ServerState;
 use std::time::Duration;
 

@@ -2,10 +2,10 @@
 //! the node at once, as a kill does.
 
 use super::*;
-use crate::metadata::command::{ConfigChange, ConfigResource};
-use crate::platform::clock;
-use crate::platform::disk::free_space::FreeSpace;
+use crate::command::{ConfigChange, ConfigResource};
 use futures::FutureExt;
+use highwater_platform::clock;
+use highwater_platform::disk::free_space::FreeSpace;
 use openraft::ChangeMembers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -59,7 +59,7 @@ impl Node {
                 let free_space = FreeSpace::of(&dir);
                 let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
                 let (quorum, service) = Quorum::start_with(config, sync, silence).await.unwrap();
-                let listener = crate::platform::network::listen(&address.to_string()).await.unwrap();
+                let listener = highwater_platform::network::listen(&address.to_string()).await.unwrap();
                 let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
                 tokio::spawn(Server::builder().add_service(service.server()).serve_with_incoming(incoming));
                 started.send(quorum).unwrap();
@@ -177,7 +177,7 @@ impl Cluster {
     async fn times_are_kept(&self, n: u64, upto: RaftIndex) {
         let file = self.folders[n as usize - 1].path().join("metadata/times");
         let deadline = clock::now() + PATIENCE;
-        while crate::platform::disk::len(&file).unwrap() < 16 * upto.0 {
+        while highwater_platform::disk::len(&file).unwrap() < 16 * upto.0 {
             assert!(clock::now() < deadline, "times up to {upto} are not in {}", file.display());
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -499,7 +499,8 @@ async fn a_failed_flush_is_fatal_and_is_not_tried_again() {
 
 #[tokio::test]
 async fn calls_of_another_cluster_or_for_another_folder_are_refused() {
-    use crate::metadata::raft::proto::{RaftMessage, raft_client::RaftClient};
+    use highwater_proto::raft::RaftMessage;
+    use highwater_proto::raft::raft_client::RaftClient;
     let cluster = Cluster::formed(1).await;
     let mut client = RaftClient::connect(format!("http://{}", cluster.address(1))).await.unwrap();
     let mine = RaftNodeId::from(1).directory.to_string();

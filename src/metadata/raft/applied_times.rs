@@ -4,11 +4,11 @@
 //! the time at which it applies an entry, in a small file beside the log. A leader sends its notes along with the
 //! entries that a follower missed. A time that nobody noted stays unknown.
 
-use crate::ids::RaftIndex;
-use crate::platform::disk::File;
-use crate::platform::threads::inbox::{self, Inbox, Sender, Taken};
-use crate::platform::threads::worker::{self, Next};
-use crate::platform::{clock, disk};
+use highwater_ids::RaftIndex;
+use highwater_platform::disk::File;
+use highwater_platform::threads::inbox::{self, Inbox, Sender, Taken};
+use highwater_platform::threads::worker::{self, Next};
+use highwater_platform::{clock, disk};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
@@ -47,7 +47,7 @@ impl AppliedTimes {
         });
         let notes = opened.as_ref().cloned().unwrap_or_default();
         if let Err(error) = &opened {
-            tracing::warn!(%error, path = %path.display(), "the times of past events are not kept over a restart");
+            logging::warn!(%error, path = %path.display(), "the times of past events are not kept over a restart");
         }
         AppliedTimes {
             notes: Mutex::new(notes),
@@ -149,7 +149,7 @@ impl Writer {
             Taken::Closed => return Next::Done,
         };
         let Err(error) = self.write(&notes) else { return Next::Now };
-        tracing::warn!(%error, path = %self.path.display(), "the times of events are not kept from now on");
+        logging::warn!(%error, path = %self.path.display(), "the times of events are not kept from now on");
         Next::Done
     }
 

@@ -92,7 +92,7 @@ impl Contacts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn a_peer_was_last_caught_up_when_it_last_said_so() {

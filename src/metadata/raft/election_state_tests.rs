@@ -1,7 +1,7 @@
 //! Tests the decisions of voters, with times and disks that the tests choose.
 
 use super::*;
-use crate::platform::clock;
+use highwater_platform::clock;
 use openraft::LeaderId;
 
 fn id(node: u64) -> RaftNodeId {

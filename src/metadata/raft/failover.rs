@@ -14,9 +14,9 @@ use super::election_state::*;
 use super::leader_signs::{LeaderSign, LeaderSigns};
 use super::log_store::{LogReader, LogStoreError};
 use super::types::*;
-use crate::platform::network;
-use crate::platform::{clock, probe};
 use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_platform::network;
+use highwater_platform::{clock, probe};
 use openraft::ServerState;
 use openraft::error::Fatal;
 use parking_lot::Mutex;
@@ -102,7 +102,7 @@ impl Failover {
                 self.election_state.lock().pre_vote_decision(&view, asked, mine, dialed, clock::now());
             match pre_vote_decision {
                 PreVoteDecision::Answer(answer) => {
-                    tracing::debug!(candidate = %asked.candidate, ?answer, "pre-vote");
+                    logging::debug!(candidate = %asked.candidate, ?answer, "pre-vote");
                     self.changed.notify_one();
                     return Ok(answer);
                 }
@@ -194,7 +194,7 @@ impl Failover {
                 (election_state.campaign_at(&view, now), election_state.is_removed(&view))
             };
             if removed && !said_removed {
-                tracing::warn!(
+                logging::warn!(
                     "this controller was removed from the quorum: it does not campaign, and no longer learns of \
                      changes of the cluster. Stop it, or restart it. After a restart it joins as a member without a \
                      vote, and `highwater quorum add {}` gives it a vote",
@@ -226,7 +226,7 @@ impl Failover {
         let last_log_id = match self.log.last_log_id() {
             Ok(last_log_id) => last_log_id,
             Err(error) => {
-                tracing::error!(%error, "cannot campaign");
+                logging::error!(%error, "cannot campaign");
                 return Ok(());
             }
         };
@@ -247,7 +247,7 @@ impl Failover {
         while !view.is_quorum(&granted) {
             match answers.next().await {
                 None => {
-                    tracing::debug!(?granted, "no majority misses the leader");
+                    logging::debug!(?granted, "no majority misses the leader");
                     return Ok(());
                 }
                 Some((voter, Ok(PreVoteAnswer::Granted))) => {
@@ -258,7 +258,7 @@ impl Failover {
                     return Ok(());
                 }
                 // This voter does not agree. If its log is longer, it campaigns itself.
-                Some((voter, answer)) => tracing::debug!(%voter, ?answer, "no pre-vote"),
+                Some((voter, answer)) => logging::debug!(%voter, ?answer, "no pre-vote"),
             }
         }
         {
@@ -269,7 +269,7 @@ impl Failover {
             election_state.election_began(now);
         }
         let outranked = granted.iter().any(|voter| *voter > self.me);
-        tracing::info!(after = ?clock::now().saturating_duration_since(began), ?granted, "this node campaigns");
+        logging::info!(after = ?clock::now().saturating_duration_since(began), ?granted, "this node campaigns");
         for _ in 0..if outranked { 2 } else { 1 } {
             self.raft.trigger().elect().await?;
         }
@@ -295,7 +295,7 @@ impl Failover {
                 && self.view().leader == Some(leader)
                 && self.election_state.lock().note_leader_gone(leader, clock::now())
             {
-                tracing::info!(%leader, address, "the leader's process is gone");
+                logging::info!(%leader, address, "the leader's process is gone");
                 self.changed.notify_one();
             }
             tokio::select! {
@@ -360,7 +360,7 @@ fn is_refused(outcome: probe::Outcome) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
+    use highwater_ids::*;
     use std::collections::BTreeMap;
     use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! How long the disk takes to make something durable, by recent flushes. Elections are paced by it.
 
-use crate::platform::clock;
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! The metadata folder's files: the few operations that must be durable.
 
-use crate::platform::disk::{self, File};
+use highwater_platform::disk::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -105,7 +105,7 @@ pub fn note_loss(folder: &Path, why: &str) {
     }
     let noted = Replacement::open(folder, LOSS_MARKER).and_then(|opened| opened.write(&[why.as_bytes(), b"\n"]));
     if let Err(error) = noted.or_else(|_| File::open_or_create(&marker).map(drop)) {
-        tracing::error!(path = %marker.display(), %error, "cannot write the marker of lost metadata for later starts");
+        logging::error!(path = %marker.display(), %error, "cannot write the marker of lost metadata for later starts");
     }
 }
 
@@ -126,7 +126,7 @@ pub fn remove_half_made(folder: &Path) -> io::Result<()> {
         let is_snapshot = name.starts_with("snap.") && name.ends_with(".generating");
         let is_torn = name == SLED_CONFIGURATION && !is_whole(&disk::read_file(&path)?.unwrap_or_default());
         if is_torn {
-            tracing::warn!(path = %path.display(), "the store's configuration is torn or damaged: it is written anew");
+            logging::warn!(path = %path.display(), "the store's configuration is torn or damaged: it is written anew");
         }
         if is_snapshot || is_torn {
             disk::remove_file(&path)?;

@@ -1,7 +1,7 @@
 //! The cluster that this folder belongs to. Calls of other clusters are refused.
 
 use super::folder;
-use crate::ids::ClusterId;
+use highwater_ids::ClusterId;
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! The last signs of life of the quorum's leaders. The duration of an election is measured from them.
 
-use crate::ids::BrokerId;
+use highwater_ids::BrokerId;
 use parking_lot::Mutex;
 use std::time::Instant;
 

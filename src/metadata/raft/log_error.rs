@@ -2,7 +2,7 @@
 
 use super::folder;
 use super::types::CodecError;
-use crate::platform::disk;
+use highwater_platform::disk;
 use std::io;
 use std::path::{Path, PathBuf};
 

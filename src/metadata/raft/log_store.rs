@@ -18,8 +18,8 @@ use super::reserve::Reserve;
 use super::sled_store::SledStore;
 pub use super::sled_store::SyncFile;
 use super::types::*;
-use crate::platform::threads::inbox::{self, Sender};
-use crate::platform::threads::worker;
+use highwater_platform::threads::inbox::{self, Sender};
+use highwater_platform::threads::worker;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader};
 use std::fmt::Debug;
@@ -43,7 +43,7 @@ impl LogStore {
     /// As [`LogStore::open_with`], without a reserve.
     #[cfg(test)]
     pub fn open(dir: &Path) -> Result<LogStore, LogStoreError> {
-        LogStore::open_with(dir, Reserve::none(dir), Box::new(crate::platform::disk::File::sync_data))
+        LogStore::open_with(dir, Reserve::none(dir), Box::new(highwater_platform::disk::File::sync_data))
     }
 
     /// Opens or creates the store in `dir`. Blocks until an earlier holder lets go of the lock. Refuses a folder in
@@ -223,7 +223,7 @@ fn batches(entries: impl IntoIterator<Item = Entry>) -> Result<Vec<WriteBatch>, 
 mod tests {
     use super::super::folder;
     use super::*;
-    use crate::platform::disk;
+    use highwater_platform::disk;
     use std::io;
 
     async fn open_and_write(dir: &Path) -> Result<LogStore, LogStoreError> {

@@ -3,9 +3,9 @@
 
 use super::key_value::{KeyValueStore, WriteBatch};
 use super::log_reader::{COMMITTED, key};
-use crate::platform::clock;
-use crate::platform::threads::inbox::{Inbox, Taken};
-use crate::platform::threads::worker::{Next, Worker};
+use highwater_platform::clock;
+use highwater_platform::threads::inbox::{Inbox, Taken};
+use highwater_platform::threads::worker::{Next, Worker};
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
@@ -104,7 +104,7 @@ impl DiskWriter {
     fn save_committed(&mut self) {
         let is_left = self.committed.lock().is_some();
         if is_left && let Err(error) = self.write(WriteBatch::default()) {
-            tracing::warn!(%error, "the committed index of the metadata log was not saved; the leader tells it again");
+            logging::warn!(%error, "the committed index of the metadata log was not saved; the leader tells it again");
         }
     }
 
@@ -124,7 +124,7 @@ impl DiskWriter {
         }
         let written = if count > 0 || self.failed.is_some() { self.write(batch) } else { Ok(()) };
         if let Err(error) = &written {
-            tracing::error!(%error, "purged entries of the metadata log could not be deleted");
+            logging::error!(%error, "purged entries of the metadata log could not be deleted");
         }
         written.is_ok() && count == PURGE_KEYS
     }

@@ -37,7 +37,6 @@ mod log_reader;
 pub mod log_store;
 mod log_writer;
 mod peer;
-pub mod proto;
 pub mod reserve;
 mod round_trips;
 pub mod server;

@@ -16,9 +16,9 @@
 //! files while one is replaced.
 
 use super::folder;
-use crate::platform::disk;
-use crate::platform::disk::File;
-use crate::platform::disk::free_space::FreeSpace;
+use highwater_platform::disk;
+use highwater_platform::disk::File;
+use highwater_platform::disk::free_space::FreeSpace;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -137,7 +137,7 @@ impl Reserve {
         let left = bytes_to_keep(free, held.bytes, wanted);
         if !held.warned_full {
             held.warned_full = true;
-            tracing::warn!(
+            logging::warn!(
                 path = %self.path.display(), free,
                 "the disk is full: produce is refused, and the metadata store lives on its reserve; make room"
             );
@@ -155,7 +155,7 @@ impl Reserve {
         }
         if held.bytes == 0 && !held.warned_used_up {
             held.warned_used_up = true;
-            tracing::error!(
+            logging::error!(
                 path = %self.path.display(),
                 "the disk is full and the reserve of the metadata store is used up: free some space, or this node ends \
                  at the next metadata change that does not fit"
@@ -190,7 +190,7 @@ impl Reserve {
         self.keep(&held);
         if held.bytes == self.whole && held.warned_full {
             (held.warned_full, held.warned_used_up) = (false, false);
-            tracing::info!(path = %self.path.display(), "there is room again: the metadata store's reserve is whole");
+            logging::info!(path = %self.path.display(), "there is room again: the metadata store's reserve is whole");
         }
     }
 
@@ -199,7 +199,7 @@ impl Reserve {
     }
 
     fn warn(&self, what: &str, error: &io::Error) {
-        tracing::warn!(path = %self.path.display(), %error, "the metadata store's reserve {what}");
+        logging::warn!(path = %self.path.display(), %error, "the metadata store's reserve {what}");
     }
 }
 

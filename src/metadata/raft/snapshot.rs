@@ -10,8 +10,8 @@
 use super::folder;
 use super::reserve::Reserve;
 use super::types::*;
-use crate::metadata::image::Image;
-use crate::platform::disk;
+use crate::image::Image;
+use highwater_platform::disk;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -155,7 +155,7 @@ pub fn decode_image(body: &[u8]) -> Result<Image, CodecError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::RaftIndex;
+    use highwater_ids::RaftIndex;
 
     fn meta(index: u64) -> SnapshotMeta {
         let leader = openraft::CommittedLeaderId::new(1, RaftNodeId::from(1));
@@ -194,7 +194,9 @@ mod tests {
 
     #[test]
     fn acls_and_quotas_are_part_of_the_snapshot_and_the_hash() {
-        use crate::metadata::access::{acl::*, change::AccessChange, principal::Principal};
+        use crate::access::acl::*;
+        use crate::access::change::AccessChange;
+        use crate::access::principal::Principal;
         let pattern = ResourcePattern {
             resource_type: ResourceType::Group,
             pattern_type: PatternType::Prefixed,
@@ -205,7 +207,7 @@ mod tests {
         let quota = AccessChange::SetQuotas { entity: Default::default(), values: vec![("rate".into(), Some(0.5))] };
         let changes = vec![AccessChange::AddAcl(Acl { pattern, entry }), quota];
         let mut image = Image::default();
-        image.apply(image.index, &crate::metadata::command::Command::ChangeAccess { changes });
+        image.apply(image.index, &crate::command::Command::ChangeAccess { changes });
         assert_eq!(decode_image(&encode_image(&image).unwrap()).unwrap(), image);
         assert_ne!(image.hash(), Image::default().hash());
     }

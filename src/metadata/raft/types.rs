@@ -1,8 +1,8 @@
 //! The types that openraft works with, and the bounds of its messages.
 
-use crate::ids::{BrokerId, DirectoryId};
-use crate::metadata::command::{Answer, Command};
-pub use crate::metadata::encoding::{CodecError, decode, digest, encode, encoded_size};
+use crate::command::{Answer, Command};
+pub use crate::encoding::{CodecError, decode, digest, encode, encoded_size};
+use highwater_ids::{BrokerId, DirectoryId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -76,10 +76,10 @@ pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError
     decode(bytes, MESSAGE_BYTES_MAX)
 }
 
-#[cfg(test)]
+/// For tests, among them the suite of openraft, which numbers its nodes.
 impl From<u64> for RaftNodeId {
     fn from(n: u64) -> RaftNodeId {
-        let node = BrokerId(i32::try_from(n).expect("a small number"));
+        let node = BrokerId(i32::try_from(n).unwrap_or(i32::MAX));
         RaftNodeId { node, directory: DirectoryId(uuid::Uuid::from_u128(u128::from(n))) }
     }
 }
@@ -87,8 +87,8 @@ impl From<u64> for RaftNodeId {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::encoding::VERSION;
-    use crate::metadata::image::Image;
+    use crate::encoding::VERSION;
+    use crate::image::Image;
 
     #[test]
     fn every_refusal_is_typed() {

@@ -1,9 +1,9 @@
 //! The state of the metadata quorum, as the controller reports it to other nodes.
 
 use super::rules::even_number_warning;
-use crate::ids::*;
-use crate::metadata::quorum::status::QuorumStatus;
-use crate::metadata::raft::types::RaftNodeId;
+use crate::quorum::status::QuorumStatus;
+use crate::raft::types::RaftNodeId;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The request to change the voters of the metadata quorum, and its answers.
 
-use crate::ids::*;
-use crate::metadata::raft::types::RaftNodeId;
+use crate::raft::types::RaftNodeId;
+use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
 /// A change of the voters, as an operator asks for it.

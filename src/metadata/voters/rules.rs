@@ -1,10 +1,10 @@
 //! The rules for changing the voters of the metadata quorum (KIP-853).
 
 use super::request::{VoterChange, VoterError};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::quorum::status::{QuorumMember, QuorumStatus};
-use crate::metadata::raft::types::RaftNodeId;
+use crate::image::Image;
+use crate::quorum::status::{QuorumMember, QuorumStatus};
+use crate::raft::types::RaftNodeId;
+use highwater_ids::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -164,8 +164,8 @@ fn check_can_vote(status: &QuorumStatus, learner: &QuorumMember) -> Result<(), V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::quorum::status::HalfWay;
-    use crate::metadata::voters::report::QuorumReport;
+    use crate::quorum::status::HalfWay;
+    use crate::voters::report::QuorumReport;
     use uuid::Uuid;
 
     fn plan(status: &QuorumStatus, change: &VoterChange) -> Result<NextVoters, VoterError> {

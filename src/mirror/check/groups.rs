@@ -1,12 +1,12 @@
 //! Checks that the offsets of a source's groups can be read, and lists the parts of groups that stay behind.
 
 use super::report::{Report, Severity};
-use crate::ids::BrokerId;
-use crate::mirror::source::client::{Source, Target};
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::sync::error::SyncError;
-use crate::mirror::sync::selection::Selection;
-use crate::mirror::sync::source_groups::{self, ListedGroup};
+use crate::source::client::{Source, Target};
+use crate::source::metadata::SourceMetadata;
+use crate::sync::error::SyncError;
+use crate::sync::selection::Selection;
+use crate::sync::source_groups::{self, ListedGroup};
+use highwater_ids::BrokerId;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::StrBytes;

@@ -1,6 +1,6 @@
 //! The result of a check.
 
-use crate::mirror::sync::error::SyncError;
+use crate::sync::error::SyncError;
 use std::collections::BTreeSet;
 
 /// The most kinds of findings. The first error is always listed.

@@ -1,10 +1,10 @@
 //! Pure checks and changes of the batches that a source sent.
 
-use crate::ids::*;
-use crate::records::batch::{BatchAt, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, PREFIX_BYTES, compute_crc};
-use crate::records::error::RecordError;
-use crate::records::validate::ValidBatches;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_records::batch::{BatchAt, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, PREFIX_BYTES, compute_crc};
+use highwater_records::error::RecordError;
+use highwater_records::validate::ValidBatches;
 
 /// The most offsets that a batch or a gap may span, so that the index of one segment can hold both.
 const SPAN_MAX: i64 = 1 << 30;
@@ -97,7 +97,7 @@ fn empty_batch(offset: Offset, timestamp_ms: i64) -> BatchHeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::builder::BatchBuilder;
+    use highwater_records::builder::BatchBuilder;
     use proptest::prelude::*;
 
     fn batch(base: i64, values: &[&str]) -> Bytes {

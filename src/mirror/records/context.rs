@@ -1,18 +1,18 @@
 //! The parts of the node that all copies share, and its limits on their bandwidth and memory.
 
-use crate::config::mirror::THROTTLED_RATE;
-use crate::config::node::NodeConfig;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::mirrors::Link;
-use crate::metadata::intent::{ControllerChannel, Intent};
-use crate::metadata::mirror_change::MirrorChange;
-use crate::metadata::quorum::Quorum;
-use crate::mirror::source::client::Source;
-use crate::mirror::source::credentials::CredentialsDir;
-use crate::platform::clock;
-use crate::replica::local_partitions::LocalPartitions;
-use crate::replica::throttle::TokenBucket;
+use crate::source::client::Source;
+use crate::source::credentials::CredentialsDir;
+use highwater_config::mirror::THROTTLED_RATE;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::mirrors::Link;
+use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_replica::local_partitions::LocalPartitions;
+use highwater_replica::throttle::TokenBucket;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,7 +101,7 @@ impl CopyContext {
         if !changes.is_empty()
             && let Err(error) = self.controller.submit(Intent::ChangeMirrors(changes), REPORT_TIMEOUT).await
         {
-            tracing::debug!(%error, "cannot report the state of mirror partitions; trying again");
+            logging::debug!(%error, "cannot report the state of mirror partitions; trying again");
         }
     }
 }

@@ -3,15 +3,15 @@
 use super::context::CopyContext;
 use super::keys::schedule::KeySchedule;
 use super::meter::Meter;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Fault, Seal};
-use crate::metadata::mirror_change::LeaderReport;
-use crate::mirror::progress::PartitionProgress;
-use crate::platform::clock;
-use crate::records::batch::BatchHeader;
-use crate::replica::partition::Partition;
-use crate::replica::status::PartitionStatus;
+use crate::progress::PartitionProgress;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Fault, Seal};
+use highwater_metadata::mirror_change::LeaderReport;
+use highwater_platform::clock;
+use highwater_records::batch::BatchHeader;
+use highwater_replica::partition::Partition;
+use highwater_replica::status::PartitionStatus;
 use parking_lot::Mutex;
 use std::fmt::Display;
 use std::ops::Range;
@@ -27,7 +27,7 @@ pub struct PartitionCopy {
     pub(super) cursor: Mutex<Cursor>,
     /// Never held while somebody waits for the disk.
     pub(super) meter: Mutex<Meter>,
-    pub(in crate::mirror) keys: Mutex<KeySchedule>,
+    pub(crate) keys: Mutex<KeySchedule>,
     led_since: Instant,
 }
 
@@ -112,7 +112,7 @@ impl PartitionCopy {
     /// Stops the copy until an operator resumes it.
     pub(super) fn fail(&self, context: &CopyContext, cursor: &mut Cursor, fault: Fault) {
         if cursor.finding.replace(LeaderReport::Fault(fault)).is_none() {
-            tracing::error!(topic = &*self.topic, partition = self.id.partition, "a mirror partition stopped: {fault}");
+            logging::error!(topic = &*self.topic, partition = self.id.partition, "a mirror partition stopped: {fault}");
         }
         (cursor.phase, cursor.shorter_since, cursor.last_source_epoch) = (Phase::Locating, None, None);
         self.note_error(&fault);

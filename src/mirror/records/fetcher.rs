@@ -8,13 +8,13 @@ use super::copy::PartitionCopy;
 use super::meter::{Contact, ReadReplica};
 use super::receive::Step;
 use super::session::{BY_ID, Session, Wanted};
-use crate::ids::*;
-use crate::mirror::source::client::Source;
-use crate::mirror::source::connection::{FETCH_VERSIONS, SourceConnection};
-use crate::mirror::source::error::SourceError;
-use crate::mirror::source::offsets::{LedPartition, OffsetQuery};
-use crate::platform::{clock, threads};
-use crate::wire::error_code::ErrorCode;
+use crate::source::client::Source;
+use crate::source::connection::{FETCH_VERSIONS, SourceConnection};
+use crate::source::error::SourceError;
+use crate::source::offsets::{LedPartition, OffsetQuery};
+use highwater_ids::*;
+use highwater_platform::{clock, threads};
+use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -321,7 +321,7 @@ impl Fetcher {
 
     /// The broker may have restarted without its newest records, so every partition is compared again.
     fn begin_again(&mut self, error: &SourceError) {
-        tracing::debug!(broker = %self.broker, %error, "a fetch from a link's source failed");
+        logging::debug!(broker = %self.broker, %error, "a fetch from a link's source failed");
         self.connection = None;
         self.session.restart();
         self.response_bytes = (self.response_bytes / 4).clamp(FIRST_RESPONSE_BYTES / 16, FIRST_RESPONSE_BYTES);

@@ -3,17 +3,17 @@
 use super::context::CopyContext;
 use super::copy::PartitionCopy;
 use super::fetcher::{Assigned, Assignment, Fetcher};
-use crate::config::mirror::FETCHERS;
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{MirrorState, StopReason, epoch_floor_above};
-use crate::metadata::mirror_change::{LeaderReport, MirrorChange};
-use crate::mirror::source::client::Source;
-use crate::mirror::source::error::SourceError;
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::source::offsets::OffsetQuery;
-use crate::platform::clock;
-use crate::wire::error_code::ErrorCode;
+use crate::source::client::Source;
+use crate::source::error::SourceError;
+use crate::source::metadata::SourceMetadata;
+use crate::source::offsets::OffsetQuery;
+use highwater_config::mirror::FETCHERS;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{MirrorState, StopReason, epoch_floor_above};
+use highwater_metadata::mirror_change::{LeaderReport, MirrorChange};
+use highwater_platform::clock;
+use highwater_wire::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -86,8 +86,8 @@ impl Dispatcher {
             false => self.source.metadata(Some(&topic_names(active))).await,
         };
         match (&metadata, &self.failure) {
-            (Err(error), None) => tracing::warn!(link = self.name, %error, "a link cannot read its source; retrying"),
-            (Ok(_), Some(_)) => tracing::info!(link = self.name, "a link reads its source again"),
+            (Err(error), None) => logging::warn!(link = self.name, %error, "a link cannot read its source; retrying"),
+            (Ok(_), Some(_)) => logging::info!(link = self.name, "a link reads its source again"),
             _ => {}
         }
         self.failure = metadata.as_ref().err().cloned();
@@ -108,7 +108,7 @@ impl Dispatcher {
             self.suspects.insert((topic, reason as u8), since);
             self.source.turn_to_next_broker();
             if now.duration_since(since) >= STOP_PATIENCE {
-                tracing::error!(link = self.name, %topic, "a mirror topic stopped: {reason}");
+                logging::error!(link = self.name, %topic, "a mirror topic stopped: {reason}");
                 changes.push(MirrorChange::Stop { link: self.name.clone(), topics: vec![topic], reason });
             }
         }
@@ -241,7 +241,7 @@ fn note_idle_end(image: &Image, metadata: &SourceMetadata, copy: &PartitionCopy,
         && meter.source_end <= Some(seal.end)
     {
         let (topic, partition) = (&*copy.topic, copy.id.partition);
-        tracing::warn!(topic, partition, from = %seal.end, "the source took writes after the promotion; they are not copied");
+        logging::warn!(topic, partition, from = %seal.end, "the source took writes after the promotion; they are not copied");
     }
     meter.note_source_end(end, clock::wall_ms());
 }

@@ -2,7 +2,7 @@
 //!
 //! All times come from this broker's clock. The timestamps of records are the users' data, and may lie anywhere.
 
-use crate::ids::{BrokerId, LeaderEpoch, Offset};
+use highwater_ids::{BrokerId, LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -4,19 +4,19 @@
 use super::batches;
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::Fault;
-use crate::mirror::source::error::SourceError;
-use crate::mirror::source::offsets::OFFSET_MAX;
-use crate::platform::bugs::{self, Bug};
-use crate::platform::clock;
-use crate::records::batch::BatchAt;
-use crate::records::error::RecordError;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::status::PartitionStatus;
+use crate::source::error::SourceError;
+use crate::source::offsets::OFFSET_MAX;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::Fault;
+use highwater_platform::bugs::{self, Bug};
+use highwater_platform::clock;
+use highwater_records::batch::BatchAt;
+use highwater_records::error::RecordError;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::status::PartitionStatus;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use std::time::Duration;
 
@@ -257,7 +257,7 @@ impl Receiver<'_> {
         }
         if end > Offset::ZERO {
             let (topic, partition) = (&*self.copy.topic, self.copy.id.partition);
-            tracing::warn!(topic, partition, from = %end, to = %start, "a mirror skips records that its source has deleted");
+            logging::warn!(topic, partition, from = %end, to = %start, "a mirror skips records that its source has deleted");
         }
         self.partition.skip_mirrored(self.copy.epoch, start).map_err(local)?;
         (self.status.log_start, self.status.log_end, self.cursor.last_source_epoch) = (start, start, None);

@@ -2,8 +2,8 @@
 //! that have changed, so idle partitions cost nothing.
 
 use super::context::RESPONSE_BYTES_MAX;
-use crate::ids::*;
-use crate::mirror::source::client::topic_name;
+use crate::source::client::topic_name;
+use highwater_ids::*;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,11 +3,11 @@
 
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
-use crate::ids::Offset;
-use crate::metadata::image::mirrors::{MirrorState, Seal};
-use crate::metadata::mirror_change::{LeaderReport, MirrorChange};
-use crate::replica::partition::Partition;
-use crate::replica::status::PartitionStatus;
+use highwater_ids::Offset;
+use highwater_metadata::image::mirrors::{MirrorState, Seal};
+use highwater_metadata::mirror_change::{LeaderReport, MirrorChange};
+use highwater_replica::partition::Partition;
+use highwater_replica::status::PartitionStatus;
 
 impl PartitionCopy {
     /// Returns the report that the image does not show yet. May wait for the disk.
@@ -80,7 +80,7 @@ impl PartitionCopy {
             && matches!(cursor.phase, Phase::Copying { .. })
             && let Err(error) = partition.delete_records(start)
         {
-            tracing::debug!(?partition, %error, "cannot follow the source's log start yet");
+            logging::debug!(?partition, %error, "cannot follow the source's log start yet");
         }
     }
 }
@@ -91,7 +91,7 @@ fn abort_below(partition: &Partition, mirrored_end: Offset) -> bool {
     let Ok((epoch, open)) = partition.open_transactions() else { return false };
     let mut of_source = open.iter().filter(|it| it.transaction_start.is_some_and(|start| start < mirrored_end));
     of_source.all(|producer| {
-        tracing::info!(?partition, producer = %producer.id, "aborting a transaction that a failover left open");
+        logging::info!(?partition, producer = %producer.id, "aborting a transaction that a failover left open");
         partition.abort_transaction(producer, epoch).is_ok()
     })
 }

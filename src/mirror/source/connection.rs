@@ -2,11 +2,11 @@
 
 use super::credentials::CredentialsDir;
 use super::error::{SourceError, printable};
-use crate::metadata::image::mirrors::LinkSettings;
-use crate::platform::clock;
-use crate::security::sasl::client::{Login, log_in};
-use crate::security::sasl::token_endpoint::TokenSource;
-use crate::wire::client::Connection;
+use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_platform::clock;
+use highwater_security::sasl::client::{Login, log_in};
+use highwater_security::sasl::token_endpoint::TokenSource;
+use highwater_wire::client::Connection;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FetchRequest, MetadataRequest};
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;

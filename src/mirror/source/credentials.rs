@@ -3,11 +3,11 @@
 //! A link stores only a file's name. So an admin call can neither read a secret nor make the node open another file.
 
 use super::error::{SourceError, printable};
-use crate::config::mirror::CREDENTIALS_DIR;
-use crate::config::node::NodeConfig;
-use crate::metadata::image::mirrors::LinkSettings;
-use crate::platform::{disk, threads};
-use crate::security::client_settings::ClientSettings;
+use highwater_config::mirror::CREDENTIALS_DIR;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_platform::{disk, threads};
+use highwater_security::client_settings::ClientSettings;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! The errors of calls to a source. None of them holds a secret.
 
-use crate::security::sasl::client::LoginError;
-use crate::telemetry::escape::escaped;
-use crate::wire::client::ClientError;
-use crate::wire::error_code::ErrorCode;
+use highwater_security::sasl::client::LoginError;
+use highwater_text::escape::escaped;
+use highwater_wire::client::ClientError;
+use highwater_wire::error_code::ErrorCode;
 use std::fmt::Display;
 
 /// Characters that are kept of a text that the source chose.

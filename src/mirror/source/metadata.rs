@@ -1,10 +1,10 @@
 //! The brokers, topics and leaders of a source, as one Metadata response shows them.
 
 use super::error::SourceError;
-use crate::ids::*;
-use crate::metadata::mirror_change::TopicOrigin;
-use crate::platform::address::host_and_port;
-use crate::wire::error_code::ErrorCode;
+use highwater_ids::*;
+use highwater_metadata::mirror_change::TopicOrigin;
+use highwater_platform::address::host_and_port;
+use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use std::collections::BTreeMap;

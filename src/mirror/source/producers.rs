@@ -2,8 +2,8 @@
 
 use super::client::{Source, Target, topic_name};
 use super::metadata::SourceMetadata;
-use crate::ids::BrokerId;
 use futures::future::join_all;
+use highwater_ids::BrokerId;
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use std::collections::BTreeMap;

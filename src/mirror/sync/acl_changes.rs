@@ -4,10 +4,12 @@
 //! removes no others. Its *receipt* stands there once the link has seen the ACL in force here. An ACL that has a
 //! receipt and is missing was revoked here, and is not added again.
 
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorState};
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorState};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 

@@ -9,15 +9,17 @@ use super::context::SyncContext;
 use super::error::SyncError;
 use super::foreign_denials::ForeignDenial;
 use super::selection::Selection;
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::Image;
-use crate::metadata::intent::Intent;
-use crate::metadata::mirror_change::MirrorChange;
-use crate::mirror::source::client::{Source, Target};
-use crate::security::acl::validation::validate;
-use crate::wire::error_code::ErrorCode;
+use crate::source::client::{Source, Target};
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::Intent;
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_security::acl::validation::validate;
+use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,7 +188,7 @@ pub async fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::image::mirrors::LinkSettings;
+    use highwater_metadata::image::mirrors::LinkSettings;
 
     #[test]
     fn permissions_stay_behind_with_a_denial_that_cannot_be_enforced() {

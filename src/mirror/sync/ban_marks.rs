@@ -4,9 +4,11 @@
 //! that does not exist, whose name holds the id of the promoting cluster. A mark is added before its ban and removed
 //! after it, so every node and every link can tell a ban's origin from the source alone.
 
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::Image;
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MARK_PREFIX: &str = "highwater-promotion-";

@@ -1,11 +1,11 @@
 //! Reads the configs of the source's topics, and decides which of them the copies get.
 
 use super::error::SyncError;
-use crate::config::node::NodeConfig;
-use crate::config::topic;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::mirror::source::client::{Source, Target};
+use crate::source::client::{Source, Target};
+use highwater_config::node::NodeConfig;
+use highwater_config::topic;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::StrBytes;

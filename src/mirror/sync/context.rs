@@ -2,9 +2,9 @@
 
 use super::error::SyncError;
 use super::groups::MirroredGroups;
-use crate::config::node::NodeConfig;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use crate::metadata::quorum::Quorum;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_metadata::quorum::Quorum;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -9,11 +9,11 @@ use super::selection::Selection;
 use super::topics::MetadataCopy;
 use super::write_ban::WriteBans;
 use super::{acls, topics};
-use crate::ids::TopicPartition;
-use crate::metadata::image::mirrors::{Link, MirrorState};
-use crate::mirror::engine::Engine;
-use crate::mirror::progress::PartitionProgress;
-use crate::platform::clock;
+use crate::engine::Engine;
+use crate::progress::PartitionProgress;
+use highwater_ids::TopicPartition;
+use highwater_metadata::image::mirrors::{Link, MirrorState};
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -233,7 +233,7 @@ impl Copier {
     fn note(&self, link: &str, kind: &'static str, problems: Vec<String>) {
         let before = self.state(link).outcome.lock().problems.insert(kind, problems.clone()).unwrap_or_default();
         for problem in problems.iter().filter(|problem| !before.contains(problem)) {
-            tracing::warn!(link, problem, "a link cannot copy some metadata; it keeps trying");
+            logging::warn!(link, problem, "a link cannot copy some metadata; it keeps trying");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The failures of a round of copying.
 
-use crate::metadata::intent::SubmitError;
-use crate::mirror::source::error::SourceError;
-use crate::wire::error_code::ErrorCode;
+use crate::source::error::SourceError;
+use highwater_metadata::intent::SubmitError;
+use highwater_wire::error_code::ErrorCode;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SyncError {

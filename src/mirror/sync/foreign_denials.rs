@@ -1,8 +1,8 @@
 //! Denials of the source that this cluster cannot enforce, such as one for a range of addresses. Copying the permissions
 //! that they limit would give clients more than they have at the source, so those stay behind.
 
-use crate::metadata::access::acl::{Acl, Operation, PatternType, Permission, ResourceType};
-use crate::metadata::access::principal::Principal;
+use highwater_metadata::access::acl::{Acl, Operation, PatternType, Permission, ResourceType};
+use highwater_metadata::access::principal::Principal;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
 /// The parts of such a denial that are understood. A part that is `None` may stand for anything, and so may its host.

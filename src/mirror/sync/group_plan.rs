@@ -3,9 +3,9 @@
 use super::groups::{GroupOffset, GroupProgress, OffsetCopy};
 use super::selection::Selection;
 use super::source_groups::{ListedGroup, SourceOffsets};
-use crate::ids::{Offset, TopicId, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{Link, MirrorPartition, MirrorState, MirrorTopic};
+use highwater_ids::{Offset, TopicId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, MirrorPartition, MirrorState, MirrorTopic};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

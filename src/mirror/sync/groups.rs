@@ -1,7 +1,7 @@
 //! The link's view of this cluster's consumer groups. `broker` connects it to the group coordinator.
 
-use crate::ids::{Offset, TopicPartition};
 use futures::future::BoxFuture;
+use highwater_ids::{Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 

@@ -3,8 +3,8 @@
 //! Records come in bursts: a throttle lets a response through now and then, and one partition may fill it. So the pace
 //! of the copy is an average over a minute.
 
-use crate::ids::{Offset, TopicPartition};
-use crate::mirror::progress::PartitionProgress;
+use crate::progress::PartitionProgress;
+use highwater_ids::{Offset, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
@@ -82,7 +82,7 @@ fn pace(samples: &VecDeque<Sample>) -> Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
     use std::time::Duration;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Decides which topics and groups a link copies.
 
-use crate::metadata::image::mirrors::LinkSettings;
-use crate::mirror::source::metadata::{SourceMetadata, SourceTopic};
+use crate::source::metadata::{SourceMetadata, SourceTopic};
+use highwater_metadata::image::mirrors::LinkSettings;
 use regex::{RegexBuilder, RegexSet, RegexSetBuilder};
 
 /// The names in [`LinkSettings::options`].

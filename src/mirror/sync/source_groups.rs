@@ -2,13 +2,13 @@
 
 use super::error::SyncError;
 use super::groups::GroupOffset;
-use crate::ids::{BrokerId, Offset};
-use crate::mirror::source::client::{Source, Target};
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::source::offsets::OffsetQuery;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
+use crate::source::client::{Source, Target};
+use crate::source::metadata::SourceMetadata;
+use crate::source::offsets::OffsetQuery;
 use futures::future::join_all;
+use highwater_ids::{BrokerId, Offset};
+use highwater_wire::error_code::ErrorCode;
+use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};

@@ -4,12 +4,12 @@ use super::configs::{self, ConfigPlan};
 use super::context::SyncContext;
 use super::error::SyncError;
 use super::selection::Selection;
-use crate::metadata::command::{ConfigChange, ConfigResource, MetadataError};
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::Link;
-use crate::metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent};
-use crate::mirror::source::client::Source;
-use crate::mirror::source::metadata::SourceTopic;
+use crate::source::client::Source;
+use crate::source::metadata::SourceTopic;
+use highwater_metadata::command::{ConfigChange, ConfigResource, MetadataError};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::Link;
+use highwater_metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent};
 use std::collections::BTreeMap;
 
 /// The reason for each topic that could not be created or brought up to date.

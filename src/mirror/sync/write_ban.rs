@@ -3,9 +3,9 @@
 use super::acls::{self, SourceAcls};
 use super::ban_marks::{mark, write_ban};
 use super::error::SyncError;
-use crate::metadata::access::acl::Acl;
-use crate::mirror::source::client::{Source, Target};
-use crate::mirror::source::error::SourceError;
+use crate::source::client::{Source, Target};
+use crate::source::error::SourceError;
+use highwater_metadata::access::acl::Acl;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};

@@ -3,10 +3,10 @@
 //! Equal batches differ only in their leader epochs. Each cluster compacts by itself, so batches of a compacted topic
 //! may lack records on either side. Their remaining records are compared one by one.
 
-use crate::ids::Offset;
-use crate::records::batch::{self, BatchHeader, PREFIX_BYTES};
-use crate::records::error::RecordError;
-use crate::records::record::{Record, Records};
+use highwater_ids::Offset;
+use highwater_records::batch::{self, BatchHeader, PREFIX_BYTES};
+use highwater_records::error::RecordError;
+use highwater_records::record::{Record, Records};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -152,8 +152,8 @@ fn record_count(header: &BatchHeader) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::LeaderEpoch;
-    use crate::records::builder::BatchBuilder;
+    use highwater_ids::LeaderEpoch;
+    use highwater_records::builder::BatchBuilder;
 
     /// Returns a batch of three offsets. A blank stands for a record that compaction has removed.
     fn batch(base: i64, epoch: i32, values: &str) -> Vec<u8> {

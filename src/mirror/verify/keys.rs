@@ -1,9 +1,9 @@
 //! Lets `mirror verify` wait for a comparison of keys, which the partition's leader runs in the background.
 
-use crate::ids::TopicPartition;
-use crate::mirror::engine::Engine;
-use crate::mirror::records::keys::table::KeyTally;
-use crate::platform::clock;
+use crate::engine::Engine;
+use crate::records::keys::table::KeyTally;
+use highwater_ids::TopicPartition;
+use highwater_platform::clock;
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -75,8 +75,8 @@ impl BlockWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::disk::faults::{Fault, arm};
-    use crate::platform::disk::read_file;
+    use crate::disk::faults::{Fault, arm};
+    use crate::disk::read_file;
     use proptest::prelude::*;
 
     proptest! {

@@ -54,8 +54,8 @@ fn open_failure_in(error: &io::Error) -> Option<&OpenFailure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::disk::faults::{Fault, Operation, arm};
-    use crate::platform::disk::{File, sync_dir};
+    use crate::disk::faults::{Fault, Operation, arm};
+    use crate::disk::{File, sync_dir};
 
     #[test]
     fn other_errors_are_not_a_full_disk() {

@@ -1,13 +1,13 @@
 //! An open file, read and written at positions.
 
 use super::error::{is_unreadable, open_failure};
-#[cfg(test)]
+#[cfg(feature = "testing")]
 use super::faults;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-#[cfg(test)]
+#[cfg(feature = "testing")]
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -31,14 +31,14 @@ pub enum Reach {
 #[derive(Debug)]
 pub struct File {
     inner: fs::File,
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     path: PathBuf,
 }
 
 impl File {
     /// Opens an existing file for reading and writing.
     pub fn open(path: &Path) -> io::Result<File> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
         let inner = fs::OpenOptions::new().read(true).write(true).open(path);
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
@@ -48,7 +48,7 @@ impl File {
     /// also that of Linux before 5.12, which cannot tell.
     pub fn open_cached(path: &Path) -> io::Result<File> {
         use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         for operation in [faults::Operation::ReadCached, faults::Operation::Open] {
             faults::check(path, operation).map_err(|_| io::ErrorKind::WouldBlock)?;
         }
@@ -91,7 +91,7 @@ impl File {
     /// Opens a file for reading and writing, creating it empty if it is not there. The name is durable only after
     /// [`sync_dir`](super::sync_dir) of its folder.
     pub fn open_or_create(path: &Path) -> io::Result<File> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(path, faults::Operation::Create)
             .and_then(|()| faults::count_change(path))
             .map_err(|error| open_failure(path, error))?;
@@ -103,7 +103,7 @@ impl File {
     fn wrap(inner: fs::File, path: &Path) -> io::Result<File> {
         Ok(File {
             inner,
-            #[cfg(test)]
+            #[cfg(feature = "testing")]
             path: path.to_path_buf(),
         })
     }
@@ -150,7 +150,7 @@ impl File {
     /// first that is not. `WouldBlock` if there is none, or if the file system cannot tell.
     pub fn read_cached_at(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
         use rustix::io::{Errno, ReadWriteFlags, preadv2};
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::ReadCached)?;
         let mut bytes = Vec::with_capacity(length);
         while bytes.len() < length {
@@ -225,9 +225,9 @@ impl File {
     /// Writes all slices one after the other, in as few system calls as the kernel allows. After an error some prefix
     /// of the bytes may be in the file.
     pub fn write_vectored_at(&self, mut slices: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::count_change(&self.path)?;
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         if let Some((fits, error)) = faults::cut_write(&self.path, slices.iter().map(|slice| slice.len()).sum()) {
             let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             self.inner.write_all_at(&bytes[..fits], position)?;
@@ -251,7 +251,7 @@ impl File {
 
     /// Makes the bytes durable, and the metadata that is needed to find them again (fdatasync).
     pub fn sync_data(&self) -> io::Result<()> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Sync).and_then(|()| faults::count_change(&self.path))?;
         self.inner.sync_data()
     }
@@ -268,14 +268,14 @@ impl File {
 
     /// Makes the bytes and all metadata durable (fsync).
     pub fn sync_all(&self) -> io::Result<()> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Sync)?;
         self.inner.sync_all()
     }
 
     /// Cuts the file, or lengthens it with zeros.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::count_change(&self.path)?;
         self.inner.set_len(length)
     }
@@ -297,7 +297,7 @@ impl File {
     /// cannot reserve, the file is only lengthened.
     pub fn preallocate(&self, position: u64, length: u64) -> io::Result<()> {
         use rustix::io::Errno;
-        #[cfg(test)]
+        #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Preallocate)?;
         loop {
             match rustix::fs::fallocate(&self.inner, rustix::fs::FallocateFlags::empty(), position, length) {
@@ -360,7 +360,7 @@ impl File {
 /// Open `file` before the writes that matter. The call fails once for write-backs that failed on the file system since
 /// `file` was opened. Ask [`honours_syncfs`](super::file_system::honours_syncfs) first.
 pub fn sync_file_system(file: &File) -> io::Result<()> {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
     Ok(rustix::fs::syncfs(&file.inner)?)
 }

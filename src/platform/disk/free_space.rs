@@ -12,7 +12,7 @@
 //! show in the free space. A write beyond the quota fails by itself.
 
 use super::free_space;
-use crate::platform::clock;
+use crate::clock;
 use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
@@ -168,7 +168,7 @@ fn nanoseconds(time: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::disk::is_full;
+    use crate::disk::is_full;
 
     /// Returns a file system with so many free bytes, these bytes, and a count of the measurements.
     fn disk(free: u64) -> (Arc<FreeSpace>, Arc<AtomicU64>, Arc<AtomicU64>) {

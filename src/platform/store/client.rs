@@ -5,7 +5,7 @@ use super::directory;
 use super::error::{Failure, StoreError, StoreErrorKind};
 use super::runtime::StoreRuntime;
 use super::settings::{Location, StoreSettings};
-use crate::platform::{random, threads};
+use crate::{random, threads};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use object_store::memory::InMemory;

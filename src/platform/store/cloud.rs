@@ -11,7 +11,7 @@ use object_store::{ClientConfigKey, ObjectStore, RetryConfig};
 use std::sync::Arc;
 
 pub(super) fn open(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> object_store::Result<Arc<dyn ObjectStore>> {
-    crate::platform::tls::crypto::install_provider();
+    crate::tls::crypto::install_provider();
     // `Store` repeats requests itself, so that it counts each of them.
     let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
     let StoreSettings { endpoint, region, key_id, secret_key, credentials_file, s3, .. } = settings;

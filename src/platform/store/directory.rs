@@ -1,7 +1,7 @@
 //! A directory as a store.
 
 use super::error::{Failure, StoreErrorKind};
-use crate::platform::{disk, threads};
+use crate::{disk, threads};
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use std::io;

@@ -3,7 +3,7 @@
 //! A step may use the disk, but it never waits for new work or for a time. It returns [`Next`] instead, so all waiting
 //! is in this file. Each worker has a thread of its own.
 
-use crate::platform::clock;
+use crate::clock;
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use super::error::HandshakeError;
 use super::pending::PendingHandshakes;
 use super::read_ahead::ReadAhead;
 use super::stream::{PeerCheck, Recheck, Stream};
-use crate::platform::log_limit::LogLimit;
-use crate::platform::network::{self, TcpStream};
+use crate::log_limit::LogLimit;
+use crate::network::{self, TcpStream};
 use rustls::ServerConfig;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ impl TlsPort {
         }
         self.settings.failures.fetch_add(1, Ordering::Relaxed);
         if let Some(left_out) = self.log_limit.admit() {
-            tracing::warn!(listener = self.settings.listener, %peer, %reason, left_out, "a TLS handshake failed");
+            logging::warn!(listener = self.settings.listener, %peer, %reason, left_out, "a TLS handshake failed");
         }
     }
 }

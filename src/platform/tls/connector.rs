@@ -7,7 +7,7 @@ use super::read_ahead::ReadAhead;
 use super::stream::{PeerCheck, Recheck, Stream};
 use super::trust::{Signers, Trust};
 use super::verifier::client_config;
-use crate::platform::network;
+use crate::network;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::path::Path;

@@ -5,7 +5,7 @@ use super::connector::Connector;
 use super::pending::HANDSHAKES_MAX;
 use super::stream::{Peer, Stream};
 use super::thread::HandshakeThread;
-use crate::platform::network::TcpListener;
+use crate::network::TcpListener;
 use hyper_util::rt::TokioIo;
 use std::io;
 use std::time::Duration;

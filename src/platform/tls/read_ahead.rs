@@ -1,6 +1,6 @@
 //! A buffer between a socket and rustls, which by itself reads as little as 4 KiB with each system call.
 
-use crate::platform::network::TcpStream;
+use crate::network::TcpStream;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
@@ -89,7 +89,7 @@ impl AsyncWrite for ReadAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::network;
+    use crate::network;
     use futures::FutureExt;
     use std::time::Duration;
     use tokio::io::AsyncWriteExt;

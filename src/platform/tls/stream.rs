@@ -2,7 +2,7 @@
 
 use super::error::explain_io;
 use super::read_ahead::ReadAhead;
-use crate::platform::network::TcpStream;
+use crate::network::TcpStream;
 use rustls::pki_types::CertificateDer;
 use std::fmt;
 use std::io::{self, IoSlice};

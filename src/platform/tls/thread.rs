@@ -3,8 +3,8 @@
 use super::acceptor::Acceptor;
 use super::error::HandshakeError;
 use super::stream::Stream;
-use crate::platform::network::TcpStream;
-use crate::platform::threads::runtime::SideRuntime;
+use crate::network::TcpStream;
+use crate::threads::runtime::SideRuntime;
 use std::io;
 use std::net::SocketAddr;
 

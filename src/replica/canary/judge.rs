@@ -1,6 +1,6 @@
 //! Decides when trouble begins and ends. Trouble ends more slowly than it begins, so that leadership does not flap.
 
-use crate::metadata::handicap::Handicap;
+use highwater_metadata::handicap::Handicap;
 use std::time::{Duration, Instant};
 
 /// A disk is slow if a record takes this long, and this many times as long as on the other brokers.
@@ -92,7 +92,7 @@ impl ErrorJudge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     /// Shows the judge a sample each second. Returns the seconds at which its result changed.
     fn changes(seconds: u64, sample: impl Fn(u64) -> DiskSample) -> Vec<(u64, Option<Handicap>)> {

@@ -1,15 +1,15 @@
 //! Takes one record along a produced record's way on this node: check, append, flusher, journal, sync, read.
 
-use crate::ids::{LeaderEpoch, Offset};
-use crate::log::config::LogConfig;
-use crate::log::disk::flusher::{Flushable, Flusher};
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::flush::FlushTask;
-use crate::log::partition::log::PartitionLog;
-use crate::platform::{clock, disk, random, threads};
-use crate::records::batch::PREFIX_BYTES;
-use crate::records::builder::BatchBuilder;
-use crate::records::validate::ValidBatches;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_log::config::LogConfig;
+use highwater_log::disk::flusher::{Flushable, Flusher};
+use highwater_log::disk::folder::LogFolder;
+use highwater_log::partition::flush::FlushTask;
+use highwater_log::partition::log::PartitionLog;
+use highwater_platform::{clock, disk, random, threads};
+use highwater_records::batch::PREFIX_BYTES;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::validate::ValidBatches;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;

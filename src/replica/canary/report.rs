@@ -1,6 +1,6 @@
 //! The canary's newest results, for the doctor and for the session with the controller.
 
-use crate::metadata::handicap::{Handicap, Handicaps};
+use highwater_metadata::handicap::{Handicap, Handicaps};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,17 +3,17 @@
 use super::judge::{self, DiskJudge, DiskSample, ErrorJudge, SLOW_WRITE_MIN};
 use super::record::CanaryLog;
 use super::report::DiskReport;
-use crate::log::disk::folder_set::member::FolderState;
-use crate::metadata::handicap::{Handicap, Handicaps};
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::platform::address::host_and_port;
-use crate::platform::clock;
-use crate::quota::counts;
-use crate::replica::config::untiered_log_config;
-use crate::replica::registry::PartitionRegistry;
-use crate::telemetry::traffic::requests::{self, Api};
-use crate::wire::client::{ClientError, Connection};
+use crate::config::untiered_log_config;
+use crate::registry::PartitionRegistry;
 use futures::future::join_all;
+use highwater_log::disk::folder_set::member::FolderState;
+use highwater_metadata::handicap::{Handicap, Handicaps};
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::address::host_and_port;
+use highwater_platform::clock;
+use highwater_quota::counts;
+use highwater_telemetry::traffic::requests::{self, Api};
+use highwater_wire::client::{ClientError, Connection};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiVersionsRequest;
 use parking_lot::Mutex;
@@ -112,8 +112,8 @@ async fn judge_results(registry: &PartitionRegistry, tests: &[Mutex<DiskTest>], 
         }
         match handicaps.worst() {
             same if same == before.handicaps.worst() => {}
-            Some(worst) => tracing::warn!("this broker {}; fitter replicas lead where there are any", worst.words()),
-            None => tracing::info!("this broker may lead again"),
+            Some(worst) => logging::warn!("this broker {}; fitter replicas lead where there are any", worst.words()),
+            None => logging::info!("this broker may lead again"),
         }
         registry.canary.update(|report| {
             report.disks = disks;

@@ -10,17 +10,17 @@
 
 use super::mailbox::{Mailbox, Order};
 use super::session::FetchSession;
-use crate::ids::*;
-use crate::platform::clock;
-use crate::replica::context::ReplicaContext;
-use crate::replica::error::FollowError;
-use crate::replica::partition::Partition;
-use crate::replica::partition::flush::sync_all;
-use crate::replica::request::{Fetched, Position};
-use crate::replica::throttle;
-use crate::wire::client::Connection;
-use crate::wire::compaction::LeaderCompaction;
+use crate::context::ReplicaContext;
+use crate::error::FollowError;
+use crate::partition::Partition;
+use crate::partition::flush::sync_all;
+use crate::request::{Fetched, Position};
+use crate::throttle;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_platform::clock;
+use highwater_wire::client::Connection;
+use highwater_wire::compaction::LeaderCompaction;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::ReplicaState;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -120,7 +120,7 @@ impl Fetcher {
                     if clock::now().saturating_duration_since(began) > RECONNECT_MAX * 2 {
                         pause = RECONNECT_MIN;
                     }
-                    tracing::debug!(leader = %self.leader, reason, "the connection to the leader ended");
+                    logging::debug!(leader = %self.leader, reason, "the connection to the leader ended");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(RECONNECT_MAX);
                 }
@@ -196,7 +196,7 @@ impl Fetcher {
     fn leader_address(&self) -> Option<String> {
         let image = self.node.image.load();
         let endpoint = &image.brokers.get(&self.leader)?.registration.replica_endpoint;
-        Some(crate::platform::address::host_and_port(&endpoint.host, endpoint.port))
+        Some(highwater_platform::address::host_and_port(&endpoint.host, endpoint.port))
     }
 
     fn take_orders(&mut self, session: &mut FetchSession) {
@@ -289,7 +289,7 @@ impl Fetcher {
                 // disk.
                 positions.retain(|(id, position)| {
                     if position.needs_flush {
-                        tracing::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
+                        logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
                         self.postponed.insert(*id, clock::now() + RETRY_MAX);
                         session.forget(*id);
                     }
@@ -414,7 +414,7 @@ impl Fetcher {
                 partition.on_moved_to_bucket(epoch, Offset(data.log_start_offset)).map(|()| true)
             }
             Some(error) => {
-                tracing::debug!(partition = ?partition, leader = %self.leader, ?error, "the leader refused the fetch");
+                logging::debug!(partition = ?partition, leader = %self.leader, ?error, "the leader refused the fetch");
                 return self.postpone(id, session);
             }
         };
@@ -428,7 +428,7 @@ impl Fetcher {
             Err(FollowError::Superseded) if partition.still_follows(epoch) => self.postpone(id, session),
             Err(FollowError::Superseded) => self.leave(id, session),
             Err(error) if error.is_final() => {
-                tracing::error!(
+                logging::error!(
                     partition = ?partition, leader = %self.leader, %error,
                     "this replica stops fetching until the leader or its epoch changes"
                 );
@@ -436,7 +436,7 @@ impl Fetcher {
             }
             Err(error) => {
                 if followed.refusals.is_power_of_two() || followed.refusals == 0 {
-                    tracing::warn!(
+                    logging::warn!(
                         partition = ?partition, leader = %self.leader, %error,
                         "the leader's answer could not be applied; fetching again"
                     );

@@ -2,10 +2,10 @@
 
 use super::fetcher::Fetcher;
 use super::mailbox::{Mailbox, Order};
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::replica::context::ReplicaContext;
-use crate::replica::partition::Partition;
+use crate::context::ReplicaContext;
+use crate::partition::Partition;
+use highwater_config::topic::Durability;
+use highwater_ids::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;

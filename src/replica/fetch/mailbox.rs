@@ -1,7 +1,7 @@
 //! The orders that a fetcher gets: which partitions to follow.
 
-use crate::ids::*;
-use crate::replica::partition::Partition;
+use crate::partition::Partition;
+use highwater_ids::*;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Notify;

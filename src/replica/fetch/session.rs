@@ -1,9 +1,9 @@
 //! The follower's half of a fetch session (KIP-227): only partitions whose position changed are mentioned.
 
-use crate::ids::*;
-use crate::replica::request::Position;
-use crate::wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
+use crate::request::Position;
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,14 +1,14 @@
 //! The actions of a script, by their words.
 
 use super::world::{Restart, World, error_name};
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::log::partition::scrub::{ScrubCursor, ScrubProgress};
-use crate::platform::clock;
-use crate::platform::disk::faults::{Fault, Operation, arm};
-use crate::replica::partition::IntegrityEvent;
-use crate::replica::request::OffsetSpec;
-use crate::replica::testing::{batch_of, flip, flip_epoch};
+use crate::partition::IntegrityEvent;
+use crate::request::OffsetSpec;
+use crate::testing::{batch_of, flip, flip_epoch};
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
+use highwater_platform::clock;
+use highwater_platform::disk::faults::{Fault, Operation, arm};
 use std::time::Duration;
 
 pub fn number(word: &str) -> i64 {

@@ -2,13 +2,13 @@
 
 use super::actions::{has, number};
 use super::world::World;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::intent::IntentError;
-use crate::platform::clock;
-use crate::replica::leader::isr::ProposalOutcome;
-use crate::replica::partition::Proposed;
-use crate::replica::testing::id;
+use crate::leader::isr::ProposalOutcome;
+use crate::partition::Proposed;
+use crate::testing::id;
+use highwater_ids::*;
+use highwater_metadata::command::*;
+use highwater_metadata::intent::IntentError;
+use highwater_platform::clock;
 use uuid::Uuid;
 
 impl World {

@@ -2,15 +2,15 @@
 
 use super::actions::{after, has, number};
 use super::world::{World, error_name, values};
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::disk::flusher::Flushable;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::partition::flush::sync_all;
-use crate::replica::request::{Fetched, FollowerState, ReadOutcome, ReadRequest};
-use crate::replica::status::RoleSnapshot;
-use crate::replica::watcher::Watcher;
+use crate::error::PartitionError;
+use crate::partition::Partition;
+use crate::partition::flush::sync_all;
+use crate::request::{Fetched, FollowerState, ReadOutcome, ReadRequest};
+use crate::status::RoleSnapshot;
+use crate::watcher::Watcher;
+use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::disk::flusher::Flushable;
 use std::sync::Arc;
 
 /// A fetch that found nothing and waits at a broker for a change.

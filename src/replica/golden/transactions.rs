@@ -2,13 +2,13 @@
 
 use super::actions::{after, has, number};
 use super::world::{World, error_name};
-use crate::ids::*;
-use crate::log::partition::transactions::types::TransactionMarker;
-use crate::platform::clock;
-use crate::records::builder::BatchBuilder;
-use crate::records::control::Outcome;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
+use crate::error::PartitionError;
+use highwater_ids::*;
+use highwater_log::partition::transactions::types::TransactionMarker;
+use highwater_platform::clock;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::Outcome;
+use highwater_records::validate::ValidBatches;
 
 impl World {
     pub fn transaction(&mut self, broker: i32, producer: &str, words: &[&str]) -> Vec<String> {

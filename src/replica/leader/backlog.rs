@@ -3,7 +3,7 @@
 //! Appends are gathered into *marks*, each of at most half a MiB or 50 ms. Marks below the high watermark are
 //! forgotten, so a healthy partition has one or two.
 
-use crate::ids::Offset;
+use highwater_ids::Offset;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -105,7 +105,7 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn it_tells_bytes_and_time_by_marks() {

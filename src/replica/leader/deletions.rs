@@ -2,7 +2,7 @@
 //! deletes, on every replica.
 
 use super::{FollowerFetch, LeaderState};
-use crate::ids::*;
+use highwater_ids::*;
 
 impl LeaderState {
     /// Returns the offset up to which every replica is compacted, this leader up to `own`. No replica has a value that

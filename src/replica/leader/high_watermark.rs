@@ -1,6 +1,6 @@
 //! The high watermark: the offset up to which the whole maximal ISR holds the log (replication.md, rule 2).
 
-use crate::ids::Offset;
+use highwater_ids::Offset;
 
 /// Returns the lowest durable end of all members, or `None` while one of them has not reported its end.
 pub fn lowest(ends: impl IntoIterator<Item = Option<Offset>>) -> Option<Offset> {

@@ -1,8 +1,8 @@
 //! A leader's knowledge of each other replica, and its ISR proposal under way.
 
 use super::backlog::{Backlog, Missing};
-use crate::ids::*;
-use crate::metadata::command::IsrProposal;
+use highwater_ids::*;
+use highwater_metadata::command::IsrProposal;
 use std::time::{Duration, Instant};
 
 /// A follower outside the ISR is compared with the producers over this time.

@@ -3,9 +3,9 @@
 use super::LeaderState;
 use super::isr::{Peers, PendingProposal, Progress, ProposalStage, Slowness};
 use super::pace::{AHEAD_BYTES_MAX, NEEDED_PATIENCE};
-use crate::ids::*;
-use crate::metadata::command::IsrProposal;
-use crate::platform::bugs::{self, Bug};
+use highwater_ids::*;
+use highwater_metadata::command::IsrProposal;
+use highwater_platform::bugs::{self, Bug};
 use std::time::Instant;
 
 impl LeaderState {

@@ -2,9 +2,9 @@
 //! `lag_time_max` is 2000.
 
 use super::*;
-use crate::platform::clock;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::state::parked::{Parked, ReplyReceiver};
+use crate::error::PartitionError;
+use crate::partition::state::parked::{Parked, ReplyReceiver};
+use highwater_platform::clock;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,17 +1,17 @@
 //! One node with a real quorum of one and real logs, from the metadata command to the acked record.
 
 use super::*;
-use crate::log::disk::folder_set::opening::FolderSetConfig;
-use crate::metadata::command::*;
-use crate::metadata::intent::{Intent, IntentAnswer, SubmitFuture};
-use crate::metadata::quorum::QuorumConfig;
-use crate::metadata::raft::types::RaftNodeId;
-use crate::platform::disk::faults::{self, Fault, Operation};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::random;
-use crate::replica::config::ReplicaConfig;
-use crate::replica::error::PartitionError;
-use crate::replica::testing::{answer, batch, flip};
+use crate::config::ReplicaConfig;
+use crate::error::PartitionError;
+use crate::testing::{answer, batch, flip};
+use highwater_log::disk::folder_set::opening::FolderSetConfig;
+use highwater_metadata::command::*;
+use highwater_metadata::intent::{Intent, IntentAnswer, SubmitFuture};
+use highwater_metadata::quorum::QuorumConfig;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::disk::faults::{self, Fault, Operation};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::random;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -104,7 +104,7 @@ fn hosted_over(
     config: ReplicaConfig,
     controller: Arc<NoController>,
 ) -> LocalPartitions {
-    let listener = crate::config::node::ListenerConfig {
+    let listener = highwater_config::node::ListenerConfig {
         name: "x".into(),
         bind: "x:1".into(),
         advertised: "x:1".into(),

@@ -6,16 +6,16 @@
 use super::Partition;
 use super::state::tier::visible_start;
 use super::state::{AppendedRecords, PartitionState, PendingActions, Role, ends_of};
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::log::error::AppendError;
-use crate::log::partition::log::PartitionLog;
-use crate::platform::bugs::{self, Bug};
-use crate::platform::clock;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::{MirrorRefusal, PartitionError};
-use crate::replica::leader::pace::Pace;
-use crate::replica::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
+use crate::error::{MirrorRefusal, PartitionError};
+use crate::leader::pace::Pace;
+use crate::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::error::AppendError;
+use highwater_log::partition::log::PartitionLog;
+use highwater_platform::bugs::{self, Bug};
+use highwater_platform::clock;
+use highwater_records::validate::ValidBatches;
 
 impl Partition {
     /// Appends as leader. `acks`: 0, 1 or −1 (all). Never awaits.

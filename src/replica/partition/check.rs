@@ -3,10 +3,10 @@
 use super::Partition;
 use super::state::{PartitionState, PendingActions};
 use super::suspicion::SuspectRange;
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::partition::scrub::{ScrubCursor, ScrubProgress};
-use crate::platform::clock;
+use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
+use highwater_platform::clock;
 
 /// Bytes read in one step of a check.
 const STEP_BYTES: u64 = 1 << 20;
@@ -19,14 +19,14 @@ impl Partition {
     }
 
     /// Takes one step of a check. Returns the bytes read, and the rest of the check if it is not finished. Blocks.
-    pub(in crate::replica) fn check_next_part(&self, suspect: SuspectRange) -> (u64, Option<SuspectRange>) {
+    pub(crate) fn check_next_part(&self, suspect: SuspectRange) -> (u64, Option<SuspectRange>) {
         let Some((start, end)) = self.bounds() else { return (0, None) };
         let Some(ScrubProgress { next, bytes, .. }) = self.check(suspect.cursor(start), end, STEP_BYTES) else {
             return (STEP_BYTES, None);
         };
         let rest = suspect.after_step(next, bytes);
         if rest.is_none() {
-            tracing::warn!(
+            logging::warn!(
                 partition = ?self, offset = %suspect.from(),
                 "the records from this offset on were checked for damage, and they are intact; if this message \
                  repeats, check the memory and the network of this machine"
@@ -43,14 +43,14 @@ impl Partition {
     }
 
     /// Returns the range that a scrub reads, from log start to durable end; `None` if damage is already known.
-    pub(in crate::replica) fn durable_bounds(&self) -> Option<(Offset, Offset)> {
+    pub(crate) fn durable_bounds(&self) -> Option<(Offset, Offset)> {
         let guard = self.state.lock();
         let log = guard.log.as_ref().filter(|log| log.damage().is_none())?;
         Some((log.log_start(), log.durable_end()))
     }
 
     /// Checks one part of the log. If it finds damage, notes it and returns `None`, which ends the pass. Blocks.
-    pub(in crate::replica) fn check(&self, from: ScrubCursor, upper: Offset, bytes_max: u64) -> Option<ScrubProgress> {
+    pub(crate) fn check(&self, from: ScrubCursor, upper: Offset, bytes_max: u64) -> Option<ScrubProgress> {
         let reader = self.state.lock().log.as_ref()?.reader();
         match reader.check(from, upper, bytes_max) {
             Ok(ScrubProgress { damage: Some(damage), .. }) => {
@@ -59,7 +59,7 @@ impl Partition {
             }
             Ok(checked) => Some(checked),
             Err(error) => {
-                tracing::error!(partition = ?self, %error, "the log cannot be searched for damage; check the disk");
+                logging::error!(partition = ?self, %error, "the log cannot be searched for damage; check the disk");
                 None
             }
         }
@@ -67,7 +67,7 @@ impl Partition {
 
     /// Does a whole check at once.
     #[cfg(test)]
-    pub(in crate::replica) fn check_suspect_range(&self, suspect: SuspectRange) {
+    pub(crate) fn check_suspect_range(&self, suspect: SuspectRange) {
         let mut next = Some(suspect);
         while let Some(suspect) = next {
             next = self.check_next_part(suspect).1;
@@ -81,7 +81,7 @@ impl Partition {
         if (damage.from >= log.log_end() && !damage.is_cut()) || log.damage().is_some() {
             return;
         }
-        tracing::error!(
+        logging::error!(
             partition = ?self, from = %damage.from, to = %damage.to, reason = damage.reason,
             "records on this disk are damaged: this replica leaves the ISR and fetches them again from another one; \
              check the disk"
@@ -94,7 +94,7 @@ impl Partition {
 
     /// Handles damage found at opening. An earlier run has noted it, or the recovery has just cut it off. `known` is
     /// the high watermark that this replica knew before. A log that ends below it has lost acked records.
-    pub(in crate::replica) fn note_damage_at_opening(&self, known: Offset) {
+    pub(crate) fn note_damage_at_opening(&self, known: Offset) {
         self.update(|state, actions| {
             let Some(log) = state.log.as_mut() else { return };
             let end = log.log_end();
@@ -103,7 +103,7 @@ impl Partition {
                 log.note_damage(Damage { from: end, to: end, reason });
             }
             let Some(damage) = log.damage() else { return };
-            tracing::error!(
+            logging::error!(
                 partition = ?self, from = %damage.from, reason = damage.reason,
                 "records on this disk were damaged or lost: this replica fetches them again from another one"
             );

@@ -2,11 +2,11 @@
 
 use super::Partition;
 use super::state::{PartitionState, Role};
-use crate::ids::*;
-use crate::log::partition::compaction::Pace;
-use crate::log::partition::compaction::error::CompactionError;
-use crate::log::partition::compaction::plan::Dirtiness;
-use crate::log::partition::log::PartitionLog;
+use highwater_ids::*;
+use highwater_log::partition::compaction::Pace;
+use highwater_log::partition::compaction::error::CompactionError;
+use highwater_log::partition::compaction::plan::Dirtiness;
+use highwater_log::partition::log::PartitionLog;
 
 impl Partition {
     /// Returns the offset below which compaction may have removed tombstones and markers.
@@ -15,7 +15,7 @@ impl Partition {
     }
 
     /// Returns how dirty the log is, if it is due for compaction. Waits for the disk.
-    pub(in crate::replica) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
+    pub(crate) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
         // Retention rolls the segments of quiet logs, but by itself it comes too seldom for a short max.compaction.lag.ms.
         let must_roll = self.state.lock().log.as_ref().is_some_and(|log| log.must_roll_for_compaction(now_ms));
         if must_roll {
@@ -34,12 +34,7 @@ impl Partition {
 
     /// Runs one pass over the log. `map_bytes_max` is the memory for its keys. Waits for the disk. At most one pass of a
     /// partition may be under way.
-    pub(in crate::replica) fn compact(
-        &self,
-        now_ms: i64,
-        map_bytes_max: usize,
-        pace: Pace<'_>,
-    ) -> Result<(), CompactionError> {
+    pub(crate) fn compact(&self, now_ms: i64, map_bytes_max: usize, pace: Pace<'_>) -> Result<(), CompactionError> {
         let outcome = self.run_pass(now_ms, map_bytes_max, pace);
         if let Err(CompactionError::Damaged(damage)) = &outcome {
             // Only suspected, because the log may have begun anew while the pass read it.

@@ -3,8 +3,8 @@
 
 use super::Partition;
 use super::state::PartitionState;
-use crate::ids::*;
-use crate::replica::error::PartitionError;
+use crate::error::PartitionError;
+use highwater_ids::*;
 
 impl Partition {
     /// Hides all records below `offset`, which is at most the high watermark. Returns the new log start.
@@ -76,10 +76,10 @@ fn deletable(state: &PartitionState, offset: Option<Offset>) -> Result<Offset, P
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::replica::testing::{batch, image, three};
-    use crate::replica::watcher::Watcher;
+    use crate::testing::{batch, image, three};
+    use crate::watcher::Watcher;
     use futures::FutureExt;
+    use highwater_config::topic::Durability;
 
     #[tokio::test]
     async fn records_are_gone_once_every_live_replica_starts_behind_them() {

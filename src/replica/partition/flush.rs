@@ -3,11 +3,11 @@
 
 use super::Partition;
 use super::state::{PendingActions, Role, ends_of};
-use crate::config::topic::Durability;
-use crate::log::disk::flusher::Flushable;
-use crate::log::disk::flusher_set::FlusherSet;
-use crate::log::partition::flush::FlushTask;
-use crate::platform::clock;
+use highwater_config::topic::Durability;
+use highwater_log::disk::flusher::Flushable;
+use highwater_log::disk::flusher_set::FlusherSet;
+use highwater_log::partition::flush::FlushTask;
+use highwater_platform::clock;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Flushable for Partition {
 
     fn end_flush(&self, task: FlushTask, result: io::Result<()>) {
         if let Err(error) = &result {
-            tracing::error!(
+            logging::error!(
                 partition = ?self, %error,
                 "a flush failed: the log goes offline, unless only file descriptors were lacking; check the disk"
             );

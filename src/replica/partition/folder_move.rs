@@ -2,10 +2,10 @@
 
 use super::Partition;
 use super::state::{PendingActions, Role, ends_of};
-use crate::log::disk::folder_set::FolderSet;
-use crate::log::disk::folder_set::copy::{LogCopy, Pace};
-use crate::log::error::MoveError;
-use crate::log::partition::log::PartitionLog;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_log::disk::folder_set::copy::{LogCopy, Pace};
+use highwater_log::error::MoveError;
+use highwater_log::partition::log::PartitionLog;
 use std::sync::atomic::Ordering;
 
 /// The most bytes of records that are copied under the lock.
@@ -14,7 +14,7 @@ const SWITCH_BYTES_MAX: u64 = 4 << 20;
 impl Partition {
     /// Copies for one round, and switches to the copy if it has caught up. Returns whether the log has moved. Waits for
     /// the disks.
-    pub(in crate::replica) fn advance_move(
+    pub(crate) fn advance_move(
         &self,
         folders: &FolderSet,
         copy: &mut LogCopy,

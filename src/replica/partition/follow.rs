@@ -4,26 +4,26 @@ use super::Partition;
 use super::state::integrity::AllowedFetches;
 use super::state::{PartitionState, PendingActions, Role, epoch_before};
 use super::tier::must_restart_to_follow;
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::error::{AppendError, TruncateError};
-use crate::log::partition::compaction::state::CompactionState;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::platform::clock;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::FollowError;
-use crate::replica::request::{Fetched, Position};
-use crate::replica::truncation::{self, Truncation};
-use crate::telemetry::traffic::totals;
-use crate::wire::compaction::FollowerCompaction;
+use crate::error::FollowError;
+use crate::request::{Fetched, Position};
+use crate::truncation::{self, Truncation};
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::error::{AppendError, TruncateError};
+use highwater_log::partition::compaction::state::CompactionState;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_platform::clock;
+use highwater_records::validate::ValidBatches;
+use highwater_telemetry::traffic::totals;
+use highwater_wire::compaction::FollowerCompaction;
 use std::sync::atomic::Ordering;
 
 impl Partition {
     /// Returns where the next fetch begins. `None` if this replica does not follow in `epoch`, if its log is offline,
     /// or if its damage must be reported or its log must begin at the tiered end first.
-    pub(in crate::replica) fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
+    pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
         self.update(|state, actions| {
             let (durability, refused) = (state.durability, state.refused);
             let allowed = if state.leader_epoch == epoch { self.repair(state, actions) } else { AllowedFetches::All };
@@ -63,14 +63,14 @@ impl Partition {
     /// Returns whether this replica follows in `epoch`, even if it cannot fetch now. It may have to report damage to
     /// the controller first, or damage was found while an answer was on its way. Such a wait may end without a new
     /// epoch or another role, and then nobody would tell the fetcher to start again.
-    pub(in crate::replica) fn still_follows(&self, epoch: LeaderEpoch) -> bool {
+    pub(crate) fn still_follows(&self, epoch: LeaderEpoch) -> bool {
         let guard = self.state.lock();
         let is_online = guard.log.as_ref().is_some_and(|log| !log.is_offline());
         is_online && matches!(guard.role, Role::Follower) && guard.leader_epoch == epoch
     }
 
     /// Appends the records that the leader sent. Returns true if the next fetch begins elsewhere.
-    pub(in crate::replica) fn on_fetched(&self, epoch: LeaderEpoch, fetched: Fetched) -> Result<bool, FollowError> {
+    pub(crate) fn on_fetched(&self, epoch: LeaderEpoch, fetched: Fetched) -> Result<bool, FollowError> {
         totals::add_replication_in(fetched.records.len() as u64);
         let outcome = self.append_fetched(epoch, fetched);
         let refused = outcome.as_ref().is_err_and(FollowError::is_suspicious);
@@ -147,31 +147,19 @@ impl Partition {
     }
 
     /// Truncates this log to where it diverges from the leader's.
-    pub(in crate::replica) fn on_diverging(
-        &self,
-        epoch: LeaderEpoch,
-        answer: (LeaderEpoch, Offset),
-    ) -> Result<(), FollowError> {
+    pub(crate) fn on_diverging(&self, epoch: LeaderEpoch, answer: (LeaderEpoch, Offset)) -> Result<(), FollowError> {
         self.while_truncating(|state, actions| self.truncate_to_leader(state, epoch, answer, actions))
     }
 
     /// Handles a leader that has no records at our end. Restarts this log at the leader's log start if we are below it.
-    pub(in crate::replica) fn on_out_of_range(
-        &self,
-        epoch: LeaderEpoch,
-        leader_start: Offset,
-    ) -> Result<(), FollowError> {
+    pub(crate) fn on_out_of_range(&self, epoch: LeaderEpoch, leader_start: Offset) -> Result<(), FollowError> {
         self.while_truncating(|state, actions| self.restart_at_leader(state, epoch, leader_start, actions))
     }
 
     /// Empties this log, so that all of it is copied again. It may hold values that were deleted while this replica was
     /// none of the partition's, and no replica has their tombstones any more. The leader asks for this only outside of
     /// the ISR.
-    pub(in crate::replica) fn on_missed_deletions(
-        &self,
-        epoch: LeaderEpoch,
-        leader_start: Offset,
-    ) -> Result<(), FollowError> {
+    pub(crate) fn on_missed_deletions(&self, epoch: LeaderEpoch, leader_start: Offset) -> Result<(), FollowError> {
         let image = self.node.image.load();
         let is_needed =
             |view: &PartitionImage| view.isr.iter().chain(&view.elr).any(|broker| *broker == self.node.broker);
@@ -181,7 +169,7 @@ impl Partition {
             if is_needed {
                 return Err(FollowError::Superseded);
             }
-            tracing::warn!(
+            logging::warn!(
                 partition = ?self, from = %log.log_start(), to = %log.log_end(),
                 "this copy missed deletions of a compacted topic, so it is emptied and copied again from the leader"
             );
@@ -249,13 +237,13 @@ impl Partition {
         let end = log.log_end();
         state.high_watermark = high_watermark.min(end);
         if to < high_watermark && !may_go_back {
-            tracing::warn!(
+            logging::warn!(
                 partition = ?self, %to, %high_watermark, lost,
                 "truncated below the high watermark, after an unclean election or the loss of the only copy's page \
                  cache: acknowledged records may be lost"
             );
         } else {
-            tracing::info!(partition = ?self, %to, lost, "truncated this log to where it agrees with the leader's");
+            logging::info!(partition = ?self, %to, lost, "truncated this log to where it agrees with the leader's");
         }
         Ok(())
     }
@@ -290,7 +278,7 @@ impl Partition {
         if leader_start < high_watermark && !is_unclean_since(unclean_epoch, log) && !may_go_back {
             return Err(FollowError::BelowHighWatermark { to: leader_start, high_watermark });
         }
-        tracing::warn!(
+        logging::warn!(
             partition = ?self, from = %end, to = %leader_start,
             "this log is emptied, and starts again at the leader's log start"
         );

@@ -3,8 +3,8 @@
 
 use super::Partition;
 use super::state::Role;
-use crate::config::topic::Durability;
-use crate::ids::*;
+use highwater_config::topic::Durability;
+use highwater_ids::*;
 use std::time::{Duration, Instant};
 
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(20);

@@ -5,15 +5,15 @@
 use super::Partition;
 use super::read::unreadable;
 use super::state::{AppendedRecords, PartitionState, PendingActions, Role, ends_of};
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::mirrors::Reversal;
-use crate::platform::clock;
-use crate::records::batch::BatchHeader;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::leader::{Effects, LeaderState};
+use crate::error::PartitionError;
+use crate::leader::{Effects, LeaderState};
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::mirrors::Reversal;
+use highwater_platform::clock;
+use highwater_records::batch::BatchHeader;
+use highwater_records::validate::ValidBatches;
 
 /// The end of a mirror's log.
 #[derive(Clone, Copy, Debug)]
@@ -135,9 +135,9 @@ impl Partition {
         };
         match cut {
             Ok(()) => {
-                tracing::warn!(partition = ?self, from = %to, to = %end, "cut off records that were never mirrored")
+                logging::warn!(partition = ?self, from = %to, to = %end, "cut off records that were never mirrored")
             }
-            Err(error) => tracing::error!(partition = ?self, error, "cannot cut off records that were never mirrored"),
+            Err(error) => logging::error!(partition = ?self, error, "cannot cut off records that were never mirrored"),
         }
         state.high_watermark = state.high_watermark.min(log.log_end());
         actions.high_watermark = true;

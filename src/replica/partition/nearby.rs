@@ -7,11 +7,11 @@
 
 use super::Partition;
 use super::state::{PartitionState, Role};
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::replica::error::PartitionError;
-use crate::replica::leader::LeaderState;
-use crate::replica::request::{ReadOutcome, ReadRequest};
+use crate::error::PartitionError;
+use crate::leader::LeaderState;
+use crate::request::{ReadOutcome, ReadRequest};
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
 use std::cmp::Reverse;
 
 impl LeaderState {
@@ -79,9 +79,9 @@ fn may_follow(state: &PartitionState, request: &ReadRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::replica::testing::{Replica, batch, image, three};
-    use crate::replica::watcher::Watcher;
+    use crate::testing::{Replica, batch, image, three};
+    use crate::watcher::Watcher;
+    use highwater_config::topic::Durability;
     use std::sync::atomic::Ordering;
     use std::sync::mpsc;
     use std::time::Duration;

@@ -3,10 +3,10 @@
 use super::Partition;
 use super::read::unreadable;
 use super::state::tier::visible_start;
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::replica::error::PartitionError;
-use crate::replica::request::{FoundOffset, OffsetSpec};
+use crate::error::PartitionError;
+use crate::request::{FoundOffset, OffsetSpec};
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
 
 impl Partition {
     /// Returns the timestamp of the newest records, if it can be read. May read from the disk.

@@ -4,9 +4,9 @@
 
 use super::Partition;
 use super::state::Role;
-use crate::platform::clock;
-use crate::replica::leader::pace::Pace;
-use crate::replica::watcher::Watcher;
+use crate::leader::pace::Pace;
+use crate::watcher::Watcher;
+use highwater_platform::clock;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -20,17 +20,17 @@
 use super::Partition;
 use super::state::integrity::{AllowedFetches, Step};
 use super::state::{PartitionState, PendingActions, Role};
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::error::AppendError;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::patch::PatchOutcome;
-use crate::metadata::command::{DamageReport, MetadataError};
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::metadata::intent::IntentError;
-use crate::platform::clock;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::FollowError;
+use crate::error::FollowError;
+use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::error::AppendError;
+use highwater_log::partition::log::PartitionLog;
+use highwater_log::partition::patch::PatchOutcome;
+use highwater_metadata::command::{DamageReport, MetadataError};
+use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_metadata::intent::IntentError;
+use highwater_platform::clock;
+use highwater_records::validate::ValidBatches;
 
 impl Partition {
     /// Returns whether this replica may lead in `view`'s epoch. The image must already know of everything that this
@@ -50,7 +50,7 @@ impl Partition {
         let Some((epoch, from)) = log.latest_epoch().filter(|(epoch, _)| *epoch > newest) else { return true };
         let reason = format!("the log has leader epoch {epoch}, but the newest that ever led is {newest}");
         if view.isr.iter().chain(&view.elr).all(|replica| *replica == self.node.broker) {
-            tracing::error!(
+            logging::error!(
                 partition = ?self, %from, reason,
                 "records on this disk are damaged, and no other replica has them: they get the current leader epoch, \
                  and are served; check the disk"
@@ -58,7 +58,7 @@ impl Partition {
             let restamped = log.lower_leader_epochs_to(newest);
             return restamped
                 .inspect_err(|error| {
-                    tracing::error!(
+                    logging::error!(
                         partition = ?self, %error,
                         "the damaged records could not get the current leader epoch, so this replica does not lead"
                     )
@@ -66,7 +66,7 @@ impl Partition {
                 .is_ok();
         }
         if log.damage().is_none_or(|damage| damage.from > from) {
-            tracing::error!(
+            logging::error!(
                 partition = ?self, %from, reason,
                 "records on this disk are damaged: another replica must lead, and this one fetches them from it; \
                  check the disk"
@@ -80,7 +80,7 @@ impl Partition {
 
     /// Returns the report for the controller. The inner `None` means that nothing is to be reported now, the outer one
     /// that there is no damage any more.
-    pub(in crate::replica) fn damage_report(&self) -> Option<Option<DamageReport>> {
+    pub(crate) fn damage_report(&self) -> Option<Option<DamageReport>> {
         let mut guard = self.state.lock();
         let Some(step) = guard.damage_step() else {
             guard.integrity.holds_ready = None;
@@ -99,7 +99,7 @@ impl Partition {
 
     /// Handles the controller's answer to a report. Returns true if it refuses, which it does as long as no other
     /// replica is in sync.
-    pub(in crate::replica) fn on_damage_answer(&self, answer: &Result<(), IntentError>) -> bool {
+    pub(crate) fn on_damage_answer(&self, answer: &Result<(), IntentError>) -> bool {
         self.update(|state, actions| match answer {
             Ok(()) => {
                 state.integrity.holds_ready = None;
@@ -115,14 +115,14 @@ impl Partition {
                 let is_cut = !waits && log.damage().is_some_and(Damage::is_cut);
                 let from = log.damage().map(|damage| damage.from);
                 if first && waits {
-                    tracing::error!(
+                    logging::error!(
                         partition = ?self, ?from,
                         "records here are damaged, and this replica waits until another one that has them leads: start \
                          a broker of the ISR or the ELR; if none is left, lower min.insync.replicas to the number of \
                          replicas in sync"
                     );
                 } else if first {
-                    tracing::error!(
+                    logging::error!(
                         partition = ?self, ?from, is_cut,
                         "ACKNOWLEDGED RECORDS ARE DAMAGED, and no other in-sync replica has them: reads of them fail, \
                          and all other records are served; start the brokers of the other replicas, or delete the \
@@ -138,7 +138,7 @@ impl Partition {
                     match log.repair_leader_epochs() {
                         Ok(done) => restamped = done,
                         Err(error) => {
-                            tracing::error!(
+                            logging::error!(
                                 partition = ?self, %error,
                                 "the damaged records cannot be repaired; check the disk"
                             )
@@ -146,7 +146,7 @@ impl Partition {
                     }
                 }
                 if restamped {
-                    tracing::warn!(
+                    logging::warn!(
                         partition = ?self, ?from,
                         "only the leader epoch of these records was damaged: it is corrected, and they are served again"
                     );
@@ -209,7 +209,7 @@ impl Partition {
         match log.patch_damage(batches)? {
             PatchOutcome::RepairedUpTo(_) => Ok(true),
             PatchOutcome::AllRepaired(end) => {
-                tracing::warn!(
+                logging::warn!(
                     partition = ?self, from = %damage.from, to = %end,
                     "the damaged records were replaced with the leader's copy"
                 );
@@ -223,7 +223,7 @@ impl Partition {
                 Ok(true)
             }
             PatchOutcome::DoesNotFit(why) => {
-                tracing::warn!(
+                logging::warn!(
                     partition = ?self, why,
                     "the leader's records do not fit in place of the damaged ones, so this log is truncated there"
                 );
@@ -243,7 +243,7 @@ impl Partition {
             Ok(end) => {
                 let high_watermark = state.high_watermark;
                 state.high_watermark = high_watermark.min(end);
-                tracing::warn!(
+                logging::warn!(
                     partition = ?self, from = %end, again = before - end, %high_watermark,
                     "this log was truncated where the damage begins, and the rest is fetched again from the leader"
                 );
@@ -251,7 +251,7 @@ impl Partition {
                 true
             }
             Err(error) => {
-                tracing::error!(partition = ?self, %error, "the log cannot be truncated at its damage; check the disk");
+                logging::error!(partition = ?self, %error, "the log cannot be truncated at its damage; check the disk");
                 false
             }
         }
@@ -261,7 +261,7 @@ impl Partition {
     pub(super) fn on_log_start_advanced(&self, state: &mut PartitionState, actions: &mut PendingActions) {
         let Some(log) = state.log.as_ref() else { return };
         let (start, left) = (log.log_start(), log.damage().is_some());
-        tracing::warn!(partition = ?self, %start, left, "the leader has deleted some or all of the damaged records");
+        logging::warn!(partition = ?self, %start, left, "the leader has deleted some or all of the damaged records");
         if !left {
             on_repaired(state, actions);
         }

@@ -2,15 +2,15 @@
 
 use super::Partition;
 use super::state::PartitionState;
-use crate::ids::Offset;
-use crate::log::partition::log::PartitionLog;
-use crate::platform::bugs::{self, Bug};
+use highwater_ids::Offset;
+use highwater_log::partition::log::PartitionLog;
+use highwater_platform::bugs::{self, Bug};
 use std::io;
 
 impl Partition {
     /// Removes expired segments and returns the bytes freed. Waits for the disk, mostly without the lock.
     /// The leader of a tiered partition then has the topic's retention applied to the bucket too.
-    pub(in crate::replica) fn apply_retention(&self, now_ms: i64) -> io::Result<u64> {
+    pub(crate) fn apply_retention(&self, now_ms: i64) -> io::Result<u64> {
         self.update(|state, actions| {
             if let Some(tier) = &mut state.tier {
                 (tier.is_retention_due, actions.tier) = (true, true);

@@ -6,26 +6,26 @@ use super::state::mirror::MirrorRules;
 use super::state::tier::TierState;
 use super::state::{PartitionState, PendingActions, Role, ends_of};
 use super::tier::must_restart_to_lead;
-use crate::config::topic::{Durability, TopicConfig};
-use crate::ids::*;
-use crate::log::damage::Damage;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::platform::clock;
-use crate::replica::config::log_config;
-use crate::replica::context::NodePeers;
-use crate::replica::error::{LeaderHint, PartitionError};
-use crate::replica::leader::isr::ProposalOutcome;
-use crate::replica::leader::{Effects, LeaderState, LeadershipStart};
-use crate::replica::status::RoleSnapshot;
+use crate::config::log_config;
+use crate::context::NodePeers;
+use crate::error::{LeaderHint, PartitionError};
+use crate::leader::isr::ProposalOutcome;
+use crate::leader::{Effects, LeaderState, LeadershipStart};
+use crate::status::RoleSnapshot;
+use highwater_config::topic::{Durability, TopicConfig};
+use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_platform::clock;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 impl Partition {
     /// Takes up the role that the image gives this partition. Returns the role before and after.
-    pub(in crate::replica) fn apply(&self, image: &Image, now: Instant) -> (RoleSnapshot, RoleSnapshot) {
+    pub(crate) fn apply(&self, image: &Image, now: Instant) -> (RoleSnapshot, RoleSnapshot) {
         self.update(|state, actions| {
             let before = state.role_snapshot();
             let Some(view) = image.partition(self.id) else { return (before, before) };
@@ -92,7 +92,7 @@ impl Partition {
         let Some(log) = state.log.as_mut() else { return };
         // Rule 4 of replication.md: nothing is appended before the epoch's start is noted (see `log/partition/epochs.rs`).
         if let Err(error) = log.begin_epoch(view.leader_epoch) {
-            tracing::error!(partition = ?self, %error, "this replica cannot lead: its log has a newer leader epoch");
+            logging::error!(partition = ?self, %error, "this replica cannot lead: its log has a newer leader epoch");
             state.fail_parked(|| PartitionError::NotLeader(hint), actions);
             state.role = Role::Follower;
             return;
@@ -118,12 +118,7 @@ impl Partition {
     }
 
     /// Applies a changed topic configuration. Returns the previous durability if it changed.
-    pub(in crate::replica) fn configure(
-        &self,
-        config: &TopicConfig,
-        image: &Image,
-        now: Instant,
-    ) -> Option<Durability> {
+    pub(crate) fn configure(&self, config: &TopicConfig, image: &Image, now: Instant) -> Option<Durability> {
         self.update(|state, actions| {
             state.tier = TierState::configured(state.tier.take(), config);
             state.show_tier(image, self.id, actions);
@@ -157,7 +152,7 @@ impl Partition {
     }
 
     /// Decides on ISR changes, and syncs page-cache topics in time. Returns true if the next tick should look at this partition again.
-    pub(in crate::replica) fn tick(&self, image: &Image, now: Instant) -> bool {
+    pub(crate) fn tick(&self, image: &Image, now: Instant) -> bool {
         self.update(|state, actions| {
             let waits = state.keep_flush_limits(clock::wall_ms(), actions);
             let Role::Leader(leader) = &mut state.role else {
@@ -175,12 +170,7 @@ impl Partition {
         })
     }
 
-    pub(in crate::replica) fn on_proposal_outcome(
-        &self,
-        partition_epoch: PartitionEpoch,
-        outcome: ProposalOutcome,
-        now: Instant,
-    ) {
+    pub(crate) fn on_proposal_outcome(&self, partition_epoch: PartitionEpoch, outcome: ProposalOutcome, now: Instant) {
         self.update(|state, actions| {
             let Role::Leader(leader) = &mut state.role else { return };
             let effects = leader.on_proposal_outcome(partition_epoch, outcome, now);
@@ -189,7 +179,7 @@ impl Partition {
     }
 
     /// Returns whether this node leads the partition and one of `brokers` is in its ISR.
-    pub(in crate::replica) fn relies_on(&self, brokers: &[BrokerId]) -> bool {
+    pub(crate) fn relies_on(&self, brokers: &[BrokerId]) -> bool {
         match &self.state.lock().role {
             Role::Leader(leader) => brokers.iter().any(|broker| leader.is_in_isr(*broker)),
             Role::Follower | Role::Stopped => false,
@@ -198,12 +188,12 @@ impl Partition {
 
     /// Ends every role. If `clean`, the log is closed. Otherwise it is only dropped, because its folder is about to be
     /// deleted.
-    pub(in crate::replica) fn stop(&self, clean: bool) -> (RoleSnapshot, io::Result<()>) {
+    pub(crate) fn stop(&self, clean: bool) -> (RoleSnapshot, io::Result<()>) {
         self.stop_with(clean, |log| log.filter(|_| clean).map_or(Ok(()), |mut log| log.close()))
     }
 
     /// Ends every role, and returns the log for the caller to close.
-    pub(in crate::replica) fn stop_and_take_log(&self) -> Option<PartitionLog> {
+    pub(crate) fn stop_and_take_log(&self) -> Option<PartitionLog> {
         self.stop_with(true, |log| log).1
     }
 

@@ -1,7 +1,7 @@
 //! A range of a log that may be damaged, and how far it has been checked.
 
-use crate::ids::Offset;
-use crate::log::partition::scrub::ScrubCursor;
+use highwater_ids::Offset;
+use highwater_log::partition::scrub::ScrubCursor;
 use std::ops::Range;
 
 /// How many bytes behind the suspected range are checked. A follower's fetch brings fewer.

@@ -3,14 +3,14 @@
 use super::Partition;
 use super::state::tier::{Restart, TierState};
 use super::state::{PartitionState, Role};
-use crate::ids::*;
-use crate::log::partition::tiering::DetachedProducers;
-use crate::metadata::image::Image;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::replica::context::ReplicaContext;
-use crate::replica::error::FollowError;
-use crate::replica::status::TierStatus;
+use crate::context::ReplicaContext;
+use crate::error::FollowError;
+use crate::status::TierStatus;
+use highwater_ids::*;
+use highwater_log::partition::tiering::DetachedProducers;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::image::topics::Partition as PartitionImage;
 use std::io;
 
 impl Partition {
@@ -60,28 +60,28 @@ impl Partition {
     }
 
     /// Takes over the entry that this leader has just committed, so that its next step need not wait for the image.
-    pub(in crate::replica) fn show_tier(&self, image: &Image) {
+    pub(crate) fn show_tier(&self, image: &Image) {
         self.update(|state, actions| state.show_tier(image, self.id, actions));
     }
 
     /// Notes that all records were uploaded that were stable when the upload began.
-    pub(in crate::replica) fn note_caught_up(&self) {
+    pub(crate) fn note_caught_up(&self) {
         self.change_tier(|tier| tier.pending_since_ms = None);
     }
 
-    pub(in crate::replica) fn note_tier_problem(&self, problem: Option<String>) {
+    pub(crate) fn note_tier_problem(&self, problem: Option<String>) {
         if let Some(tier) = &mut self.state.lock().tier {
             tier.problem = problem;
         }
     }
 
     /// Has the records that an upload could not read checked for damage.
-    pub(in crate::replica) fn suspect_range(&self, offsets: std::ops::Range<Offset>) {
+    pub(crate) fn suspect_range(&self, offsets: std::ops::Range<Offset>) {
         self.update(|_, actions| actions.suspect = Some(offsets));
     }
 
     /// Drops the local records that are deleted, and applies the local retention. Waits for the disk.
-    pub(in crate::replica) fn trim_to_tier(&self, now_ms: i64) -> io::Result<()> {
+    pub(crate) fn trim_to_tier(&self, now_ms: i64) -> io::Result<()> {
         self.state.lock().tier.iter_mut().for_each(|tier| tier.is_trim_due = false);
         self.raise_local_start(trim_target)?;
         self.apply_local_retention(now_ms, Offset::ZERO).map(drop)
@@ -113,7 +113,7 @@ impl Partition {
     }
 
     /// Handles a leader that has the records at this log's end only in the bucket.
-    pub(in crate::replica) fn on_moved_to_bucket(&self, epoch: LeaderEpoch, start: Offset) -> Result<(), FollowError> {
+    pub(crate) fn on_moved_to_bucket(&self, epoch: LeaderEpoch, start: Offset) -> Result<(), FollowError> {
         if self.state.lock().is_filling(epoch) {
             return self.on_out_of_range(epoch, start);
         }
@@ -128,7 +128,7 @@ impl Partition {
     }
 
     /// Lets an empty follower fetch from the leader, because the bucket has failed it.
-    pub(in crate::replica) fn decline_shortcut(&self) {
+    pub(crate) fn decline_shortcut(&self) {
         self.change_tier(|tier| {
             if tier.restart == Restart::Shortcut {
                 tier.restart = Restart::Declined;
@@ -138,7 +138,7 @@ impl Partition {
 
     /// Empties the log, and lets it begin behind `entry` with the producers there. Does nothing if the reason has
     /// passed since `epoch`. Returns whether the log has begun again.
-    pub(in crate::replica) fn restart_from_bucket(
+    pub(crate) fn restart_from_bucket(
         &self,
         epoch: LeaderEpoch,
         entry: &TieredPartition,
@@ -162,12 +162,12 @@ impl Partition {
             tier.restart = Restart::Declined;
             state.update_gauge_flags(actions);
             if to > offset {
-                tracing::warn!(
+                logging::warn!(
                     partition = ?self, %from, %to, %offset,
                     "this log differs from the bucket, so its records are dropped, and it begins at the tiered end"
                 );
             } else {
-                tracing::info!(partition = ?self, %to, %offset, "this log begins at the tiered end");
+                logging::info!(partition = ?self, %to, %offset, "this log begins at the tiered end");
             }
             Ok(true)
         })

@@ -4,14 +4,14 @@
 use super::Partition;
 use super::state::tier::Restart;
 use super::state::{PartitionState, Role};
-use crate::ids::*;
-use crate::log::error::ReadError;
-use crate::log::partition::compaction::prepend::{Prefix, PrefixWriter};
-use crate::metadata::image::tiers::ObjectId;
-use crate::replica::tiering::steps::CopyStep;
-use crate::replica::tiering::upload;
-use crate::tier::segment::NewSegment;
-use crate::tier::state::EndState;
+use crate::tiering::steps::CopyStep;
+use crate::tiering::upload;
+use highwater_ids::*;
+use highwater_log::error::ReadError;
+use highwater_log::partition::compaction::prepend::{Prefix, PrefixWriter};
+use highwater_metadata::image::tiers::ObjectId;
+use highwater_tier::segment::NewSegment;
+use highwater_tier::state::EndState;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct BucketStepsPause {
 
 impl Partition {
     /// Returns the next step that needs both the bucket and the disk.
-    pub(in crate::replica) fn next_copy_step(&self, now_ms: i64) -> Option<CopyStep> {
+    pub(crate) fn next_copy_step(&self, now_ms: i64) -> Option<CopyStep> {
         let state = &mut *self.state.lock();
         let step = self.plan_copy_step(state, now_ms);
         if let Some(tier) = state.tier.as_mut().filter(|_| step.is_none()) {
@@ -70,17 +70,17 @@ impl Partition {
     }
 
     /// Drops the records that are due, as far as the bucket was just seen to have them. Waits for the disk.
-    pub(in crate::replica) fn release(&self, confirmed_end: Offset, now_ms: i64) -> io::Result<()> {
+    pub(crate) fn release(&self, confirmed_end: Offset, now_ms: i64) -> io::Result<()> {
         self.raise_local_start(|state| Some(self.superseded_end(state).min(confirmed_end)))?;
         match self.apply_local_retention(now_ms, confirmed_end)? {
             0 => {}
-            bytes => tracing::debug!(partition = ?self, bytes, "dropped segments that the bucket has"),
+            bytes => logging::debug!(partition = ?self, bytes, "dropped segments that the bucket has"),
         }
         Ok(())
     }
 
     /// Notes the first offset that the bucket was found to lack, or that it lacks none.
-    pub(in crate::replica) fn note_unconfirmed(&self, offset: Option<Offset>) {
+    pub(crate) fn note_unconfirmed(&self, offset: Option<Offset>) {
         self.state.lock().tier.iter_mut().for_each(|tier| tier.unconfirmed_at = offset);
     }
 
@@ -89,14 +89,14 @@ impl Partition {
         self.state.lock().tier.as_ref().is_some_and(|tier| tier.unconfirmed_at.is_some())
     }
 
-    pub(in crate::replica) fn note_copy_problem(&self, problem: Option<String>) {
+    pub(crate) fn note_copy_problem(&self, problem: Option<String>) {
         if let Some(tier) = &mut self.state.lock().tier {
             tier.copy_problem = problem;
         }
     }
 
     /// Returns `None` while the log is not ready for older records. Waits for the disk.
-    pub(in crate::replica) fn begin_prefix(&self, offsets: Range<Offset>) -> io::Result<Option<PrefixWriter>> {
+    pub(crate) fn begin_prefix(&self, offsets: Range<Offset>) -> io::Result<Option<PrefixWriter>> {
         self.update(|state, actions| {
             let Some(log) = state.log.as_mut().filter(|log| log.log_start() == offsets.end) else { return Ok(None) };
             let writer = log.begin_prefix(offsets.start, state.high_watermark);
@@ -106,7 +106,7 @@ impl Partition {
     }
 
     /// Returns whether the log now begins with `prefix`. Waits for the disk.
-    pub(in crate::replica) fn prepend(&self, prefix: Prefix) -> io::Result<bool> {
+    pub(crate) fn prepend(&self, prefix: Prefix) -> io::Result<bool> {
         self.update(|state, _| match (&state.tier, &mut state.log) {
             (Some(_), Some(log)) => log.prepend(prefix),
             _ => Ok(false),
@@ -125,7 +125,7 @@ impl Partition {
 
     /// Returns the lowest offset of the leader's disk that this follower would not copy after its restart, if that is
     /// known. Also tells whether the restart is only a shortcut.
-    pub(in crate::replica) fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
+    pub(crate) fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
         match self.state.lock().tier.as_ref().map(|tier| tier.restart) {
             Some(Restart::Shortcut) => (Some(Offset::ZERO), true),
             Some(Restart::Needed(leader_start)) if leader_start > Offset::ZERO => (Some(leader_start), false),

@@ -4,16 +4,16 @@ use super::Partition;
 use super::state::tier::{Restart, TierState};
 use super::state::{PartitionState, Role};
 use super::tier::trim_target;
-use crate::config::tier::TierConfig;
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::replica::tiering::steps::{BucketStep, BucketWork, Expiry, LocalStep, Upload};
-use crate::tier::compaction::may_be_due;
+use crate::tiering::steps::{BucketStep, BucketWork, Expiry, LocalStep, Upload};
+use highwater_config::tier::TierConfig;
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_tier::compaction::may_be_due;
 
 /// The circumstances of one decision.
 #[derive(Clone, Copy)]
-pub(in crate::replica) struct Circumstances<'a> {
+pub(crate) struct Circumstances<'a> {
     pub config: &'a TierConfig,
     pub now_ms: i64,
     pub may_compact: bool,
@@ -23,13 +23,13 @@ pub(in crate::replica) struct Circumstances<'a> {
 
 impl Partition {
     /// Whether the partition is tiered and still hosted here.
-    pub(in crate::replica) fn is_tiered(&self) -> bool {
+    pub(crate) fn is_tiered(&self) -> bool {
         let state = self.state.lock();
         state.tier.is_some() && state.log.is_some()
     }
 
     /// Returns the next step that writes no object.
-    pub(in crate::replica) fn next_local_step(&self, now_ms: i64) -> Option<LocalStep> {
+    pub(crate) fn next_local_step(&self, now_ms: i64) -> Option<LocalStep> {
         let state = &mut *self.state.lock();
         let trim_target = trim_target(state)?;
         let (tier, log) = (state.tier.as_mut()?, state.log.as_ref().filter(|log| !log.is_offline())?);
@@ -67,7 +67,7 @@ impl Partition {
     }
 
     /// Returns the next change of the partition's objects, if this replica leads.
-    pub(in crate::replica) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
+    pub(crate) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
         let state = &mut *self.state.lock();
         let epoch = state.leading(LeaderEpoch::NONE).ok()?.1.epoch();
         let entry = state.tier.as_ref().filter(|tier| tier.pause.strong_count() == 0)?.entry?;

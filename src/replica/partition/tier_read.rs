@@ -3,14 +3,14 @@
 use super::Partition;
 use super::state::tier::visible_start;
 use super::state::{PartitionState, PendingActions, Role};
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::reader::Chunk;
-use crate::replica::error::PartitionError;
-use crate::replica::request::{FoundOffset, OffsetSpec, ReadOutcome, ReadRequest};
-use crate::tier::error::TierError;
-use crate::tier::fetches::RemoteFetches;
-use crate::tier::read::{ReadLimits, RemoteLog};
+use crate::error::PartitionError;
+use crate::request::{FoundOffset, OffsetSpec, ReadOutcome, ReadRequest};
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
+use highwater_log::partition::reader::Chunk;
+use highwater_tier::error::TierError;
+use highwater_tier::fetches::RemoteFetches;
+use highwater_tier::read::{ReadLimits, RemoteLog};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -8,16 +8,16 @@
 use super::Partition;
 use super::append::Origin;
 use super::state::{PartitionState, PendingActions};
-use crate::config::topic::Durability;
-use crate::ids::*;
-use crate::log::error::AppendError;
-use crate::log::partition::append::Appended;
-use crate::log::partition::transactions::types::{ProducerState, TransactionMarker};
-use crate::platform::clock;
-use crate::records::control::{Marker, Outcome, marker_batch};
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
+use crate::error::PartitionError;
+use crate::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::error::AppendError;
+use highwater_log::partition::append::Appended;
+use highwater_log::partition::transactions::types::{ProducerState, TransactionMarker};
+use highwater_platform::clock;
+use highwater_records::control::{Marker, Outcome, marker_batch};
+use highwater_records::validate::ValidBatches;
 
 impl Partition {
     /// Begins a transactional append. The guard must be taken before the coordinator is asked.
@@ -90,7 +90,7 @@ impl Partition {
     }
 
     /// As [`Partition::abort_transaction`], with either outcome.
-    pub(in crate::replica) fn end_transaction(
+    pub(crate) fn end_transaction(
         &self,
         seen: &ProducerState,
         outcome: Outcome,

@@ -1,12 +1,12 @@
 //! Checks a producer's bytes before they are appended.
 
 use super::topic_rules::ProduceRules;
-use crate::records::batch::BatchHeader;
-use crate::records::compression::Compression;
-use crate::records::error::RecordError;
-use crate::records::inspect::{Inspected, RecordRules, Rejected, inspect};
-use crate::records::validate::ValidBatches;
 use bytes::Bytes;
+use highwater_records::batch::BatchHeader;
+use highwater_records::compression::Compression;
+use highwater_records::error::RecordError;
+use highwater_records::inspect::{Inspected, RecordRules, Rejected, inspect};
+use highwater_records::validate::ValidBatches;
 
 /// The most decompressed bytes of a batch that is compressed anew with another codec. All of them are held in memory.
 const RECODED_BYTES_MAX: usize = 64 << 20;

@@ -1,12 +1,12 @@
 //! Holds the topic configs that a produce must obey. They are resolved once and kept until a config changes.
 
-use crate::config::broker::BrokerConfigs;
-use crate::ids::*;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::topics::Topic;
-use crate::records::compression::Compression;
+use highwater_config::broker::BrokerConfigs;
+use highwater_ids::*;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::topics::Topic;
+use highwater_records::compression::Compression;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 use std::collections::HashMap;

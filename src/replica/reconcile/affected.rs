@@ -1,8 +1,8 @@
 //! The partitions and configs that a change of the image concerns, by its events.
 
-use crate::ids::*;
-use crate::metadata::command::{ConfigResource, FenceReason};
-use crate::metadata::event::Event;
+use highwater_ids::*;
+use highwater_metadata::command::{ConfigResource, FenceReason};
+use highwater_metadata::event::Event;
 use std::collections::BTreeSet;
 
 /// The partitions and configs that a change of the image may concern.

@@ -5,7 +5,7 @@
 //! because a recovery whose sync failed would trust the page cache the second time (replication.md, rule 19). The
 //! controller is then told that this copy is out, as it is for a damaged one.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -98,7 +98,7 @@ impl FailedOpens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
     use uuid::Uuid;
 
     #[test]

@@ -1,12 +1,12 @@
 //! Folders of partitions that this broker no longer hosts. A deletion that the broker saw removes the folder at once.
 //! Other unknown folders are set aside for a grace time, once the image has caught up.
 
-use crate::ids::*;
-use crate::log::disk::folder::strays::kept_until;
-use crate::log::disk::folder::{PartitionFolder, StrayFolder};
-use crate::log::disk::folder_set::FolderSet;
-use crate::metadata::image::Image;
-use crate::platform::{clock, threads};
+use highwater_ids::*;
+use highwater_log::disk::folder::strays::kept_until;
+use highwater_log::disk::folder::{PartitionFolder, StrayFolder};
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_metadata::image::Image;
+use highwater_platform::{clock, threads};
 use tokio::task::JoinSet;
 
 /// Deletions that run beside the changes of roles. A further one waits.
@@ -46,10 +46,10 @@ fn delete_folders(folders: &FolderSet, ids: &[TopicPartition], of_deleted_topics
     let [partition, others @ ..] = ids else { return };
     match folders.delete_all(ids) {
         Ok(()) => {
-            tracing::info!(%partition, others = others.len(), "removed the folder: the partition left this broker")
+            logging::info!(%partition, others = others.len(), "removed the folder: the partition left this broker")
         }
         Err(error) => {
-            tracing::warn!(%error, "the folder of a partition that left this broker could not be removed; check the disk");
+            logging::warn!(%error, "the folder of a partition that left this broker could not be removed; check the disk");
             folders.delete_later(of_deleted_topics);
         }
     }
@@ -64,7 +64,7 @@ pub async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, g
     let strays = match threads::spawn_blocking(move || searched.found()).await {
         Ok(Ok(found)) => strays(found, image, me),
         Ok(Err(error)) => {
-            tracing::warn!(%error, "the data folder could not be searched for deleted partitions");
+            logging::warn!(%error, "the data folder could not be searched for deleted partitions");
             return;
         }
         Err(_) => return,
@@ -75,13 +75,13 @@ pub async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, g
     let _done_or_logged = threads::spawn_blocking(move || {
         for id in strays {
             match folders.keep_as_stray(id, clock::wall_ms()) {
-                Ok(Some(StrayFolder { path, bytes })) => tracing::warn!(
+                Ok(Some(StrayFolder { path, bytes })) => logging::warn!(
                     partition = %id, path = %path.display(), bytes, until = kept_until(clock::wall_ms(), grace_ms),
                     "set the folder aside, because the partition has no replica on this broker any more; it is \
                      removed after highwater.stray.retention.ms, so move it elsewhere to keep it"
                 ),
                 Ok(None) => {}
-                Err(error) => tracing::warn!(
+                Err(error) => logging::warn!(
                     partition = %id, %error,
                     "the folder of a partition that left this broker could not be set aside; check the disk"
                 ),
@@ -103,11 +103,11 @@ pub fn strays(found: Vec<PartitionFolder>, image: &Image, me: BrokerId) -> Vec<T
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::log::disk::folder_set::opening::FolderSetConfig;
-    use crate::platform::disk::faults::end_after;
-    use crate::replica::config::log_config;
-    use crate::replica::testing::{id, image, topic_config};
+    use crate::config::log_config;
+    use crate::testing::{id, image, topic_config};
+    use highwater_config::topic::Durability;
+    use highwater_log::disk::folder_set::opening::FolderSetConfig;
+    use highwater_platform::disk::faults::end_after;
 
     #[tokio::test]
     async fn a_failed_deletion_is_tried_again_unless_the_partition_may_return() {

@@ -2,8 +2,8 @@
 //! are reported to the controller as long as it relies on them.
 
 use super::Reconciler;
-use crate::platform::clock;
-use crate::replica::status::RoleSnapshot;
+use crate::status::RoleSnapshot;
+use highwater_platform::clock;
 
 impl Reconciler {
     pub(super) fn give_up_offline_replicas(&mut self) {

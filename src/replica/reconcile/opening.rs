@@ -1,13 +1,13 @@
 //! Opens logs in the background, because a recovery may take long and leader changes of other partitions must not wait.
 
-use crate::config::topic::TopicConfig;
-use crate::ids::*;
-use crate::log::disk::folder_set::FolderSet;
-use crate::log::error::FolderError;
-use crate::platform::{clock, threads};
-use crate::replica::config::log_config;
-use crate::replica::context::ReplicaContext;
-use crate::replica::partition::{Partition, TaskQueues};
+use crate::config::log_config;
+use crate::context::ReplicaContext;
+use crate::partition::{Partition, TaskQueues};
+use highwater_config::topic::TopicConfig;
+use highwater_ids::*;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_log::error::FolderError;
+use highwater_platform::{clock, threads};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ impl Opener {
             if let Ok(partition) = opened.outcome
                 && let (_, Err(error)) = partition.stop(true)
             {
-                tracing::error!(?partition, %error, "a log did not close cleanly");
+                logging::error!(?partition, %error, "a log did not close cleanly");
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Makes partitions take up the roles that an image gives them, many of them at a time.
 
-use crate::metadata::image::Image;
-use crate::platform::{clock, threads};
-use crate::replica::partition::Partition;
-use crate::replica::status::RoleSnapshot;
+use crate::partition::Partition;
+use crate::status::RoleSnapshot;
+use highwater_metadata::image::Image;
+use highwater_platform::{clock, threads};
 use std::sync::Arc;
 
 /// Up to this many partitions change roles in the calling task. More of them are spread over threads, so that a

@@ -2,13 +2,13 @@
 
 use super::steps::{BucketStep, BucketWork, StepError};
 use super::upload;
-use crate::metadata::tier_change::TierChange;
-use crate::platform::clock;
-use crate::replica::partition::Partition;
-use crate::tier::compaction::{self, PassRules};
-use crate::tier::manifest::SegmentRef;
-use crate::tier::remote::CachedObjects;
-use crate::tier::revision::NextRevision;
+use crate::partition::Partition;
+use highwater_metadata::tier_change::TierChange;
+use highwater_platform::clock;
+use highwater_tier::compaction::{self, PassRules};
+use highwater_tier::manifest::SegmentRef;
+use highwater_tier::remote::CachedObjects;
+use highwater_tier::revision::NextRevision;
 
 /// Returns the change to commit, or `None` if a closer look shows that nothing is due. `map_bytes_max` is the memory
 /// for the keys of a compaction.

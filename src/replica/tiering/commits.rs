@@ -1,9 +1,9 @@
 //! Sends the changes of tiered partitions to the controller, those of many partitions in one intent.
 
 use super::steps::StepError;
-use crate::ids::BrokerId;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use crate::metadata::tier_change::TierChange;
+use highwater_ids::BrokerId;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::tier_change::TierChange;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};

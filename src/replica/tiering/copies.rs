@@ -1,13 +1,13 @@
 //! Drops local records once the bucket is seen to have them, and downloads records for a topic that wants them back.
 
 use super::steps::{CopyStep, StepError};
-use crate::ids::Offset;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::platform::{clock, threads};
-use crate::replica::partition::Partition;
-use crate::tier::error::TierError;
-use crate::tier::remote::CachedObjects;
-use crate::tier::verify::{self, Unreadable};
+use crate::partition::Partition;
+use highwater_ids::Offset;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_platform::{clock, threads};
+use highwater_tier::error::TierError;
+use highwater_tier::remote::CachedObjects;
+use highwater_tier::verify::{self, Unreadable};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,18 +3,18 @@
 use super::commits::Commits;
 use super::steps::{BucketStep, BucketWork, CopyStep, LocalStep, StepError};
 use super::{changes, copies, local};
-use crate::ids::{LeaderEpoch, TopicPartition};
-use crate::metadata::image::Image;
-use crate::metadata::tier_change::TierChange;
-use crate::platform::log_limit::LogLimit;
-use crate::platform::{clock, threads};
-use crate::replica::partition::Partition;
-use crate::replica::registry::PartitionRegistry;
-use crate::tier::attempt::{AbandonedObjects, Attempt};
-use crate::tier::bucket::{Bucket, BucketError};
-use crate::tier::error::TierError;
-use crate::tier::probe;
-use crate::tier::remote::CachedObjects;
+use crate::partition::Partition;
+use crate::registry::PartitionRegistry;
+use highwater_ids::{LeaderEpoch, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::tier_change::TierChange;
+use highwater_platform::log_limit::LogLimit;
+use highwater_platform::{clock, threads};
+use highwater_tier::attempt::{AbandonedObjects, Attempt};
+use highwater_tier::bucket::{Bucket, BucketError};
+use highwater_tier::error::TierError;
+use highwater_tier::probe;
+use highwater_tier::remote::CachedObjects;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -206,7 +206,7 @@ impl Jobs {
 
     fn log_failure(&self, partition: &Partition, error: &StepError) {
         if let Some(suppressed) = self.failure_log.admit() {
-            tracing::warn!(?partition, %error, suppressed, "a step of tiered storage failed, and is tried again");
+            logging::warn!(?partition, %error, suppressed, "a step of tiered storage failed, and is tried again");
         }
     }
 

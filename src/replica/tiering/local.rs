@@ -1,15 +1,15 @@
 //! Begins a log at the tiered end, and ends the transactions that were open there.
 
 use super::steps::StepError;
-use crate::ids::*;
-use crate::log::partition::tiering::DetachedProducers;
-use crate::metadata::image::tiers::{ObjectId, TieredPartition};
-use crate::platform::threads;
-use crate::records::control::Outcome;
-use crate::replica::partition::Partition;
-use crate::tier::error::{FormatError, TierError};
-use crate::tier::name::ObjectKind;
-use crate::tier::remote::CachedObjects;
+use crate::partition::Partition;
+use highwater_ids::*;
+use highwater_log::partition::tiering::DetachedProducers;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_platform::threads;
+use highwater_records::control::Outcome;
+use highwater_tier::error::{FormatError, TierError};
+use highwater_tier::name::ObjectKind;
+use highwater_tier::remote::CachedObjects;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub async fn restart(
     let producers = match loaded {
         Ok(producers) => producers,
         Err(error) if accepts_loss && error.damaged_object().is_some() => {
-            tracing::error!(
+            logging::error!(
                 ?partition, %error,
                 "this log begins at the tiered end without its producers, so a retried batch may be stored twice"
             );
@@ -73,7 +73,7 @@ pub async fn end_transactions(
             let outcome = if is_committed { Outcome::Commit } else { Outcome::Abort };
             // Too few replicas may be in sync yet. The step is then planned again.
             partition.end_transaction(seen, outcome, epoch).map_err(|_| StepError::Outdated)?;
-            tracing::info!(?partition, producer = %seen.id, ?outcome, "ended a transaction as the bucket records it");
+            logging::info!(?partition, producer = %seen.id, ?outcome, "ended a transaction as the bucket records it");
         }
         Ok(())
     })

@@ -1,13 +1,13 @@
 //! The steps of a tiered partition, and the reasons for which one fails.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::error::ReadError;
-use crate::log::partition::tiering::UploadSource;
-use crate::log::partition::transactions::reader::AbortedReader;
-use crate::metadata::image::tiers::{ObjectId, TieredPartition};
-use crate::tier::bucket::BucketError;
-use crate::tier::error::TierError;
+use highwater_ids::*;
+use highwater_log::config::LogConfig;
+use highwater_log::error::ReadError;
+use highwater_log::partition::tiering::UploadSource;
+use highwater_log::partition::transactions::reader::AbortedReader;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_tier::bucket::BucketError;
+use highwater_tier::error::TierError;
 use std::io;
 use std::ops::Range;
 

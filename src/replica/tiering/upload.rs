@@ -1,20 +1,20 @@
 //! Uploads one segment, and the producers at its end.
 
 use super::steps::{StepError, Upload};
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::error::ReadError;
-use crate::log::partition::tiering::{DetachedProducers, UploadSource};
-use crate::log::partition::transactions::reader::AbortedReader;
-use crate::log::partition::transactions::types::AbortedTransaction;
-use crate::metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
-use crate::platform::{clock, threads};
-use crate::tier::remote::CachedObjects;
-use crate::tier::revision::NextRevision;
-use crate::tier::segment::{NewSegment, SegmentBuilder};
-use crate::tier::state::{EndState, OpenTransaction};
 use futures::FutureExt;
 use futures::future::{OptionFuture, join3};
+use highwater_ids::*;
+use highwater_log::config::LogConfig;
+use highwater_log::error::ReadError;
+use highwater_log::partition::tiering::{DetachedProducers, UploadSource};
+use highwater_log::partition::transactions::reader::AbortedReader;
+use highwater_log::partition::transactions::types::AbortedTransaction;
+use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_platform::{clock, threads};
+use highwater_tier::remote::CachedObjects;
+use highwater_tier::revision::NextRevision;
+use highwater_tier::segment::{NewSegment, SegmentBuilder};
+use highwater_tier::state::{EndState, OpenTransaction};
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 use super::permissions::{Acls, Permissions, PermissionsKey};
 use super::resource::WILDCARD;
 use super::settings::AclSettings;
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::access::Access;
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::access::Access;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,9 +1,11 @@
 //! Selects stored ACLs, to list or remove them.
 
 use super::resource::WILDCARD;
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::access::Access;
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::access::Access;
 
 /// A field that is `None` matches every ACL. Others are compared exactly: `User:*`, the host `*` and the operation
 /// `All` select only the ACLs that were written so.

@@ -9,8 +9,8 @@
 use super::hosts::spellings;
 use super::resource::{Resource, WILDCARD};
 use super::settings::AclSettings;
-use crate::metadata::access::acl::{AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
+use highwater_metadata::access::acl::{AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
+use highwater_metadata::access::principal::Principal;
 use imbl::{OrdMap, OrdSet};
 use std::net::IpAddr;
 use std::sync::OnceLock;

@@ -1,6 +1,6 @@
 //! The things that ACLs protect.
 
-use crate::metadata::access::acl::{Operation, ResourceType};
+use highwater_metadata::access::acl::{Operation, ResourceType};
 
 /// The name of the only resource of the type `Cluster`.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

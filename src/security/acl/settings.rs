@@ -1,8 +1,8 @@
 //! The node's settings for ACLs.
 
-use crate::config::acl;
-use crate::config::node::NodeConfig;
-use crate::metadata::access::principal::Principal;
+use highwater_config::acl;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::access::principal::Principal;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

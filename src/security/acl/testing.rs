@@ -3,9 +3,11 @@
 use super::authorizer::Authorizer;
 use super::permissions::Permissions;
 use super::settings::AclSettings;
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::access::Access;
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::access::Access;
 use std::sync::Arc;
 
 /// Returns an ACL for topics and all hosts. A name such as `logs*` is a prefix.

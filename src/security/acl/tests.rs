@@ -4,10 +4,10 @@ use super::resource::Resource::{Group, Topic};
 use super::settings::AclSettings;
 use super::testing::{access, acl, permissions};
 use super::validation::{InvalidAcl, validate};
-use crate::metadata::access::acl::Operation::*;
-use crate::metadata::access::acl::Permission::{Allow, Deny};
-use crate::metadata::access::acl::{Acl, PatternType, ResourceType};
-use crate::metadata::access::principal::Principal;
+use highwater_metadata::access::acl::Operation::*;
+use highwater_metadata::access::acl::Permission::{Allow, Deny};
+use highwater_metadata::access::acl::{Acl, PatternType, ResourceType};
+use highwater_metadata::access::principal::Principal;
 use proptest::prelude::*;
 use proptest::sample::select;
 

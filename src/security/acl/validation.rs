@@ -2,7 +2,7 @@
 
 use super::hosts::spellings;
 use super::resource::{CLUSTER_NAME, WILDCARD};
-use crate::metadata::access::acl::{Acl, PatternType, ResourceType};
+use highwater_metadata::access::acl::{Acl, PatternType, ResourceType};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcl {

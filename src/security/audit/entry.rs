@@ -1,7 +1,7 @@
 //! One line of the audit log. Every text that a caller chooses is cut to a bound.
 
-use crate::platform::clock;
-use crate::telemetry::escape::escaped_json;
+use highwater_platform::clock;
+use highwater_text::escape::escaped_json;
 use serde::Serialize;
 use serde_json::Value;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The files of the audit log: `audit.log`, and the older `audit.log.1` to `audit.log.7`.
 
-use crate::platform::disk::{self, PathKind, private};
+use highwater_platform::disk::{self, PathKind, private};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 

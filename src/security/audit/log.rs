@@ -4,11 +4,11 @@
 use super::entry::{Class, Entry};
 use super::files::AuditFiles;
 use super::queue::Queue;
-use crate::config::admin::{AUDIT_FILE, AUDIT_FILE_BYTES};
-use crate::config::node::NodeConfig;
-use crate::platform::threads::inbox::{self, Inbox, Sender, Taken};
-use crate::platform::threads::worker::{self, Next, Worker};
-use crate::platform::{clock, disk};
+use highwater_config::admin::{AUDIT_FILE, AUDIT_FILE_BYTES};
+use highwater_config::node::NodeConfig;
+use highwater_platform::threads::inbox::{self, Inbox, Sender, Taken};
+use highwater_platform::threads::worker::{self, Next, Worker};
+use highwater_platform::{clock, disk};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl Worker for Writer {
         {
             let path = self.files.path.display();
             for line in lines.lines() {
-                tracing::error!("cannot write to the audit log {path}: {error}; the line is {line}");
+                logging::error!("cannot write to the audit log {path}: {error}; the line is {line}");
             }
         }
         match taken {

@@ -1,7 +1,7 @@
 //! Reads the audit log backwards, from its newest line.
 
 use super::files;
-use crate::platform::disk::{self, File, PathKind};
+use highwater_platform::disk::{self, File, PathKind};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;

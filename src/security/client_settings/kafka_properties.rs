@@ -3,11 +3,11 @@
 //! Only the addresses, TLS and the login are read. Errors never quote a value, because it may be a secret.
 
 use super::oauth;
-use crate::config::{jaas, paths, properties};
-use crate::platform::tls::key_store;
-use crate::platform::tls::pem::PemFile;
-use crate::security::sasl::token_endpoint::form_encoded;
+use crate::sasl::token_endpoint::form_encoded;
 use anyhow::{Context, bail, ensure};
+use highwater_config::{jaas, paths, properties};
+use highwater_platform::tls::key_store;
+use highwater_platform::tls::pem::PemFile;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -120,7 +120,7 @@ impl Given<'_> {
     fn path(&self, key: &str) -> anyhow::Result<Option<PathBuf>> {
         let path = self.get(key).map(paths::expand_home).transpose().map_err(anyhow::Error::msg)?;
         let beside = |path: PathBuf| self.file.parent().unwrap_or(Path::new("")).join(path);
-        Ok(path.map(|path| if crate::platform::disk::exists(&path) { path } else { beside(path) }))
+        Ok(path.map(|path| if highwater_platform::disk::exists(&path) { path } else { beside(path) }))
     }
 
     fn mechanism(&self) -> String {

@@ -1,8 +1,8 @@
 //! Reads the keys `oauth_…` that describe a token endpoint. Errors never quote a value, because it may be a secret.
 
-use crate::platform::tls::pem::PemFile;
-use crate::security::sasl::token_endpoint::TokenEndpoint;
+use crate::sasl::token_endpoint::TokenEndpoint;
 use anyhow::ensure;
+use highwater_platform::tls::pem::PemFile;
 use std::collections::BTreeMap;
 
 pub const URL: &str = "oauth_token_url";

@@ -3,9 +3,9 @@
 use super::error::Refusal::{self, InvalidBearer};
 use super::jwks::{self, IssuerKeys};
 use super::{keys, scram};
-use crate::config::broker::BrokerConfigs;
-use crate::config::definition::{ConfigError, items};
-use crate::platform::clock;
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::{ConfigError, items};
+use highwater_platform::clock;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{DecodingKey, Validation};
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};

@@ -3,8 +3,8 @@
 use super::keys;
 use super::mechanism::Mechanism;
 use super::token_endpoint::TokenSource;
-use crate::metadata::access::credential::ScramMechanism;
-use crate::wire::client::{ClientError, Connection};
+use highwater_metadata::access::credential::ScramMechanism;
+use highwater_wire::client::{ClientError, Connection};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};

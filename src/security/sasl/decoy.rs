@@ -2,8 +2,8 @@
 
 use super::error::Refusal;
 use super::keys;
-use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
-use crate::metadata::image::Image;
+use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
+use highwater_metadata::image::Image;
 use std::collections::BTreeMap;
 
 pub struct UserKeys {

@@ -3,9 +3,9 @@
 use super::counts;
 use super::error::Refusal;
 use super::key_set::{self, PublicKey};
-use crate::config::broker::BrokerConfigs;
-use crate::config::definition::ConfigError;
-use crate::platform::{clock, disk, http, threads};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::ConfigError;
+use highwater_platform::{clock, disk, http, threads};
 use jsonwebtoken::{DecodingKey, Header};
 use std::io;
 use std::path::Path;
@@ -118,7 +118,7 @@ impl Reader {
                     counts::JWKS_FAILURES.increment();
                     if !is_file || reported.as_ref() != Some(&error) {
                         let url = &self.url;
-                        tracing::warn!(
+                        logging::warn!(
                             url,
                             error,
                             "cannot read the issuer's keys; keeping the known ones and trying again"
@@ -150,10 +150,10 @@ impl Reader {
         }
         let (set, url) = (key_set::parse(&document)?, &self.url);
         for (key_id, reason) in set.skipped.iter().take(SKIPPED_LINES_MAX) {
-            tracing::warn!(url, key_id, reason, "skipping a key of the issuer");
+            logging::warn!(url, key_id, reason, "skipping a key of the issuer");
         }
         if set.keys.is_empty() {
-            tracing::warn!(url, "the issuer has no public key for signatures; all bearer tokens are refused");
+            logging::warn!(url, "the issuer has no public key for signatures; all bearer tokens are refused");
         }
         self.publisher.send_modify(|known| known.keys = set.keys);
         self.document = Some(document);
@@ -169,7 +169,7 @@ fn check_url(url: &str) -> Result<(), ConfigError> {
             return Err(ConfigError(format!("{URL} must not hold a user or a password")));
         }
         Some(("https", _)) => {}
-        Some(("http", _)) => tracing::warn!(url, "the issuer's keys could be replaced on their way here; use https"),
+        Some(("http", _)) => logging::warn!(url, "the issuer's keys could be replaced on their way here; use https"),
         _ => return Err(ConfigError(format!("{URL} must begin with https://, http:// or file://"))),
     }
     Ok(())

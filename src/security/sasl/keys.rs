@@ -2,9 +2,9 @@
 //!
 //! Passwords are used as their UTF-8 bytes, without SASLprep, because Kafka's clients do so.
 
-use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
-use crate::platform::random;
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
+use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
+use highwater_platform::random;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 

@@ -6,10 +6,10 @@ use super::mechanism::Mechanism;
 use super::tokens::TokenRules;
 use super::users_file::{self, Users};
 use super::workers::Workers;
-use crate::config::definition::{ConfigError, items};
-use crate::config::node::NodeConfig;
-use crate::config::secret::Secret;
-use crate::metadata::image::config_layers::ConfigLayers;
+use highwater_config::definition::{ConfigError, items};
+use highwater_config::node::NodeConfig;
+use highwater_config::secret::Secret;
+use highwater_metadata::image::config_layers::ConfigLayers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The SASL mechanisms and their names.
 
-use crate::metadata::access::credential::ScramMechanism;
+use highwater_metadata::access::credential::ScramMechanism;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {

@@ -5,8 +5,8 @@
 
 use super::error::Refusal::{self, Malformed};
 use super::keys;
-use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 
 /// The client's first message: `n,[a=NAME],n=NAME,r=NONCE[,extensions]`.
 pub struct ClientFirst {

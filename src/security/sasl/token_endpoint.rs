@@ -1,10 +1,10 @@
 //! Gets OAuth tokens for a client: from a token endpoint by the grant `client_credentials` (RFC 6749, 4.4), or from a
 //! file that another program renews. No error quotes the URL, a secret or a token.
 
-use crate::platform::tls::pem::PemFile;
-use crate::platform::{clock, disk, http, threads};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use highwater_platform::tls::pem::PemFile;
+use highwater_platform::{clock, disk, http, threads};
 use serde_json::Value;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
 //! The rules of delegation tokens (KIP-48). A token's secret is the HMAC of its id, so the metadata holds no secret.
 
 use super::keys;
-use crate::config::broker::BrokerConfigs;
-use crate::config::definition::ConfigError;
-use crate::metadata::access::credential::{DelegationToken, ScramMechanism};
-use crate::metadata::access::principal::Principal;
-use crate::metadata::image::access::Access;
-use crate::platform::random;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::ConfigError;
+use highwater_metadata::access::credential::{DelegationToken, ScramMechanism};
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::access::Access;
+use highwater_platform::random;
 
 /// Every holder of a token could guess a short key offline.
 const SECRET_KEY_BYTES_MIN: usize = 16;

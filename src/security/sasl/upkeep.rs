@@ -2,11 +2,11 @@
 
 use super::logins::Logins;
 use super::users_file::Users;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use crate::metadata::quorum::Quorum;
-use crate::platform::clock;
-use crate::platform::stop::stopped;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::stop::stopped;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -26,9 +26,9 @@ pub async fn start(
     let upkeep = Upkeep { first_users: logins.first_users.clone(), quorum, controller };
     let needs_users = !logins.mechanisms.is_empty() && logins.bearer.is_none() && logins.plain_users.is_empty();
     if let Err(reason) = upkeep.seed_users().await {
-        tracing::warn!(reason, "cannot create the first users yet; this node keeps trying");
+        logging::warn!(reason, "cannot create the first users yet; this node keeps trying");
     } else if needs_users && upkeep.quorum.image().access.users.is_empty() {
-        tracing::warn!("nobody can log in, because the cluster has no users; run `highwater user create`");
+        logging::warn!("nobody can log in, because the cluster has no users; run `highwater user create`");
     }
     let interval = logins.token_check_interval;
     tokio::spawn(async move {
@@ -55,7 +55,7 @@ impl Upkeep {
             let now_ms = clock::wall_ms();
             let has_expired = self.quorum.image().access.tokens.values().any(|token| token.expiry_ms < now_ms);
             if has_expired && let Err(reason) = self.submit(AccessChange::RemoveExpiredTokens { now_ms }).await {
-                tracing::debug!(reason, "cannot remove expired delegation tokens; the next check tries again");
+                logging::debug!(reason, "cannot remove expired delegation tokens; the next check tries again");
             }
         }
     }
@@ -63,7 +63,7 @@ impl Upkeep {
     async fn seed_users(&self) -> Result<(), String> {
         if !self.first_users.is_empty() && !self.quorum.image().access.has_seeded_users {
             self.submit(AccessChange::SeedUsers(self.first_users.clone())).await?;
-            tracing::info!("the cluster has its first users");
+            logging::info!("the cluster has its first users");
         }
         Ok(())
     }

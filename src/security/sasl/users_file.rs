@@ -2,10 +2,10 @@
 
 use super::keys;
 use super::mechanism::Mechanism;
-use crate::config::definition::ConfigError;
-use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
-use crate::platform::disk;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use highwater_config::definition::ConfigError;
+use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Runs costly cryptography off the serving threads, and shares that time among the clients' addresses.
 
-use crate::platform::threads;
+use highwater_platform::threads;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Reads `ssl.enabled.protocols` and `ssl.cipher.suites`.
 
-use crate::config::definition::items;
-use crate::platform::tls::crypto::{Algorithms, suite_name};
-use crate::platform::tls::error::TlsError;
+use highwater_config::definition::items;
+use highwater_platform::tls::crypto::{Algorithms, suite_name};
+use highwater_platform::tls::error::TlsError;
 use rustls::version::{TLS12, TLS13};
 use std::sync::Arc;
 

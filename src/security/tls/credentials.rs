@@ -1,17 +1,17 @@
 //! Checks the certificate, key and CAs of one port, and makes rustls configs of them.
 
 use super::node_names;
-use crate::config::secret::Secret;
-use crate::config::tls::{ClientAuth, TlsFiles};
-use crate::platform::clock;
-use crate::platform::tls::connector::server_name;
-use crate::platform::tls::crypto::{self, Algorithms};
-use crate::platform::tls::error::{FileProblem, TlsError, explain};
-use crate::platform::tls::key_store::StoreFile;
-use crate::platform::tls::pem::PemFile;
-use crate::platform::tls::revocations::Revocations;
-use crate::platform::tls::trust::{Signers, Trust, Usage};
-use crate::platform::tls::verifier::{check_name, client_config, server_config};
+use highwater_config::secret::Secret;
+use highwater_config::tls::{ClientAuth, TlsFiles};
+use highwater_platform::clock;
+use highwater_platform::tls::connector::server_name;
+use highwater_platform::tls::crypto::{self, Algorithms};
+use highwater_platform::tls::error::{FileProblem, TlsError, explain};
+use highwater_platform::tls::key_store::StoreFile;
+use highwater_platform::tls::pem::PemFile;
+use highwater_platform::tls::revocations::Revocations;
+use highwater_platform::tls::trust::{Signers, Trust, Usage};
+use highwater_platform::tls::verifier::{check_name, client_config, server_config};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig};
@@ -123,7 +123,7 @@ impl PortSettings {
             let checked = credentials.verify(&chain).and_then(|()| node_names::check(names, &chain)).and(hosts);
             checked.map_err(|reason| unusable(format!("other nodes would refuse it: {reason}")))?;
         } else if let Err(reason) = hosts {
-            tracing::warn!(listener = self.name, %reason, "clients that check host names will refuse the certificate");
+            logging::warn!(listener = self.name, %reason, "clients that check host names will refuse the certificate");
         }
         Ok(credentials)
     }

@@ -2,12 +2,12 @@
 
 use super::algorithms::{self, PROTOCOLS, SUITES};
 use super::credentials::Credentials;
-use crate::config::node::{ListenerConfig, NodeConfig};
-use crate::config::tls::ClientAuth;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::quorum::Quorum;
-use crate::platform::log_limit::LogLimit;
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_config::tls::ClientAuth;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::log_limit::LogLimit;
 use rustls::ServerConfig;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl ListenerConfigs {
         let client_auth = self.own_client_auth.unwrap_or_else(inherited);
         let algorithms = algorithms::allowed(|name| layers.text(name).into()).inspect_err(|error| {
             if let Some(left_out) = self.log_limit.admit() {
-                tracing::warn!(%error, left_out, "the TLS versions and suites of the node's file stay in use");
+                logging::warn!(%error, left_out, "the TLS versions and suites of the node's file stay in use");
             }
         });
         let config = credentials.server_with(algorithms.as_ref().ok(), client_auth);

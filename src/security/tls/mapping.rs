@@ -1,10 +1,10 @@
 //! `ssl.principal.mapping.rules`: turns the subject of a certificate into a user's name (KIP-371).
 
 use super::{java_pattern, subject};
-use crate::metadata::access::principal::Principal;
-use crate::platform::tls::error::TlsError;
-use crate::platform::tls::stream::Peer;
-use crate::security::identity::{Identity, Proof};
+use crate::identity::{Identity, Proof};
+use highwater_metadata::access::principal::Principal;
+use highwater_platform::tls::error::TlsError;
+use highwater_platform::tls::stream::Peer;
 use regex::Regex;
 
 /// A list of rules. The first rule whose pattern matches the whole subject decides.

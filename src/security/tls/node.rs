@@ -5,17 +5,17 @@ use super::listener_configs::ListenerConfigs;
 use super::mapping::{MappingError, MappingRules};
 use super::reload::{Reload, WatchedCredentials};
 use super::{algorithms, node_names};
-use crate::config::node::{ListenerConfig, NodeConfig};
-use crate::config::tls::{BetweenNodes, ClientAuth, SecurityProtocol, TlsConfig};
-use crate::platform::clock;
-use crate::platform::threads::worker::{self, Next, Signal};
-use crate::platform::tls::acceptor::{Acceptor, AcceptorSettings, Plaintext};
-use crate::platform::tls::connector::Connector;
-use crate::platform::tls::error::TlsError;
-use crate::platform::tls::stream::{Peer, PeerCheck, Recheck};
-use crate::security::identity::Identity;
-use crate::telemetry::metrics;
-use crate::telemetry::metrics_page::Page;
+use crate::identity::Identity;
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_config::tls::{BetweenNodes, ClientAuth, SecurityProtocol, TlsConfig};
+use highwater_platform::clock;
+use highwater_platform::threads::worker::{self, Next, Signal};
+use highwater_platform::tls::acceptor::{Acceptor, AcceptorSettings, Plaintext};
+use highwater_platform::tls::connector::Connector;
+use highwater_platform::tls::error::TlsError;
+use highwater_platform::tls::stream::{Peer, PeerCheck, Recheck};
+use highwater_telemetry::metrics;
+use highwater_telemetry::metrics_page::Page;
 use rustls::{ClientConfig, ServerConfig};
 use std::io;
 use std::sync::Arc;
@@ -239,7 +239,7 @@ pub fn warn_of_open_ports(config: &NodeConfig) {
     let is_guarded = config.kafka_listeners.iter().chain([&config.admin_listener]).any(authenticates);
     let mode = config.tls.between_nodes;
     if mode != BetweenNodes::Require && (is_guarded || mode != BetweenNodes::Off) {
-        tracing::warn!(
+        logging::warn!(
             cluster = config.cluster_listener.bind,
             replica = config.replica_listener.bind,
             "the ports for other nodes are open: anybody who reaches them can read and change all data without a \
@@ -249,7 +249,7 @@ pub fn warn_of_open_ports(config: &NodeConfig) {
     for listener in &config.kafka_listeners {
         let name = listener.name.to_lowercase();
         if !listener.protocol.has_tls() && (name.contains("ssl") || name.contains("tls")) {
-            tracing::warn!(listener = listener.name, "this listener has no TLS despite its name; set its protocol");
+            logging::warn!(listener = listener.name, "this listener has no TLS despite its name; set its protocol");
         }
     }
 }

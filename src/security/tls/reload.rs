@@ -3,9 +3,9 @@
 //! The contents are compared, because times and file events miss the swapped links of Kubernetes' secrets.
 
 use super::credentials::{Contents, Credentials, PortSettings};
-use crate::platform::clock;
-use crate::platform::tls::error::TlsError;
 use arc_swap::ArcSwap;
+use highwater_platform::clock;
+use highwater_platform::tls::error::TlsError;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -71,13 +71,13 @@ impl WatchedCredentials {
             Ok((credentials, contents)) => {
                 self.current.store(Arc::new(credentials));
                 history.in_use = contents;
-                tracing::info!(listener, "reloaded the TLS files; new connections use them");
+                logging::info!(listener, "reloaded the TLS files; new connections use them");
                 Reload::Done
             }
             Err(_) if history.is_failure_reported => Reload::Unchanged,
             Err(error) => {
                 history.is_failure_reported = true;
-                tracing::warn!(listener, %error, "cannot reload the TLS files; the old ones stay in use");
+                logging::warn!(listener, %error, "cannot reload the TLS files; the old ones stay in use");
                 Reload::Failed
             }
         }
@@ -89,7 +89,7 @@ impl WatchedCredentials {
         if left < EXPIRY_WARNING_SECONDS && now - history.expiry_warned_seconds >= DAY_SECONDS {
             history.expiry_warned_seconds = now;
             let (listener, hours_left) = (&self.settings.name, left / 3_600);
-            tracing::warn!(listener, hours_left, "renew the certificate or its CA, because one of them expires");
+            logging::warn!(listener, hours_left, "renew the certificate or its CA, because one of them expires");
         }
     }
 }

@@ -1,18 +1,12 @@
 //! The format of a dead letter, which is Kafka's with one more header. Pure.
 
-use crate::ids::{Offset, TopicId};
-use crate::records::builder::BatchBuilder;
-use crate::share::types::{DeadRun, DeathCause};
+use crate::types::{DeadRun, DeathCause};
 use bytes::Bytes;
-
-pub const TOPIC_HEADER: &str = "__dlq.errors.topic";
-pub const PARTITION_HEADER: &str = "__dlq.errors.partition";
-pub const OFFSET_HEADER: &str = "__dlq.errors.offset";
-pub const GROUP_HEADER: &str = "__dlq.errors.group";
-const DELIVERY_COUNT_HEADER: &str = "__dlq.errors.delivery.count";
-const MESSAGE_HEADER: &str = "__dlq.errors.message";
-/// Tells the record's topic from a later one with the same name. Letters of Kafka and of release 0.4 lack it.
-pub const TOPIC_ID_HEADER: &str = "__dlq.highwater.topic.id";
+use highwater_ids::{Offset, TopicId};
+use highwater_records::builder::BatchBuilder;
+use highwater_wire::dead_letters::{
+    DELIVERY_COUNT_HEADER, GROUP_HEADER, MESSAGE_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER,
+};
 
 /// The most bytes that the lengths and deltas of one record with seven headers take.
 const RECORD_OVERHEAD_MAX: usize = 48;
@@ -102,7 +96,7 @@ impl Origin<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::record::Records;
+    use highwater_records::record::Records;
 
     const ORIGIN: Origin<'static> =
         Origin { group: "a:b", topic: "jobs", topic_id: TopicId(uuid::Uuid::nil()), partition: 3 };

@@ -2,14 +2,14 @@
 //! thread that may block.
 
 use super::letter::Payload;
-use crate::ids::{LeaderEpoch, Offset};
-use crate::log::partition::reader::Remaining;
-use crate::records::batch;
-use crate::records::record::Records;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::request::ReadRequest;
 use bytes::Bytes;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_log::partition::reader::Remaining;
+use highwater_records::batch;
+use highwater_records::record::Records;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::ReadRequest;
 
 /// The bytes that one read asks for. A larger batch is still read whole.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -105,7 +105,7 @@ impl FoundPayloads<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::builder::BatchBuilder;
+    use highwater_records::builder::BatchBuilder;
 
     /// Returns the values that are found in a compacted batch with the offsets 10, 12 and 13, which ends after 15.
     fn values(offsets: &[i64], bytes_max: usize, is_damaged: bool) -> Vec<Option<Bytes>> {

@@ -2,14 +2,14 @@
 //!
 //! No ACL is asked, so the prefix and the topic's own consent keep a group from writing to other people's topics.
 
-use crate::config::node::NodeConfig;
-use crate::config::share::{
+use highwater_config::node::NodeConfig;
+use highwater_config::share::{
     ACCEPTS_DEAD_LETTERS, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC,
 };
-use crate::metadata::command::ConfigResource;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::topics::Topic;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::topics::Topic;
 use std::sync::Arc;
 
 /// A group's settings for dead letters.

@@ -1,7 +1,7 @@
 //! The bounded table of clients. When it is full, the clients with the least recent traffic leave it.
 
 use super::flow::Flow;
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;

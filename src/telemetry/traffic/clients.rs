@@ -3,8 +3,8 @@
 use super::client_table::{ClientCounts, ClientKey, ClientTable, ClientTopic, ClientTraffic};
 use super::flow::Flow;
 use super::{topics, totals};
-use crate::ids::TopicPartition;
-use crate::platform::clock;
+use highwater_ids::TopicPartition;
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -144,9 +144,9 @@ fn cut(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
-    use crate::platform::random;
-    use crate::telemetry::traffic::topics::TopicCounters;
+    use crate::traffic::topics::TopicCounters;
+    use highwater_ids::TopicId;
+    use highwater_platform::random;
     use std::net::Ipv4Addr;
 
     #[test]

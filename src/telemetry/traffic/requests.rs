@@ -1,8 +1,8 @@
 //! Latencies and errors of requests in Kafka's protocol, by API.
 
 use super::shards::{self, Padded, SHARDS};
-use crate::telemetry::api_names::api_name;
-use crate::telemetry::histogram::{Buckets, Histogram};
+use crate::api_names::api_name;
+use crate::histogram::{Buckets, Histogram};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The traffic of each topic that has a replica on this node.
 
 use super::flow::{AtomicFlow, Flow};
-use crate::ids::TopicId;
+use highwater_ids::TopicId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -82,7 +82,7 @@ impl Drop for TopicCounters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::random;
+    use highwater_platform::random;
 
     #[test]
     fn partitions_share_the_counters_and_the_last_one_takes_them_along() {

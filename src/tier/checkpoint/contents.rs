@@ -2,17 +2,17 @@
 //!
 //! Brokers, replicas and group members are left out, because a restored cluster has its own.
 
-use crate::config::broker::may_be_secret;
-use crate::ids::*;
-use crate::metadata::access::acl::Acl;
-use crate::metadata::access::credential::{DelegationToken, ScramCredential, ScramMechanism};
-use crate::metadata::access::quota::QuotaEntity;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_partition::is_internal;
-use crate::metadata::image::Image;
-use crate::metadata::image::configs::CONTROLLER_NOTES;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::metadata::image::topics::Topic;
+use highwater_config::broker::may_be_secret;
+use highwater_ids::*;
+use highwater_metadata::access::acl::Acl;
+use highwater_metadata::access::credential::{DelegationToken, ScramCredential, ScramMechanism};
+use highwater_metadata::access::quota::QuotaEntity;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::configs::CONTROLLER_NOTES;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::image::topics::Topic;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! The reasons for which a checkpoint cannot be read or written.
 
-use crate::platform::store::StoreError;
+use highwater_platform::store::StoreError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {

@@ -10,10 +10,10 @@ use super::contents::Contents;
 use super::error::CheckpointError;
 use super::secrets::SealedSecrets;
 use super::supplement::Supplement;
-use crate::ids::{ClusterId, RaftIndex};
-use crate::metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi;
+use highwater_ids::{ClusterId, RaftIndex};
+use highwater_metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
 use std::io::Read;
 use uuid::Uuid;
 
@@ -118,9 +118,9 @@ pub(super) fn decode_header(bytes: &[u8]) -> Result<(Header, u32), CheckpointErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::secret::Secret;
-    use crate::metadata::command::ConfigResource;
-    use crate::tier::checkpoint::contents::Secrets;
+    use crate::checkpoint::contents::Secrets;
+    use highwater_config::secret::Secret;
+    use highwater_metadata::command::ConfigResource;
     use proptest::prelude::*;
 
     proptest! {

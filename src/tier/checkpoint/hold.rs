@@ -3,12 +3,12 @@
 //! The restore of a single topic copies the objects of an old checkpoint into the directory of a topic that does not
 //! exist yet. The garbage collector would delete both. A repeated command also finds its earlier work through the hold.
 
-use crate::ids::TopicId;
-use crate::metadata::raft::types::digest;
-use crate::platform::clock;
-use crate::platform::store::{ObjectInfo, StoreError, StoreErrorKind};
-use crate::tier::bucket::Bucket;
+use crate::bucket::Bucket;
 use bytes::Bytes;
+use highwater_ids::TopicId;
+use highwater_metadata::raft::types::digest;
+use highwater_platform::clock;
+use highwater_platform::store::{ObjectInfo, StoreError, StoreErrorKind};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -2,11 +2,11 @@
 
 use super::contents::Secrets;
 use super::error::CheckpointError;
-use crate::config::secret::Secret;
-use crate::metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
-use crate::platform::random;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::pbkdf2;
+use highwater_config::secret::Secret;
+use highwater_metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
+use highwater_platform::random;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
 

@@ -2,9 +2,9 @@
 
 use super::error::CheckpointError;
 use super::format::{self, Checkpoint, Header};
-use crate::platform::store::{StoreError, StoreErrorKind};
-use crate::platform::threads;
-use crate::tier::bucket::Bucket;
+use crate::bucket::Bucket;
+use highwater_platform::store::{StoreError, StoreErrorKind};
+use highwater_platform::threads;
 use std::sync::Arc;
 
 pub const DIRECTORY: &str = "checkpoints";

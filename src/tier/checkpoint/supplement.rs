@@ -2,10 +2,10 @@
 //! be added.
 
 use super::contents::TopicOffsets;
-use crate::config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
-use crate::config::definition::{Definition, Effect};
-use crate::config::{acl, topic};
-use crate::ids::BrokerId;
+use highwater_config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
+use highwater_config::definition::{Definition, Effect};
+use highwater_config::{acl, topic};
+use highwater_ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -2,15 +2,15 @@
 //! again: add a sample for a new format beside them.
 
 use super::partition;
-use crate::ids::*;
-use crate::log::partition::tiering::DetachedProducers;
-use crate::metadata::image::tiers::ObjectId;
-use crate::tier::frame::{checksum, seal};
-use crate::tier::manifest::{Manifest, Page, PageRef};
-use crate::tier::name::{ObjectKind, object_name, parse};
-use crate::tier::segment::{Trailer, check_batches};
-use crate::tier::state::{EndState, OpenTransaction};
+use crate::frame::{checksum, seal};
+use crate::manifest::{Manifest, Page, PageRef};
+use crate::name::{ObjectKind, object_name, parse};
+use crate::segment::{Trailer, check_batches};
+use crate::state::{EndState, OpenTransaction};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_log::partition::tiering::DetachedProducers;
+use highwater_metadata::image::tiers::ObjectId;
 use proptest::prelude::*;
 
 const MANIFEST: &[u8] = include_bytes!("sample/1.manifest");

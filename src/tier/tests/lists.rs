@@ -1,12 +1,12 @@
 //! Lists of made-up segments that fill several pages.
 
 use super::objects;
-use crate::ids::*;
-use crate::metadata::image::tiers::{ObjectId, TieredPartition};
-use crate::platform::store::Store;
-use crate::tier::manifest::{PAGE_SEGMENTS, SegmentRef};
-use crate::tier::read::RemoteLog;
-use crate::tier::revision::NextRevision;
+use crate::manifest::{PAGE_SEGMENTS, SegmentRef};
+use crate::read::RemoteLog;
+use crate::revision::NextRevision;
+use highwater_ids::*;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_platform::store::Store;
 
 /// Segment `number` has ten offsets and 100 bytes, and its number as its time.
 fn segment(number: i64) -> SegmentRef {

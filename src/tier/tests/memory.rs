@@ -1,16 +1,16 @@
 //! Segments of several chunks, and more readers than the cache has room for.
 
 use super::objects;
-use crate::ids::*;
-use crate::metadata::image::tiers::{TierSummary, TieredPartition};
-use crate::platform::store::Store;
-use crate::records::batch::{BatchHeader, batches};
-use crate::records::builder::BatchBuilder;
-use crate::tier::name::{ObjectKind, object_name};
-use crate::tier::read::RemoteLog;
-use crate::tier::revision::NextRevision;
-use crate::tier::segment::{CHUNK_BYTES, SegmentBuilder, check_batches};
+use crate::name::{ObjectKind, object_name};
+use crate::read::RemoteLog;
+use crate::revision::NextRevision;
+use crate::segment::{CHUNK_BYTES, SegmentBuilder, check_batches};
 use futures::future::join_all;
+use highwater_ids::*;
+use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
+use highwater_platform::store::Store;
+use highwater_records::batch::{BatchHeader, batches};
+use highwater_records::builder::BatchBuilder;
 
 /// Uploads two segments of three chunks. Each has 30 batches of one record.
 async fn upload(store: &Store) -> TierSummary {

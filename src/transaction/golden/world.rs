@@ -11,17 +11,17 @@
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
 //! | `given P` | begins with this producer |
 
-use crate::ids::{Offset, ProducerId};
-use crate::records::record::Records;
-use crate::records::validate::ValidBatches;
-use crate::replica::replay::Replayed;
-use crate::transaction::error::TransactionError;
-use crate::transaction::machine::{self, Given, Step, Transaction};
-use crate::transaction::records;
-use crate::transaction::state_partition::{Bounds, Environment, StatePartition};
-use crate::transaction::table::Table;
-use crate::transaction::types::{End, PartitionName, Producer, State};
+use crate::error::TransactionError;
+use crate::machine::{self, Given, Step, Transaction};
+use crate::records;
+use crate::state_partition::{Bounds, Environment, StatePartition};
+use crate::table::Table;
+use crate::types::{End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
+use highwater_ids::{Offset, ProducerId};
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::replay::Replayed;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -48,7 +48,7 @@ impl<Id: Ord + Copy> Suspects<Id> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn only_lasting_transactions_are_asked_about() {

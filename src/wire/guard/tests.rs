@@ -3,11 +3,11 @@
 
 use super::schema::{Api, Field, Kind};
 use super::*;
-use crate::wire::share::offsets::DescribeShareGroupOffsetsRequest;
-use crate::wire::share::{ShareAcknowledgeRequest, ShareFetchRequest};
-use crate::wire::streams::describe::StreamsGroupDescribeRequest;
-use crate::wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
-use crate::wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
+use crate::share::offsets::DescribeShareGroupOffsetsRequest;
+use crate::share::{ShareAcknowledgeRequest, ShareFetchRequest};
+use crate::streams::describe::StreamsGroupDescribeRequest;
+use crate::streams::heartbeat::StreamsGroupHeartbeatRequest;
+use crate::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
@@ -274,7 +274,7 @@ where
 
 /// Checks that setting the throttle time changes that field, in each version that has it, and nothing else.
 fn throttle_time_is_set<T: Request<Response: std::fmt::Debug>>() {
-    use crate::wire::codec;
+    use crate::codec;
     let api = response_api(T::KEY).unwrap();
     // A version without the field decodes it as 0.
     let field = regex::Regex::new("throttle_time_ms: -?[1-9][0-9]*").unwrap();

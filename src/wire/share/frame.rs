@@ -2,7 +2,7 @@
 
 use super::fields::{Field, write_varint};
 use super::messages::{ShareFetchRequest, ShareFetchResponse};
-use crate::wire::codec::CodecError;
+use crate::codec::CodecError;
 use anyhow::Result;
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Request;

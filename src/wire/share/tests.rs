@@ -1,7 +1,7 @@
 //! Compares version 1 with the crate's encoder. `guard/tests.rs` tries both versions with random bodies.
 
 use super::*;
-use crate::wire::codec;
+use crate::codec;
 use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,

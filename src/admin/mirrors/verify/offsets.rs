@@ -1,18 +1,18 @@
 //! Compares the committed offsets of the source's groups with those here.
 
 use super::outcome::Outcome;
-use crate::admin::doctor::finding::named;
-use crate::admin::mirrors::links::{LinkTopics, Links};
-use crate::admin::mirrors::local_groups;
-use crate::admin::proto::DescribeGroupResponse;
-use crate::ids::{BrokerId, Offset};
-use crate::mirror::source::client::Source;
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::source::offsets::OffsetQuery;
-use crate::mirror::sync::error::SyncError;
-use crate::mirror::sync::groups::GroupOffset;
-use crate::mirror::sync::selection::Selection;
-use crate::mirror::sync::source_groups;
+use crate::mirrors::links::{LinkTopics, Links};
+use crate::mirrors::local_groups;
+use highwater_ids::{BrokerId, Offset};
+use highwater_mirror::source::client::Source;
+use highwater_mirror::source::metadata::SourceMetadata;
+use highwater_mirror::source::offsets::OffsetQuery;
+use highwater_mirror::sync::error::SyncError;
+use highwater_mirror::sync::groups::GroupOffset;
+use highwater_mirror::sync::selection::Selection;
+use highwater_mirror::sync::source_groups;
+use highwater_proto::admin::DescribeGroupResponse;
+use highwater_text::words::named;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The source's offsets in the first round, by group, topic and partition. A running group is always ahead of its copy,

@@ -1,6 +1,6 @@
 //! Collects the findings of one comparison of metadata.
 
-use crate::admin::proto::{MirrorCompared, MirrorRemark, MirrorSourceEnd, VerifyMirrorMetadataResponse};
+use highwater_proto::admin::{MirrorCompared, MirrorRemark, MirrorSourceEnd, VerifyMirrorMetadataResponse};
 use std::fmt::Display;
 
 /// The most remarks of one kind that a response lists. One more counts the others.

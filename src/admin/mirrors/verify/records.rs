@@ -1,16 +1,16 @@
 //! Passes a step of a comparison to the partition's leader, and performs it there.
 
-use crate::admin::doctor::finding::counted;
-use crate::admin::mirrors::links::{self, Links};
-use crate::admin::nodes::failure_of;
-use crate::admin::proto::mirrors_client::MirrorsClient;
-use crate::admin::proto::{FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceOnly};
-use crate::ids::{Offset, TopicPartition};
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::mirrors::MirrorState;
-use crate::mirror::records::keys::table::KeyTally;
-use crate::mirror::verify::keys::KeyStep;
-use crate::mirror::verify::{Step, Verification};
+use crate::mirrors::links::{self, Links};
+use highwater_admin_context::nodes::failure_of;
+use highwater_ids::{Offset, TopicPartition};
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::mirrors::MirrorState;
+use highwater_mirror::records::keys::table::KeyTally;
+use highwater_mirror::verify::keys::KeyStep;
+use highwater_mirror::verify::{Step, Verification};
+use highwater_proto::admin::mirrors_client::MirrorsClient;
+use highwater_proto::admin::{FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceOnly};
+use highwater_text::words::counted;
 use std::slice;
 use std::time::Duration;
 use tokio::sync::Semaphore;

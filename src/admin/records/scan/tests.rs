@@ -1,13 +1,13 @@
 //! Pages through made-up logs with gaps, codecs, transactions and unordered timestamps.
 
 use super::*;
-use crate::admin::proto::{ListRecordsRequest, ListRecordsResponse};
-use crate::admin::records::query::Start;
-use crate::ids::{Offset, ProducerEpoch, ProducerId};
-use crate::log::partition::transactions::types::AbortedTransaction;
-use crate::records::builder::BatchBuilder;
-use crate::records::compression::Compression;
+use crate::records::query::Start;
 use bytes::Bytes;
+use highwater_ids::{Offset, ProducerEpoch, ProducerId};
+use highwater_log::partition::transactions::types::AbortedTransaction;
+use highwater_proto::admin::{ListRecordsRequest, ListRecordsResponse};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::compression::Compression;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::time::Duration;

@@ -3,11 +3,11 @@
 //! A run that sends records is that group's only member. So runs take turns, and the coordinator refuses the commits of
 //! a run that has lost its turn.
 
-use crate::admin::doctor::REDRIVE_GROUP_PREFIX;
-use crate::cli::client::group::member::{Member, Positions};
-use crate::cli::client::metadata::Metadata;
-use crate::cli::output;
+use crate::output;
 use anyhow::ensure;
+use highwater_client::group::member::{Member, Positions};
+use highwater_client::metadata::Metadata;
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};

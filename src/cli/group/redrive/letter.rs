@@ -1,12 +1,10 @@
 //! Reads a dead letter, and chooses the record to send for it. Pure.
 
-use crate::cli::client::consumer::ReceivedRecord;
-use crate::cli::client::producer::RecordToSend;
-use crate::controller::topic_names::check_name;
-use crate::share::dead_letters::letter::{
-    GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER,
-};
 use bytes::Bytes;
+use highwater_client::consumer::ReceivedRecord;
+use highwater_client::producer::RecordToSend;
+use highwater_metadata::topic_names::check_name;
+use highwater_wire::dead_letters::{GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER};
 use std::fmt;
 
 const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";

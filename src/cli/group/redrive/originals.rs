@@ -1,10 +1,10 @@
 //! Fetches the records that letters name.
 
 use super::letter::Original;
-use crate::cli::client::consumer::{Fetched, OutOfRange, Start, fetch, start_offset};
-use crate::cli::client::leader::Leader;
-use crate::cli::client::metadata::Metadata;
 use anyhow::{bail, ensure};
+use highwater_client::consumer::{Fetched, OutOfRange, Start, fetch, start_offset};
+use highwater_client::leader::Leader;
+use highwater_client::metadata::Metadata;
 use std::time::Duration;
 use tokio::time::Instant;
 

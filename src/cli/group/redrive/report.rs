@@ -1,10 +1,10 @@
 //! Tells what a redrive did or would do, and which other consumers get its records.
 
-use crate::admin::proto::ListLagsRequest;
-use crate::admin::proto::traffic_client::TrafficClient;
-use crate::cli::cluster_access::ClusterAccess;
-use crate::cli::output::{self, Format, thousands};
-use crate::cli::waiting_letters;
+use crate::cluster_access::ClusterAccess;
+use crate::output::{self, Format, thousands};
+use crate::waiting_letters;
+use highwater_proto::admin::ListLagsRequest;
+use highwater_proto::admin::traffic_client::TrafficClient;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

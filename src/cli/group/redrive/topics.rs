@@ -1,14 +1,14 @@
 //! Finds out about the topics that letters name: their limits, and whether the share group reads them.
 
-use crate::cli::client::any_broker::AnyBroker;
-use crate::cli::client::errors::code_name;
-use crate::cli::client::group::coordinator::Coordinator;
-use crate::cli::client::metadata::Metadata;
-use crate::cli::cluster_access::ClusterAccess;
-use crate::ids::TopicId;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+use crate::cluster_access::ClusterAccess;
 use anyhow::{Context, bail, ensure};
+use highwater_client::any_broker::AnyBroker;
+use highwater_client::errors::code_name;
+use highwater_client::group::coordinator::Coordinator;
+use highwater_client::metadata::Metadata;
+use highwater_ids::TopicId;
+use highwater_wire::error_code::ErrorCode;
+use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

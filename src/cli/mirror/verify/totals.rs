@@ -1,9 +1,9 @@
 //! The outcome of `highwater mirror verify`, and how it is printed.
 
-use crate::admin::doctor::finding::{counted, listed};
-use crate::admin::proto::{MirrorCompared, MirrorRemark};
-use crate::cli::amounts;
-use crate::cli::output::{self, Format, thousands};
+use crate::output::{self, Format, thousands};
+use highwater_proto::admin::{MirrorCompared, MirrorRemark};
+use highwater_text::amounts;
+use highwater_text::words::{counted, listed};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 use super::*;
-use crate::ids::{Offset, TopicId};
-use crate::tier::manifest::{Page, PageRef, SegmentRef};
+use highwater_ids::{Offset, TopicId};
+use highwater_tier::manifest::{Page, PageRef, SegmentRef};
 use proptest::prelude::*;
 
 /// A partition whose revisions add a segment, move segments into a page, or drop the oldest ones.

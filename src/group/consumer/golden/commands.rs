@@ -12,16 +12,16 @@
 
 use super::show;
 use super::world::{NAME, World};
-use crate::group::classic::requests::{Join, Leaver, SyncGroup};
-use crate::group::consumer::requests::{Heartbeat, LEAVE, LEAVE_STATIC};
-use crate::group::consumer::testing::topic;
-use crate::group::embedded;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
-use crate::ids::RaftIndex;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_change::TopicPartitions;
-use crate::metadata::image::Image;
+use crate::classic::requests::{Join, Leaver, SyncGroup};
+use crate::consumer::requests::{Heartbeat, LEAVE, LEAVE_STATIC};
+use crate::consumer::testing::topic;
+use crate::error::GroupError;
+use crate::machine::Machine;
+use highwater_ids::RaftIndex;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::group_change::TopicPartitions;
+use highwater_metadata::image::Image;
+use highwater_wire::embedded;
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
@@ -172,7 +172,7 @@ impl World {
     }
 
     fn send(&mut self, who: &str, beat: Heartbeat) {
-        if let Err(error) = beat.check(&crate::group::limits::Limits::FOR_TESTS) {
+        if let Err(error) = beat.check(&crate::limits::Limits::FOR_TESTS) {
             return self.note(who, Err(error), "");
         }
         let ticket = self.ticket(who);

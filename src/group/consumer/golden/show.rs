@@ -1,11 +1,11 @@
 //! Writes the outcomes of events as a script shows them.
 
-use crate::group::classic::requests::{Joined, Synced};
-use crate::group::consumer::requests::HeartbeatAnswer;
-use crate::group::embedded;
-use crate::group::error::GroupError;
-use crate::metadata::group_change::*;
-use crate::metadata::image::Image;
+use crate::classic::requests::{Joined, Synced};
+use crate::consumer::requests::HeartbeatAnswer;
+use crate::error::GroupError;
+use highwater_metadata::group_change::*;
+use highwater_metadata::image::Image;
+use highwater_wire::embedded;
 
 pub fn partitions(image: &Image, list: &TopicPartitions) -> String {
     let name = |topic| image.topic(topic).map_or("(deleted)".to_string(), |topic| topic.name.clone());

@@ -1,16 +1,16 @@
 //! One group on its coordinator, and its state in Raft.
 
 use super::show;
-use crate::group::consumer::requests::Heartbeat;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::embedded;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
-use crate::group::settings::{Rules, Settings};
-use crate::group::timers::Millis;
-use crate::ids::TopicId;
-use crate::metadata::group_change::{GroupMember, GroupWrite, TopicPartitions};
-use crate::metadata::image::{Image, groups};
+use crate::consumer::requests::Heartbeat;
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::machine::Machine;
+use crate::settings::{Rules, Settings};
+use crate::timers::Millis;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::{GroupMember, GroupWrite, TopicPartitions};
+use highwater_metadata::image::{Image, groups};
+use highwater_wire::embedded;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! Tests deletions of groups and offsets while clients, leaders or other members act.
 
 use super::stage::*;
-use crate::group::classic::Phase;
-use crate::group::classic::requests::Join;
-use crate::group::consumer::requests::{Heartbeat, JOIN, LEAVE};
-use crate::group::embedded::{Named, subscription_for_tests};
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::group::settings::Settings;
-use crate::ids::LeaderEpoch;
+use crate::classic::Phase;
+use crate::classic::requests::Join;
+use crate::consumer::requests::{Heartbeat, JOIN, LEAVE};
+use crate::error::GroupError;
+use crate::offsets::requests::OffsetCommit;
+use crate::settings::Settings;
+use highwater_ids::LeaderEpoch;
+use highwater_wire::embedded::{Named, subscription_for_tests};
 use std::time::Duration;
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Tests when a new type of group is enabled in the cluster.
 
 use super::stage::Stage;
-use crate::group::error::GroupError;
-use crate::group::share::requests::Heartbeat as ShareHeartbeat;
-use crate::group::streams::requests::{Heartbeat as StreamsHeartbeat, NamedTasks};
-use crate::metadata::streams_group::Topology;
+use crate::error::GroupError;
+use crate::share::requests::Heartbeat as ShareHeartbeat;
+use crate::streams::requests::{Heartbeat as StreamsHeartbeat, NamedTasks};
+use highwater_metadata::streams_group::Topology;
 
 #[tokio::test]
 async fn a_join_that_meets_members_of_another_type_leaves_a_rollback_possible() {

@@ -1,14 +1,14 @@
 //! Tests members: when they are answered, and when they are removed.
 
 use super::stage::*;
-use crate::group::classic::Phase;
-use crate::group::classic::requests::Join;
-use crate::group::coordinator::fresh_member_id;
-use crate::group::error::GroupError;
-use crate::group::limits::Limits;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::ids::LeaderEpoch;
-use crate::metadata::group_change::GroupMember;
+use crate::classic::Phase;
+use crate::classic::requests::Join;
+use crate::coordinator::fresh_member_id;
+use crate::error::GroupError;
+use crate::limits::Limits;
+use crate::offsets::requests::OffsetCommit;
+use highwater_ids::LeaderEpoch;
+use highwater_metadata::group_change::GroupMember;
 use std::time::Duration;
 
 #[tokio::test]

@@ -1,11 +1,11 @@
 //! Tests committed offsets: when they become visible, and when they expire.
 
 use super::stage::*;
-use crate::group::error::GroupError;
-use crate::group::offsets::expirer::{Expirer, Pass};
-use crate::group::settings::Settings;
-use crate::ids::LeaderEpoch;
-use crate::platform::clock;
+use crate::error::GroupError;
+use crate::offsets::expirer::{Expirer, Pass};
+use crate::settings::Settings;
+use highwater_ids::LeaderEpoch;
+use highwater_platform::clock;
 
 #[tokio::test]
 async fn offsets_are_visible_once_replicated() {

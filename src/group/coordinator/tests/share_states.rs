@@ -1,17 +1,17 @@
 //! Tests the states of share groups, over a real log.
 
 use super::stage::*;
-use crate::config::topic::Durability;
-use crate::group::consumer::requests::{JOIN, LEAVE};
-use crate::group::coordinator::Coordinator;
-use crate::group::error::GroupError::{self, *};
-use crate::group::offsets::expirer::Expirer;
-use crate::group::share::requests::{Heartbeat, StateWrite};
-use crate::group::share::states::PartitionState;
-use crate::ids::*;
-use crate::metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
-use crate::platform::clock;
-use crate::replica::testing::{Alone, alone};
+use crate::consumer::requests::{JOIN, LEAVE};
+use crate::coordinator::Coordinator;
+use crate::error::GroupError::{self, *};
+use crate::offsets::expirer::Expirer;
+use crate::share::requests::{Heartbeat, StateWrite};
+use crate::share::states::PartitionState;
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
+use highwater_platform::clock;
+use highwater_replica::testing::{Alone, alone};
 
 /// The topic `t` of the stage.
 const TOPIC: TopicId = TopicId(uuid::Uuid::from_u128(2));

@@ -1,17 +1,17 @@
 //! Tests offsets in transactions, over a real log.
 
 use super::stage::*;
-use crate::config::topic::Durability;
-use crate::group::consumer::requests::{Heartbeat, JOIN};
-use crate::group::error::GroupError;
-use crate::group::offsets::expirer::Expirer;
-use crate::group::offsets::requests::OffsetCommit;
-use crate::ids::*;
-use crate::metadata::group_partition::TRANSACTIONS_TOPIC;
-use crate::platform::clock;
-use crate::records::control::Outcome::{self, Abort, Commit};
-use crate::replica::testing::{Alone, alone, marker};
+use crate::consumer::requests::{Heartbeat, JOIN};
+use crate::error::GroupError;
+use crate::offsets::expirer::Expirer;
+use crate::offsets::requests::OffsetCommit;
 use futures::FutureExt;
+use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_platform::clock;
+use highwater_records::control::Outcome::{self, Abort, Commit};
+use highwater_replica::testing::{Alone, alone, marker};
 use proptest::prelude::*;
 
 const UNSTABLE: Result<Option<i64>, GroupError> = Err(GroupError::UnstableOffset);

@@ -1,14 +1,14 @@
 //! Tests the number of commands that groups' writes take, and writes whose answers are lost.
 
 use super::stage::*;
-use crate::group::classic::requests::{Join, Joined, SyncGroup};
-use crate::group::error::GroupError;
-use crate::group::settings::{COMMITS_IN_FLIGHT_MAX, Settings};
-use crate::ids::LeaderEpoch;
-use crate::metadata::group_change::{GroupHeader, GroupWrite, RebalanceReason};
-use crate::platform::clock;
+use crate::classic::requests::{Join, Joined, SyncGroup};
+use crate::error::GroupError;
+use crate::settings::{COMMITS_IN_FLIGHT_MAX, Settings};
 use bytes::Bytes;
 use futures::future::join_all;
+use highwater_ids::LeaderEpoch;
+use highwater_metadata::group_change::{GroupHeader, GroupWrite, RebalanceReason};
+use highwater_platform::clock;
 use std::collections::BTreeMap;
 
 fn settings(group_size_max: usize, initial_delay_ms: u64) -> Settings {

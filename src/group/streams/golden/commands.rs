@@ -16,17 +16,17 @@
 
 use super::show;
 use super::world::{Client, NAME, World};
-use crate::group::consumer::requests::{Heartbeat as ConsumerHeartbeat, JOIN, LEAVE};
-use crate::group::consumer::testing::topic;
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
-use crate::group::streams::Phase;
-use crate::group::streams::requests::{Heartbeat, NamedTasks};
-use crate::ids::RaftIndex;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::group_change::GroupWrite;
-use crate::metadata::image::Image;
-use crate::metadata::streams_group::{Endpoint, InternalTopic, Subtopology, Topology};
+use crate::consumer::requests::{Heartbeat as ConsumerHeartbeat, JOIN, LEAVE};
+use crate::consumer::testing::topic;
+use crate::error::GroupError;
+use crate::machine::Machine;
+use crate::streams::Phase;
+use crate::streams::requests::{Heartbeat, NamedTasks};
+use highwater_ids::RaftIndex;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::group_change::GroupWrite;
+use highwater_metadata::image::Image;
+use highwater_metadata::streams_group::{Endpoint, InternalTopic, Subtopology, Topology};
 use std::sync::Arc;
 
 const REBALANCE_TIMEOUT_MS: i32 = 20_000;

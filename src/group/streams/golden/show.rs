@@ -1,10 +1,10 @@
 //! Shows outcomes as the lines of a script. A task is written as Kafka Streams writes it: `1_0`.
 
-use crate::group::error::GroupError;
-use crate::group::streams::Description;
-use crate::group::streams::requests::HeartbeatResponse;
-use crate::metadata::group_change::{GroupMember, GroupWrite};
-use crate::metadata::streams_group::{StreamsMember, Task, Tasks};
+use crate::error::GroupError;
+use crate::streams::Description;
+use crate::streams::requests::HeartbeatResponse;
+use highwater_metadata::group_change::{GroupMember, GroupWrite};
+use highwater_metadata::streams_group::{StreamsMember, Task, Tasks};
 use std::collections::BTreeSet;
 
 pub fn tasks(tasks: &Tasks) -> String {

@@ -1,15 +1,15 @@
 //! One group on its coordinator, its state in Raft, and its clients.
 
 use super::show;
-use crate::group::effect::{Attempt, Effect, Ticket};
-use crate::group::error::GroupError;
-use crate::group::machine::Machine;
-use crate::group::settings::{Rules, Settings};
-use crate::group::streams::requests::{Heartbeat, HeartbeatResponse, NamedTasks};
-use crate::group::timers::Millis;
-use crate::metadata::group_change::{GroupMember, GroupWrite};
-use crate::metadata::image::{Image, groups};
-use crate::metadata::streams_group::{Task, Tasks, Topology};
+use crate::effect::{Attempt, Effect, Ticket};
+use crate::error::GroupError;
+use crate::machine::Machine;
+use crate::settings::{Rules, Settings};
+use crate::streams::requests::{Heartbeat, HeartbeatResponse, NamedTasks};
+use crate::timers::Millis;
+use highwater_metadata::group_change::{GroupMember, GroupWrite};
+use highwater_metadata::image::{Image, groups};
+use highwater_metadata::streams_group::{Task, Tasks, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

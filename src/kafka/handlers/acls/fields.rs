@@ -1,10 +1,12 @@
 //! Reads ACLs and filters from the fields of requests.
 
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::metadata::access::acl::{Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType};
-use crate::metadata::access::principal::Principal;
-use crate::security::acl::filter::{AclFilter, PatternFilter};
-use crate::security::acl::validation::validate;
+use crate::errors::{Code, ErrorReply};
+use highwater_metadata::access::acl::{
+    Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
+use highwater_metadata::access::principal::Principal;
+use highwater_security::acl::filter::{AclFilter, PatternFilter};
+use highwater_security::acl::validation::validate;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;

@@ -1,16 +1,16 @@
 //! Answers the three requests about ACLs.
 
 use super::fields;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::{catch_up, submit_valid};
-use crate::kafka::names::text;
-use crate::metadata::access::acl::Acl;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::intent::Intent;
-use crate::platform::threads;
-use crate::security::acl::filter::AclFilter;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::{catch_up, submit_valid};
+use crate::names::text;
+use highwater_metadata::access::acl::Acl;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::intent::Intent;
+use highwater_platform::threads;
+use highwater_security::acl::filter::AclFilter;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};

@@ -1,12 +1,12 @@
 //! AlterReplicaLogDirs (KIP-113): moves replicas between this broker's log folders. The answer says that a move has
 //! begun. DescribeLogDirs shows its progress.
 
-use crate::ids::TopicPartition;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::{RequestContext, Services};
-use crate::kafka::errors::Code;
-use crate::log::error::MoveError;
-use crate::platform::threads;
+use crate::authorize::proof::Authorized;
+use crate::context::{RequestContext, Services};
+use crate::errors::Code;
+use highwater_ids::TopicPartition;
+use highwater_log::error::MoveError;
+use highwater_platform::threads;
 use kafka_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -55,7 +55,7 @@ fn alter(services: &Services, topic: &str, number: i32, path: &Path) -> Result<(
         Err(MoveError::UnknownFolder(_)) => Err(Code::LogDirNotFound),
         Err(error) => {
             // The answer has no field for a message.
-            tracing::warn!(topic, partition = number, %error, "a move to another log folder was refused");
+            logging::warn!(topic, partition = number, %error, "a move to another log folder was refused");
             Err(Code::KafkaStorageError)
         }
     }

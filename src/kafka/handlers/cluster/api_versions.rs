@@ -1,12 +1,12 @@
 //! ApiVersions: tells clients which APIs, versions and features are served.
 
 use super::features;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
-use crate::kafka::versions;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::text;
+use crate::versions;
+use highwater_metadata::image::Image;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
@@ -77,7 +77,7 @@ fn is_software_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
+    use crate::handlers::testing;
 
     fn request(name: &str) -> ApiVersionsRequest {
         ApiVersionsRequest::default().with_client_software_name(text(name)).with_client_software_version(text("1.2-x"))

@@ -1,16 +1,16 @@
 //! DescribeCluster, UnregisterBroker.
 
 use super::quorum::current_report;
-use crate::ids::BrokerId;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::{BROKERS, CONTROLLERS, ListenerRef, controller_for_clients};
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::outcomes;
-use crate::kafka::handlers::operations::{CLUSTER_OPERATIONS, NOT_ASKED};
-use crate::kafka::names::text;
-use crate::metadata::image::Image;
-use crate::metadata::intent::Intent;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::endpoints::{BROKERS, CONTROLLERS, ListenerRef, controller_for_clients};
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::outcomes;
+use crate::handlers::operations::{CLUSTER_OPERATIONS, NOT_ASKED};
+use crate::names::text;
+use highwater_ids::BrokerId;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::Intent;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
@@ -105,8 +105,8 @@ fn answer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::DESCRIBE_CLUSTER;
+    use crate::handlers::testing;
+    use crate::versions::DESCRIBE_CLUSTER;
 
     const EXTERNAL: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };
 

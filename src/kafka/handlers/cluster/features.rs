@@ -4,8 +4,8 @@
 //! Clients use every feature that they find here, so the table holds only features that are built. Each feature has one
 //! level, which every node of this release serves, so no level can be raised or lowered.
 
-use crate::metadata::group_change::GroupFeature;
-use crate::metadata::image::Image;
+use highwater_metadata::group_change::GroupFeature;
+use highwater_metadata::image::Image;
 
 const TRANSACTIONS: &str = "transaction.version";
 const SHARE: &str = GroupFeature::Share.name();

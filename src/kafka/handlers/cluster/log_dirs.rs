@@ -4,17 +4,17 @@
 //! A broker answers only for replicas that it has itself: kafka-reassign-partitions and
 //! kafka-log-dirs ask each broker for its own.
 
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::{RequestContext, Services};
-use crate::kafka::errors::Code;
-use crate::kafka::names::{text, topic_name};
-use crate::kafka::versions::DESCRIBE_LOG_DIRS;
-use crate::log::disk::folder_set::Move;
-use crate::log::disk::folder_set::member::Member;
-use crate::platform::{disk, threads};
-use crate::replica::status::PartitionStatus;
-use crate::wire::codec::CodecError;
+use crate::authorize::proof::Authorized;
+use crate::context::{RequestContext, Services};
+use crate::errors::Code;
+use crate::names::{text, topic_name};
+use crate::versions::DESCRIBE_LOG_DIRS;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_log::disk::folder_set::Move;
+use highwater_log::disk::folder_set::member::Member;
+use highwater_platform::{disk, threads};
+use highwater_replica::status::PartitionStatus;
+use highwater_wire::codec::CodecError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -160,8 +160,8 @@ fn of_folder(folder: &Path) -> DescribeLogDirsResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::kafka::handlers::testing;
+    use crate::handlers::testing;
+    use highwater_ids::*;
     use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
     fn status(high_watermark: i64, log_end: i64) -> PartitionStatus {

@@ -1,22 +1,22 @@
 //! DescribeQuorum, AddRaftVoter and RemoveRaftVoter (KIP-595, KIP-836, KIP-853). Any node takes these requests and
 //! asks the controller, which alone knows how far the other members are.
 
-use crate::ids::{BrokerId, DirectoryId, RaftIndex};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::body_reader::{BodyError, BodyReader};
-use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::ListenerRef;
-use crate::kafka::errors::{self, Code, ErrorReply};
-use crate::kafka::handlers::intents::timeout;
-use crate::kafka::names::{QUORUM_TOPIC, text};
-use crate::kafka::outcome::CloseReason;
-use crate::metadata::image::Image;
-use crate::metadata::intent::{Intent, IntentAnswer};
-use crate::metadata::voters;
-use crate::metadata::voters::report::{MemberReport, QuorumReport};
-use crate::metadata::voters::request::VoterChange;
-use crate::wire::codec;
+use crate::authorize::proof::Authorized;
+use crate::body_reader::{BodyError, BodyReader};
+use crate::context::RequestContext;
+use crate::endpoints::ListenerRef;
+use crate::errors::{self, Code, ErrorReply};
+use crate::handlers::intents::timeout;
+use crate::names::{QUORUM_TOPIC, text};
+use crate::outcome::CloseReason;
 use bytes::Bytes;
+use highwater_ids::{BrokerId, DirectoryId, RaftIndex};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{Intent, IntentAnswer};
+use highwater_metadata::voters;
+use highwater_metadata::voters::report::{MemberReport, QuorumReport};
+use highwater_metadata::voters::request::VoterChange;
+use highwater_wire::codec;
 use kafka_protocol::messages::add_raft_voter_request::Listener as VoterListener;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{
@@ -56,7 +56,7 @@ pub(super) async fn current_report(context: &RequestContext) -> Result<QuorumRep
     match context.controller().submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await {
         Ok(IntentAnswer::Quorum(report)) => Ok(report),
         Ok(other) => {
-            tracing::error!(answer = ?other, "the controller gave a wrong kind of answer to DescribeQuorum");
+            logging::error!(answer = ?other, "the controller gave a wrong kind of answer to DescribeQuorum");
             Err(ErrorReply::new(Code::UnknownServerError, "the controller's answer does not match the request"))
         }
         Err(error) => Err(ErrorReply::from(&error)),
@@ -134,7 +134,7 @@ fn nodes(report: &QuorumReport, image: &Image, listener: ListenerRef<'_>) -> Vec
 /// Decodes the body of AddRaftVoter after the header, in both versions.
 pub fn decode_add(version: i16, body: Bytes) -> Result<AddRaftVoterRequest, CloseReason> {
     if version < WITH_ACK {
-        let key = crate::kafka::versions::ADD_RAFT_VOTER;
+        let key = crate::versions::ADD_RAFT_VOTER;
         return Ok(codec::decode_request::<AddRaftVoterRequest>(key, version, body)?);
     }
     Ok(decode_add_v1(&body)?)
@@ -209,7 +209,7 @@ async fn change_voters(context: &RequestContext, change: VoterChange, timeout: D
     match voters::change(&context.controller(), change, timeout).await {
         Ok(Ok(outcome)) => {
             if let Some(warning) = outcome.warning {
-                tracing::warn!("{warning}");
+                logging::warn!("{warning}");
             }
             (0, None)
         }
@@ -221,9 +221,9 @@ async fn change_voters(context: &RequestContext, change: VoterChange, timeout: D
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::{ADD_RAFT_VOTER, DESCRIBE_QUORUM, REMOVE_RAFT_VOTER};
-    use crate::metadata::raft::types::RaftNodeId;
+    use crate::handlers::testing;
+    use crate::versions::{ADD_RAFT_VOTER, DESCRIBE_QUORUM, REMOVE_RAFT_VOTER};
+    use highwater_metadata::raft::types::RaftNodeId;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::describe_quorum_request::{PartitionData as AskedPartition, TopicData as AskedTopic};
     use proptest::prelude::*;

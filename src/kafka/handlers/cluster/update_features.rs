@@ -2,10 +2,10 @@
 //! true or refused. As in Kafka, one refused update refuses the whole request.
 
 use super::features;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::text;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -47,8 +47,8 @@ fn refusal(version: i16, update: &FeatureUpdateKey) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::UPDATE_FEATURES;
+    use crate::handlers::testing;
+    use crate::versions::UPDATE_FEATURES;
 
     fn ask(version: i16, updates: &[(&str, i16)]) -> UpdateFeaturesResponse {
         let updates = updates

@@ -2,18 +2,18 @@
 
 use super::broker_loggers;
 use super::resource::{APPEND, BROKER, BROKER_LOGGER, CLIENT_METRICS, DELETE, GROUP, SET, SUBTRACT, TOPIC};
-use crate::config::broker::BrokerConfigs;
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::outcomes;
-use crate::kafka::names::text;
-use crate::metadata::command::{ConfigChange, ConfigResource};
-use crate::metadata::config_edit::{self, ConfigEdit, Operation};
-use crate::metadata::image::Image;
-use crate::metadata::intent::Intent;
-use crate::telemetry::log_levels;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::outcomes;
+use crate::names::text;
+use highwater_config::broker::BrokerConfigs;
+use highwater_ids::*;
+use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::Intent;
+use highwater_telemetry::log_levels;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -163,8 +163,8 @@ pub(super) fn target(image: &Image, resource: &AlterConfigsResource) -> Result<C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::INCREMENTAL_ALTER_CONFIGS;
+    use crate::handlers::testing;
+    use crate::versions::INCREMENTAL_ALTER_CONFIGS;
     use std::collections::BTreeMap;
 
     fn resource(kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn every_group_config_can_be_set_with_or_without_a_broker_default() {
-        for definition in crate::config::group::definitions() {
+        for definition in highwater_config::group::definitions() {
             let set = one(GROUP, "g", (definition.name, SET, Some(definition.default)));
             assert_eq!(set, Ok(Some(definition.default.to_string())), "{}", definition.name);
         }

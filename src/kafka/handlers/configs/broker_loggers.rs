@@ -2,11 +2,11 @@
 //! are lost when the process ends.
 
 use super::resource::{DELETE, SET, check_is_me};
-use crate::ids::BrokerId;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::names::text;
-use crate::metadata::config_view::Source;
-use crate::telemetry::log_levels::{LevelError, LogLevels, ROOT};
+use crate::errors::{Code, ErrorReply};
+use crate::names::text;
+use highwater_ids::BrokerId;
+use highwater_metadata::config_view::Source;
+use highwater_telemetry::log_levels::{LevelError, LogLevels, ROOT};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 
@@ -66,7 +66,7 @@ pub fn alter(
     })?;
     if !validate_only {
         let first: Vec<_> = wanted.iter().take(TOLD_MAX).collect();
-        tracing::info!(count = wanted.len(), ?first, "log levels changed");
+        logging::info!(count = wanted.len(), ?first, "log levels changed");
     }
     Ok(())
 }

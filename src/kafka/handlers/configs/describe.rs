@@ -3,16 +3,16 @@
 use super::broker_loggers;
 use super::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC, check_is_me};
 use super::row::config_row;
-use crate::config::node::NodeConfig;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::names::{is_valid_topic, text};
-use crate::kafka::repeated::first_of_each;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::config_view::{self, DescribedConfig};
-use crate::metadata::image::Image;
-use crate::telemetry::log_levels::{self, LogLevels};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::names::{is_valid_topic, text};
+use crate::repeated::first_of_each;
+use highwater_config::node::NodeConfig;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::config_view::{self, DescribedConfig};
+use highwater_metadata::image::Image;
+use highwater_telemetry::log_levels::{self, LogLevels};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
@@ -95,11 +95,11 @@ fn shown(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::topic::Durability;
-    use crate::ids::BrokerId;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::DESCRIBE_CONFIGS;
-    use crate::metadata::image::config_layers::ConfigLayers;
+    use crate::handlers::testing;
+    use crate::versions::DESCRIBE_CONFIGS;
+    use highwater_config::topic::Durability;
+    use highwater_ids::BrokerId;
+    use highwater_metadata::image::config_layers::ConfigLayers;
     use imbl::OrdMap;
 
     fn image() -> Image {
@@ -281,9 +281,9 @@ mod tests {
     fn every_value_that_is_told_can_be_set_again() {
         for row in ask(4, TOPIC, "orders").configs {
             let value = row.value.unwrap_or_default();
-            let normal = crate::config::topic::normalise(&row.name, &value);
+            let normal = highwater_config::topic::normalise(&row.name, &value);
             assert_eq!(normal.as_deref(), Ok(value.as_str()), "{}", &*row.name);
-            crate::config::definition::check_kafkas_bounds(&row.name, &value).unwrap();
+            highwater_config::definition::check_kafkas_bounds(&row.name, &value).unwrap();
         }
     }
 }

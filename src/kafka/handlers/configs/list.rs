@@ -1,12 +1,12 @@
 //! ListConfigResources: the resources that can have configs. Its version 0 is the former ListClientMetricsResources.
 
 use super::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::text;
-use crate::metadata::command::ConfigResource as Resource;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::text;
+use highwater_metadata::command::ConfigResource as Resource;
+use highwater_metadata::image::Image;
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
@@ -58,8 +58,8 @@ fn names(image: &Image, kind: i8) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::LIST_CONFIG_RESOURCES;
+    use crate::handlers::testing;
+    use crate::versions::LIST_CONFIG_RESOURCES;
     use imbl::OrdMap;
 
     #[test]

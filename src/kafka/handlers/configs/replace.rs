@@ -5,15 +5,15 @@
 
 use super::alter::{results, target};
 use super::resource::{BROKER_LOGGER, DELETE, SET};
-use crate::config::balance;
-use crate::config::dynamic::is_dynamic;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::names::text;
-use crate::metadata::command::ConfigResource;
-use crate::metadata::config_edit::definitions;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::names::text;
+use highwater_config::balance;
+use highwater_config::dynamic::is_dynamic;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::config_edit::definitions;
+use highwater_metadata::image::Image;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -81,9 +81,9 @@ fn incremental(image: &Image, resource: &AlterConfigsResource) -> Result<Increme
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::configs::resource::{BROKER, TOPIC};
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::ALTER_CONFIGS;
+    use crate::handlers::configs::resource::{BROKER, TOPIC};
+    use crate::handlers::testing;
+    use crate::versions::ALTER_CONFIGS;
     use imbl::OrdMap;
     use kafka_protocol::messages::alter_configs_request::AlterableConfig as Given;
 

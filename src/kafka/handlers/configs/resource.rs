@@ -1,7 +1,7 @@
 //! The types of resources that have configs, and the operations on configs, by Kafka's numbers.
 
-use crate::ids::BrokerId;
-use crate::kafka::errors::{Code, ErrorReply};
+use crate::errors::{Code, ErrorReply};
+use highwater_ids::BrokerId;
 
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;

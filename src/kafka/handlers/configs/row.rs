@@ -1,8 +1,8 @@
 //! One config as a row of the response to DescribeConfigs.
 
-use crate::config::definition::Kind;
-use crate::kafka::names::text;
-use crate::metadata::config_view::DescribedConfig;
+use crate::names::text;
+use highwater_config::definition::Kind;
+use highwater_metadata::config_view::DescribedConfig;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 
 pub fn config_row(

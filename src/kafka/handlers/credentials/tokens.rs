@@ -1,20 +1,20 @@
 //! Creates, renews, expires and describes delegation tokens (KIP-48, KIP-373).
 
-use crate::kafka::audit::lines;
-use crate::kafka::authorize::proof::{Authorized, Permitted};
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::intents::{catch_up, outcomes};
-use crate::kafka::names::text;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::credential::DelegationToken;
-use crate::metadata::access::principal::Principal;
-use crate::metadata::intent::Intent;
-use crate::platform::clock;
-use crate::security::identity::Proof;
-use crate::security::sasl::keys;
-use crate::security::sasl::tokens::TokenRules;
+use crate::audit::lines;
+use crate::authorize::proof::{Authorized, Permitted};
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::handlers::intents::{catch_up, outcomes};
+use crate::names::text;
 use bytes::Bytes;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::access::credential::DelegationToken;
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::intent::Intent;
+use highwater_platform::clock;
+use highwater_security::identity::Proof;
+use highwater_security::sasl::keys;
+use highwater_security::sasl::tokens::TokenRules;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -131,7 +131,7 @@ async fn issue(
         submit(context, AccessChange::RemoveToken { id: token.id }).await?;
         return Err(Code::DelegationTokenRequestNotAllowed);
     }
-    tracing::info!(id = token.id, owner = %token.owner, by = %requester, peer = %context.peer, "created a delegation token");
+    logging::info!(id = token.id, owner = %token.owner, by = %requester, peer = %context.peer, "created a delegation token");
     Ok(described(&token, rules, context.version))
 }
 
@@ -177,7 +177,7 @@ async fn submit(context: &RequestContext, change: AccessChange) -> Result<(), Co
     let answer = context.controller().submit(Intent::ChangeAccess(vec![change]), SUBMIT_TIMEOUT).await;
     let Some(error) = outcomes(answer, 1).into_iter().find_map(Result::err) else { return Ok(()) };
     if let Some(left_out) = context.services.state.log_limit.admit() {
-        tracing::warn!(by = %context.identity.principal, reason = error.message, left_out, "cannot store a delegation token");
+        logging::warn!(by = %context.identity.principal, reason = error.message, left_out, "cannot store a delegation token");
     }
     Err(error.code)
 }

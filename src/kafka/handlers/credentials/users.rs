@@ -1,17 +1,17 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials (KIP-554).
 
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::{catch_up, submit_valid};
-use crate::kafka::names::text;
-use crate::kafka::wording::sentences::with_advice;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
-use crate::metadata::image::access::Access;
-use crate::metadata::intent::Intent;
-use crate::platform::threads;
-use crate::security::sasl::keys::{self, InvalidCredential};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::{catch_up, submit_valid};
+use crate::names::text;
+use crate::wording::sentences::with_advice;
+use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
+use highwater_metadata::image::access::Access;
+use highwater_metadata::intent::Intent;
+use highwater_platform::threads;
+use highwater_security::sasl::keys::{self, InvalidCredential};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
@@ -102,7 +102,7 @@ pub async fn alter(
         let result = AlterUserScramCredentialsResult::default().with_user(text(user));
         match outcome {
             Ok(_) => {
-                tracing::info!(user, by = %context.identity.principal, peer = %context.peer, "changed a user's passwords");
+                logging::info!(user, by = %context.identity.principal, peer = %context.peer, "changed a user's passwords");
                 result.with_error_message(None)
             }
             Err(error) => result.with_error_code(error.code.code()).with_error_message(Some(text(&error.message))),

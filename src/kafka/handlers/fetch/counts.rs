@@ -2,10 +2,10 @@
 
 use super::round::FetchRound;
 use super::session::Session;
-use crate::ids::TopicPartition;
-use crate::kafka::context::RequestContext;
-use crate::telemetry::traffic::flow::Flow;
-use crate::telemetry::traffic::totals;
+use crate::context::RequestContext;
+use highwater_ids::TopicPartition;
+use highwater_telemetry::traffic::flow::Flow;
+use highwater_telemetry::traffic::totals;
 
 /// Counts the records that a fetch is about to send. Returns the partition with the most bytes.
 pub fn add(context: &RequestContext, round: &FetchRound, session: &Session) -> Option<TopicPartition> {

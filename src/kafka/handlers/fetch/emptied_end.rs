@@ -7,10 +7,10 @@
 //! All clients know another form: a batch that begins before the fetch offset and has lost its last records. They skip
 //! the records below that offset, and continue behind the batch.
 
-use crate::ids::Offset;
-use crate::records::batch::BatchHeader;
-use crate::records::builder::BatchBuilder;
 use bytes::Bytes;
+use highwater_ids::Offset;
+use highwater_records::batch::BatchHeader;
+use highwater_records::builder::BatchBuilder;
 
 /// Clients that send this version of Fetch, or a later one, can read an empty batch.
 const WITH_EMPTY_BATCHES: i16 = 12;

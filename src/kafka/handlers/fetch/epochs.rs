@@ -1,12 +1,12 @@
 //! OffsetForLeaderEpoch: where an epoch ends in the leader's log (KIP-101, KIP-320).
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
-use crate::metadata::image::Image;
-use crate::replica::error::PartitionError;
-use crate::wire::mirror_origin::MirrorOrigin;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{self, Code};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_replica::error::PartitionError;
+use highwater_wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
@@ -76,9 +76,9 @@ fn found(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::names::topic_name;
-    use crate::kafka::versions::OFFSET_FOR_LEADER_EPOCH;
+    use crate::handlers::testing;
+    use crate::names::topic_name;
+    use crate::versions::OFFSET_FOR_LEADER_EPOCH;
 
     #[test]
     fn every_version_encodes_found_unknown_and_failed() {

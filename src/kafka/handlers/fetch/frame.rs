@@ -2,9 +2,9 @@
 //!
 //! This is written by hand, because the generated encoder copies. Later a piece may be a range of a file.
 
-use crate::kafka::versions::FETCH;
-use crate::wire::codec::CodecError;
+use crate::versions::FETCH;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_wire::codec::CodecError;
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -205,10 +205,10 @@ fn put_node(buffer: &mut BytesMut, node: &NodeEndpoint) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Offset;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::names::{text, topic_name};
-    use crate::wire::compaction::LeaderCompaction;
+    use crate::handlers::testing;
+    use crate::names::{text, topic_name};
+    use highwater_ids::Offset;
+    use highwater_wire::compaction::LeaderCompaction;
     use kafka_protocol::messages::fetch_response::AbortedTransaction;
     use proptest::prelude::*;
     use uuid::Uuid;

@@ -1,15 +1,15 @@
 //! ListOffsets: finds an offset by its place in the log or by time.
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::disk_reads::ReaderKind;
-use crate::kafka::errors::{self, Code};
-use crate::metadata::image::topics::Topic;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::tier_read::BucketSearch;
-use crate::replica::request::{FoundOffset, OffsetSpec};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::disk_reads::ReaderKind;
+use crate::errors::{self, Code};
 use futures::{StreamExt, stream};
+use highwater_ids::*;
+use highwater_metadata::image::topics::Topic;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::tier_read::BucketSearch;
+use highwater_replica::request::{FoundOffset, OffsetSpec};
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
@@ -180,9 +180,9 @@ fn found(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::names::topic_name;
-    use crate::kafka::versions::LIST_OFFSETS;
+    use crate::handlers::testing;
+    use crate::names::topic_name;
+    use crate::versions::LIST_OFFSETS;
     use kafka_protocol::messages::list_offsets_request::ListOffsetsTopic;
 
     #[test]

@@ -2,11 +2,11 @@
 //! reads one partition.
 
 use super::session::{Entry, SentOffsets, Session, TopicKey};
-use crate::ids::*;
-use crate::kafka::errors::Code;
-use crate::log::partition::reader::{Chunk, Remaining};
-use crate::replica::error::LeaderHint;
-use crate::replica::request::ReadOutcome;
+use crate::errors::Code;
+use highwater_ids::*;
+use highwater_log::partition::reader::{Chunk, Remaining};
+use highwater_replica::error::LeaderHint;
+use highwater_replica::request::ReadOutcome;
 use std::collections::HashMap;
 use std::time::Instant;
 

@@ -6,15 +6,15 @@
 //!
 //! Only hot partitions are read, so a fetch over thousands of idle ones costs nothing.
 
-use crate::ids::*;
-use crate::kafka::budget::Lease;
-use crate::kafka::disk_reads::DiskRead;
-use crate::metadata::access::principal::Principal;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::request::ReadOutcome;
-use crate::replica::watcher::Watcher;
-use crate::wire::compaction::FollowerCompaction;
+use crate::budget::Lease;
+use crate::disk_reads::DiskRead;
+use highwater_ids::*;
+use highwater_metadata::access::principal::Principal;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::ReadOutcome;
+use highwater_replica::watcher::Watcher;
+use highwater_wire::compaction::FollowerCompaction;
 use kafka_protocol::messages::TopicName;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -239,9 +239,9 @@ mod tests {
             assert_eq!(session.hot(), expected);
         }
     }
-    use crate::kafka::budget::Budget;
-    use crate::kafka::disk_reads::{DiskReads, ReaderKind};
-    use crate::kafka::handlers::testing::{OFFSETS, ORDERS};
+    use crate::budget::Budget;
+    use crate::disk_reads::{DiskReads, ReaderKind};
+    use crate::handlers::testing::{OFFSETS, ORDERS};
 
     const A: TopicKey = TopicKey::Id(ORDERS);
     const B: TopicKey = TopicKey::Id(OFFSETS);

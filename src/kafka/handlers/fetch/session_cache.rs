@@ -1,9 +1,9 @@
 //! Keeps the fetch sessions of one kind of fetcher, bounded in number and in partitions.
 
 use super::session::Session;
-use crate::ids::BrokerId;
-use crate::kafka::errors::Code;
-use crate::metadata::access::principal::Principal;
+use crate::errors::Code;
+use highwater_ids::BrokerId;
+use highwater_metadata::access::principal::Principal;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -228,9 +228,9 @@ impl Drop for BorrowedSession {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::TopicId;
-    use crate::kafka::handlers::fetch::session::{TopicKey, position};
-    use crate::platform::clock;
+    use crate::handlers::fetch::session::{TopicKey, position};
+    use highwater_ids::TopicId;
+    use highwater_platform::clock;
 
     fn session(partitions: i32) -> Box<Session> {
         let mut session = Box::new(Session::default());
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_follower_that_reconnects_leaves_few_sessions_behind() {
-        let (cache, start) = (SessionCache::of_replicas(100, 100), crate::platform::clock::now());
+        let (cache, start) = (SessionCache::of_replicas(100, 100), highwater_platform::clock::now());
         let open = |broker, id: i32| {
             let mut session = session(1);
             session.follower = Some(BrokerId(broker));
@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn one_principal_cannot_keep_the_others_out() {
-        let now = crate::platform::clock::now();
+        let now = highwater_platform::clock::now();
         let add = |session: &mut Session, count: i32| {
             for partition in 0..count {
                 session.put(TopicKey::Id(TopicId::default()), partition, position(0));

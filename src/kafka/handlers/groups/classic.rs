@@ -2,16 +2,16 @@
 //! DeleteGroups. `group::classic` makes the decisions; this file knows only the shapes of the versions.
 
 use super::deposed::{leadership_of, unless_deposed, withdraw_if_deposed};
-use crate::group::classic::Description;
-use crate::group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
-use crate::group::error::GroupError;
-use crate::group::overview::Listing;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::operations::GROUP_OPERATIONS;
-use crate::kafka::repeated::first_of_each;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::operations::GROUP_OPERATIONS;
+use crate::repeated::first_of_each;
 use bytes::Bytes;
+use highwater_group::classic::Description;
+use highwater_group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
+use highwater_group::error::GroupError;
+use highwater_group::overview::Listing;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -264,10 +264,10 @@ pub async fn delete(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::classic::requests::JoinedMember;
-    use crate::group::classic::{MemberDescription, Phase};
-    use crate::group::overview::ListedGroup as Listed;
     use bytes::BytesMut;
+    use highwater_group::classic::requests::JoinedMember;
+    use highwater_group::classic::{MemberDescription, Phase};
+    use highwater_group::overview::ListedGroup as Listed;
     use kafka_protocol::protocol::Encodable;
 
     /// Encoding fails where a field is set that the version lacks.

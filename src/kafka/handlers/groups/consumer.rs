@@ -2,18 +2,18 @@
 //! `group::consumer` makes the decisions; this file knows only the shapes of the versions.
 
 use super::deposed::unless_deposed;
-use crate::group::consumer::requests::{Heartbeat, HeartbeatAnswer};
-use crate::group::consumer::{Description, MemberDescription};
-use crate::group::error::GroupError;
-use crate::ids::TopicId;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
-use crate::kafka::repeated::first_of_each;
-use crate::metadata::group_change::TopicPartitions;
-use crate::metadata::image::Image;
-use crate::platform::random;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
+use crate::repeated::first_of_each;
+use highwater_group::consumer::requests::{Heartbeat, HeartbeatAnswer};
+use highwater_group::consumer::{Description, MemberDescription};
+use highwater_group::error::GroupError;
+use highwater_ids::TopicId;
+use highwater_metadata::group_change::TopicPartitions;
+use highwater_metadata::image::Image;
+use highwater_platform::random;
 use kafka_protocol::messages::consumer_group_describe_response as describe_response;
 use kafka_protocol::messages::consumer_group_heartbeat_response as heartbeat_response;
 use kafka_protocol::messages::*;
@@ -169,9 +169,9 @@ fn named(image: &Image, partitions: TopicPartitions) -> describe_response::Assig
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::consumer::Phase;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
+    use crate::handlers::testing;
+    use crate::versions::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
+    use highwater_group::consumer::Phase;
 
     #[test]
     fn heartbeats_are_answered_in_every_version() {

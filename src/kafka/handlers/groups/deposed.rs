@@ -1,9 +1,9 @@
 //! Keeps a deposed coordinator from refusing a member for good. Its groups lack the changes that its successor made.
 
-use crate::group::error::GroupError;
-use crate::ids::{LeaderEpoch, TopicPartition};
-use crate::kafka::context::RequestContext;
-use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use crate::context::RequestContext;
+use highwater_group::error::GroupError;
+use highwater_ids::{LeaderEpoch, TopicPartition};
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 
 pub type Leadership = (TopicPartition, LeaderEpoch);
 

@@ -1,13 +1,13 @@
 //! FindCoordinator: names the broker that coordinates a group or a transactional id, with its address on the listener
 //! that was asked.
 
-use crate::group::error::GroupError;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::topics::metadata::image_after_fencing;
-use crate::transaction::error::TransactionError;
-use crate::transaction::messages::code_of;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::topics::metadata::image_after_fencing;
+use highwater_group::error::GroupError;
+use highwater_transaction::error::TransactionError;
+use highwater_transaction::messages::code_of;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;

@@ -1,13 +1,13 @@
 //! OffsetDelete: deletes a group's offsets of topics that it no longer reads.
 
 use super::deposed::unless_deposed;
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::DeletedOffsets;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::repeated::each_partition_once;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::repeated::each_partition_once;
+use highwater_group::error::GroupError;
+use highwater_group::offsets::requests::DeletedOffsets;
+use highwater_metadata::image::Image;
 use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
@@ -66,7 +66,7 @@ fn response(asked: &Asked, outcome: Result<DeletedOffsets, GroupError>) -> Offse
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::names::topic_name;
+    use crate::names::topic_name;
     use bytes::BytesMut;
     use kafka_protocol::protocol::Encodable;
 

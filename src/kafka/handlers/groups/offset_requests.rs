@@ -1,7 +1,7 @@
 //! Decodes OffsetCommit and OffsetFetch requests of version 10, which name topics by id. The codec of the lower
 //! versions does not know it.
 
-use crate::kafka::body_reader::{BodyReader, Parsed};
+use crate::body_reader::{BodyReader, Parsed};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
@@ -63,8 +63,8 @@ pub fn decode_fetch_v10(body: &[u8]) -> Parsed<OffsetFetchRequest> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::body_reader::BodyError;
-    use crate::wire::guard::REQUEST_ELEMENTS_MAX;
+    use crate::body_reader::BodyError;
+    use highwater_wire::guard::REQUEST_ELEMENTS_MAX;
     use proptest::prelude::*;
     use uuid::Uuid;
 

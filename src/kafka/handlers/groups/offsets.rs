@@ -2,15 +2,15 @@
 
 use super::deposed::unless_deposed;
 use super::offset_requests::BY_GROUP;
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::{Committed, FetchedOffsets, OffsetCommit, OffsetWrite};
-use crate::ids::TopicId;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::repeated::{each_partition_once, first_of_each};
-use crate::metadata::image::Image;
-use crate::platform::clock;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::repeated::{each_partition_once, first_of_each};
+use highwater_group::error::GroupError;
+use highwater_group::offsets::requests::{Committed, FetchedOffsets, OffsetCommit, OffsetWrite};
+use highwater_ids::TopicId;
+use highwater_metadata::image::Image;
+use highwater_platform::clock;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

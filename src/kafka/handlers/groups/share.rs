@@ -1,15 +1,15 @@
 //! The members of share groups on the wire: ShareGroupHeartbeat and ShareGroupDescribe.
 
 use super::deposed::unless_deposed;
-use crate::group::share::requests::{ASSIGNOR, Heartbeat};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
-use crate::kafka::names::{text, topic_name};
-use crate::kafka::repeated::first_of_each;
-use crate::metadata::group_change::ShareMember;
-use crate::metadata::image::Image;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
+use crate::names::{text, topic_name};
+use crate::repeated::first_of_each;
+use highwater_group::share::requests::{ASSIGNOR, Heartbeat};
+use highwater_metadata::group_change::ShareMember;
+use highwater_metadata::image::Image;
 use kafka_protocol::messages::share_group_describe_response as describe_response;
 use kafka_protocol::messages::share_group_heartbeat_response as heartbeat_response;
 use kafka_protocol::messages::*;

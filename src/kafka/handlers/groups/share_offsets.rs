@@ -1,20 +1,20 @@
 //! The start offsets of share groups for operators: Describe-, Alter- and DeleteShareGroupOffsets.
 
 use super::deposed::unless_deposed;
-use crate::group::error::GroupError;
-use crate::group::log_ends::Question;
-use crate::group::share::states::PartitionState;
-use crate::ids::{Offset, TopicId, TopicPartition};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
-use crate::kafka::names::text;
-use crate::kafka::repeated::{each_partition_once, first_of_each};
-use crate::kafka::wording::responses::SHARE_GROUPS;
-use crate::kafka::wording::sentences::reworded;
-use crate::metadata::image::Image;
-use crate::metadata::share_state::NO_START;
-use crate::wire::share::offsets::*;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{self, Code};
+use crate::names::text;
+use crate::repeated::{each_partition_once, first_of_each};
+use crate::wording::responses::SHARE_GROUPS;
+use crate::wording::sentences::reworded;
+use highwater_group::error::GroupError;
+use highwater_group::log_ends::Question;
+use highwater_group::share::states::PartitionState;
+use highwater_ids::{Offset, TopicId, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::NO_START;
+use highwater_wire::share::offsets::*;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };

@@ -1,15 +1,15 @@
 //! ReadShareGroupState and WriteShareGroupState, by which partition leaders keep their state at the group's
 //! coordinator. Only the replica listener serves them.
 
-use crate::group::error::GroupError;
-use crate::group::share::requests::StateWrite;
-use crate::group::share::states::PartitionState;
-use crate::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::names::text;
-use crate::metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::names::text;
+use highwater_group::error::GroupError;
+use highwater_group::share::requests::StateWrite;
+use highwater_group::share::states::PartitionState;
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
 use kafka_protocol::messages::read_share_group_state_response as read_response;
 use kafka_protocol::messages::write_share_group_state_request::{PartitionData, StateBatch};
 use kafka_protocol::messages::write_share_group_state_response as write_response;

@@ -2,16 +2,16 @@
 
 use super::deposed::unless_deposed;
 use super::offsets::check_offset;
-use crate::group::error::GroupError;
-use crate::group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
-use crate::ids::{ProducerEpoch, ProducerId};
-use crate::kafka::authorize::proof::{Authorized, Scope};
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::transactions::codes;
-use crate::metadata::group_partition::OFFSETS_TOPIC;
-use crate::platform::clock;
-use crate::transaction::types::{PartitionName, Producer, Verification};
+use crate::authorize::proof::{Authorized, Scope};
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::transactions::codes;
+use highwater_group::error::GroupError;
+use highwater_group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
+use highwater_ids::{ProducerEpoch, ProducerId};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_platform::clock;
+use highwater_transaction::types::{PartitionName, Producer, Verification};
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };

@@ -3,14 +3,14 @@
 use super::entry::{Checked, Entry, RequestedTopic};
 use super::failure::{Failure, Unverified};
 use super::results::ProduceResults;
-use crate::ids::LeaderEpoch;
-use crate::kafka::context::RequestContext;
-use crate::kafka::reply::HandlerTiming;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::request::{AppendOutcome, TransactionGuard};
-use crate::telemetry::traffic::flow::Flow;
+use crate::context::RequestContext;
+use crate::reply::HandlerTiming;
+use highwater_ids::LeaderEpoch;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::{AppendOutcome, TransactionGuard};
+use highwater_telemetry::traffic::flow::Flow;
 
 pub fn append(
     context: &RequestContext,

@@ -2,11 +2,11 @@
 
 use super::entry::{Checked, Entry, Resolved};
 use super::growth;
-use crate::kafka::context::RequestContext;
-use crate::kafka::throttle::{Meter, charged};
-use crate::platform::threads;
-use crate::replica::error::PartitionError;
-use crate::replica::produce::checks::{Prepared, UncheckedRecords};
+use crate::context::RequestContext;
+use crate::throttle::{Meter, charged};
+use highwater_platform::threads;
+use highwater_replica::error::PartitionError;
+use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
 
 /// Requests above this weight are checked in a blocking job ([`UncheckedRecords::weight`]).
 const WEIGHT_MAX: usize = 64 << 10;

@@ -1,11 +1,11 @@
 //! The topics and partitions of a produce, as they pass from step to step.
 
 use super::failure::Failure;
-use crate::ids::TopicPartition;
-use crate::records::validate::ValidBatches;
-use crate::replica::partition::Partition;
-use crate::replica::produce::checks::UncheckedRecords;
-use crate::replica::request::TransactionGuard;
+use highwater_ids::TopicPartition;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::partition::Partition;
+use highwater_replica::produce::checks::UncheckedRecords;
+use highwater_replica::request::TransactionGuard;
 use kafka_protocol::messages::TopicName;
 use std::sync::Arc;
 use uuid::Uuid;

@@ -1,10 +1,10 @@
 //! The reasons why a produce fails for a partition, and their error codes.
 
-use crate::kafka::errors::{self, Code};
-use crate::kafka::handlers::transactions::codes;
-use crate::replica::error::PartitionError;
-use crate::replica::produce::checks::Refusal;
-use crate::transaction::error::TransactionError;
+use crate::errors::{self, Code};
+use crate::handlers::transactions::codes;
+use highwater_replica::error::PartitionError;
+use highwater_replica::produce::checks::Refusal;
+use highwater_transaction::error::TransactionError;
 
 /// Why one partition's batches are not stored, or are not known to be stored.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ impl Failure {
             Failure::UnknownTopic | Failure::NoSuchPartition => Code::UnknownTopicOrPartition,
             Failure::UnknownTopicId => Code::UnknownTopicId,
             Failure::InternalTopic => Code::InvalidTopicException,
-            Failure::Refused(refusal) => refusal.code(),
+            Failure::Refused(refusal) => super::refusal_codes::code(refusal),
             Failure::Partition(error) => errors::partition(error),
             Failure::TimedOut => Code::RequestTimedOut,
             Failure::MaybeDeposed => Code::NotLeaderOrFollower,

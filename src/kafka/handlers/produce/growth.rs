@@ -3,8 +3,8 @@
 //! Each batch has a limit of its own. But a few kilobytes can reach that limit, and a request can hold thousands of
 //! such batches.
 
-use crate::records::error::RecordError;
-use crate::replica::produce::checks::{Prepared, Refusal, UncheckedRecords};
+use highwater_records::error::RecordError;
+use highwater_replica::produce::checks::{Prepared, Refusal, UncheckedRecords};
 
 /// Decompressed bytes that are divided evenly among the batches of a request.
 const SHARED_BYTES: usize = 1 << 30;
@@ -59,9 +59,9 @@ fn prepare_all_within(unchecked: &[UncheckedRecords], shared_bytes: usize, gaine
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::compression::Compression;
-    use crate::replica::produce::topic_rules::ProduceRules;
+    use highwater_records::builder::BatchBuilder;
+    use highwater_records::compression::Compression;
+    use highwater_replica::produce::topic_rules::ProduceRules;
 
     /// Counts how many of `count` tiny batches pass, if each grows to 400 kB and the topic stores `compression`.
     fn accepted(count: usize, compression: Option<Compression>) -> usize {

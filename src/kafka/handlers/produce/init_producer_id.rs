@@ -1,11 +1,11 @@
 //! InitProducerId, for idempotent and transactional producers.
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::transactions::codes;
-use crate::transaction::types::Producer;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::handlers::transactions::codes;
+use highwater_ids::*;
+use highwater_transaction::types::Producer;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 /// From this version on, the answer may be PRODUCER_FENCED.
@@ -50,8 +50,8 @@ fn refused(code: Code) -> InitProducerIdResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::INIT_PRODUCER_ID;
+    use crate::handlers::testing;
+    use crate::versions::INIT_PRODUCER_ID;
 
     #[test]
     fn every_version_encodes() {

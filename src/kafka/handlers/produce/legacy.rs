@@ -3,7 +3,7 @@
 //!
 //! Clients read the advertised range to learn what a broker can do, and then never send these versions.
 
-use crate::kafka::errors::Code;
+use crate::errors::Code;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Returns the answer. Returns `None` if the request is malformed or wants no answer (acks=0); the connection can

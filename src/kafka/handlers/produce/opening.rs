@@ -2,11 +2,11 @@
 //! retry, and it may have learned of a new topic from another broker a moment before this one did.
 
 use super::resolve::find;
-use crate::ids::*;
-use crate::kafka::authorize::produce::AuthorizedProduce;
-use crate::kafka::context::RequestContext;
-use crate::metadata::image::Image;
-use crate::platform::clock;
+use crate::authorize::produce::AuthorizedProduce;
+use crate::context::RequestContext;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_platform::clock;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use std::time::Duration;
 
@@ -53,8 +53,8 @@ fn will_lead_soon(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::names::topic_name;
+    use crate::handlers::testing;
+    use crate::names::topic_name;
     use kafka_protocol::messages::produce_request::PartitionProduceData;
 
     #[test]

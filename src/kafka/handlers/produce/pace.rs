@@ -3,10 +3,10 @@
 //! Meanwhile nothing more is read from the producer's connection. So the client slows down with any acks setting.
 
 use super::entry::{Entry, Resolved};
-use crate::kafka::context::RequestContext;
-use crate::kafka::state::REQUEST_BYTES_MAX;
-use crate::platform::clock;
-use crate::replica::partition::pacing;
+use crate::context::RequestContext;
+use crate::state::REQUEST_BYTES_MAX;
+use highwater_platform::clock;
+use highwater_replica::partition::pacing;
 use std::time::Duration;
 
 /// The longest delay. Clients give a request up after 30 s or more, and the replicas still have to acknowledge it.

@@ -1,20 +1,18 @@
 //! Gives each refusal of a producer's batch the error code that Kafka gives it.
 
-use crate::kafka::errors::{self, Code};
-use crate::records::inspect::{Rejected, Rejection};
-use crate::replica::produce::checks::Refusal;
+use crate::errors::{self, Code};
+use highwater_records::inspect::{Rejected, Rejection};
+use highwater_replica::produce::checks::Refusal;
 
-impl Refusal {
-    pub fn code(&self) -> Code {
-        match self {
-            Refusal::Record(error) => errors::record(error),
-            Refusal::Zstd => Code::UnsupportedCompressionType,
-            Refusal::Batches(_) => Code::InvalidRecord,
-            Refusal::TooLarge { .. } | Refusal::RequestTooLarge => Code::MessageTooLarge,
-            Refusal::Rejected { records, .. } => {
-                let is_late = |record: &Rejected| matches!(record.reason, Rejection::Timestamp(_));
-                if records.iter().any(is_late) { Code::InvalidTimestamp } else { Code::InvalidRecord }
-            }
+pub fn code(refusal: &Refusal) -> Code {
+    match refusal {
+        Refusal::Record(error) => errors::record(error),
+        Refusal::Zstd => Code::UnsupportedCompressionType,
+        Refusal::Batches(_) => Code::InvalidRecord,
+        Refusal::TooLarge { .. } | Refusal::RequestTooLarge => Code::MessageTooLarge,
+        Refusal::Rejected { records, .. } => {
+            let is_late = |record: &Rejected| matches!(record.reason, Rejection::Timestamp(_));
+            if records.iter().any(is_late) { Code::InvalidTimestamp } else { Code::InvalidRecord }
         }
     }
 }
@@ -22,14 +20,14 @@ impl Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::records::batch::compute_crc;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::compression::Compression;
-    use crate::records::validate::ValidBatches;
-    use crate::replica::produce::checks::UncheckedRecords;
-    use crate::replica::produce::topic_rules::ProduceRules;
     use bytes::Bytes;
+    use highwater_ids::*;
+    use highwater_records::batch::compute_crc;
+    use highwater_records::builder::BatchBuilder;
+    use highwater_records::compression::Compression;
+    use highwater_records::validate::ValidBatches;
+    use highwater_replica::produce::checks::UncheckedRecords;
+    use highwater_replica::produce::topic_rules::ProduceRules;
 
     const PLAIN: ProduceRules = ProduceRules {
         keys_required: false,
@@ -57,7 +55,7 @@ mod tests {
         let bytes = batch(Compression::Lz4, None);
         assert_eq!(prepare(3, Some(bytes.clone()), PLAIN).unwrap().bytes, bytes);
         let keyed = ProduceRules { keys_required: true, ..PLAIN };
-        assert_eq!(prepare(3, Some(bytes), keyed).unwrap_err().code(), Code::InvalidRecord);
+        assert_eq!(code(&prepare(3, Some(bytes), keyed).unwrap_err()), Code::InvalidRecord);
         let bytes = batch(Compression::Lz4, Some(b"k"));
         assert_eq!(prepare(3, Some(bytes.clone()), keyed).unwrap().bytes, bytes);
         let recoded = ProduceRules { compression: Some(Compression::Gzip), ..PLAIN };
@@ -108,7 +106,7 @@ mod tests {
         let bytes = builder.build().unwrap();
         let refused = |rules| {
             let refusal = prepare(9, Some(bytes.clone()), rules).err();
-            refusal.map(|refusal| (refusal.code(), refusal.rejected().iter().map(|r| r.index).collect::<Vec<_>>()))
+            refusal.map(|refusal| (code(&refusal), refusal.rejected().iter().map(|r| r.index).collect::<Vec<_>>()))
         };
         let compacted = ProduceRules { keys_required: true, ..PLAIN };
         assert_eq!(refused(PLAIN), Some((Code::InvalidTimestamp, vec![2])));
@@ -135,7 +133,7 @@ mod tests {
     #[test]
     fn one_batch_is_taken_and_not_two() {
         let two = [batch(Compression::None, None), batch(Compression::None, None)].concat();
-        assert_eq!(prepare(9, Some(Bytes::from(two)), PLAIN).unwrap_err().code(), Code::InvalidRecord);
+        assert_eq!(code(&prepare(9, Some(Bytes::from(two)), PLAIN).unwrap_err()), Code::InvalidRecord);
     }
 
     #[test]
@@ -148,25 +146,25 @@ mod tests {
             ..PLAIN
         };
         let refused = prepare(9, Some(bytes.clone()), rules(bytes.len() - 1)).unwrap_err();
-        assert!(matches!(refused, Refusal::TooLarge { .. }) && refused.code() == Code::MessageTooLarge);
+        assert!(matches!(refused, Refusal::TooLarge { .. }) && code(&refused) == Code::MessageTooLarge);
         assert!(prepare(9, Some(bytes.clone()), rules(bytes.len())).is_ok());
     }
 
     #[test]
     fn zstd_is_refused_from_clients_that_may_not_know_it() {
         let bytes = batch(Compression::Zstd, None);
-        assert_eq!(prepare(6, Some(bytes.clone()), PLAIN).unwrap_err().code().code(), 76);
+        assert_eq!(code(&prepare(6, Some(bytes.clone()), PLAIN).unwrap_err()).code(), 76);
         assert!(prepare(7, Some(bytes), PLAIN).is_ok());
     }
 
     #[test]
     fn nothing_damage_and_markers_are_refused() {
-        assert_eq!(prepare(9, None, PLAIN).unwrap_err().code(), Code::InvalidRecord);
+        assert_eq!(code(&prepare(9, None, PLAIN).unwrap_err()), Code::InvalidRecord);
         let mut damaged = batch(Compression::None, None).to_vec();
         *damaged.last_mut().unwrap() ^= 1;
-        assert_eq!(prepare(9, Some(Bytes::from(damaged)), PLAIN).unwrap_err().code(), Code::CorruptMessage);
+        assert_eq!(code(&prepare(9, Some(Bytes::from(damaged)), PLAIN).unwrap_err()), Code::CorruptMessage);
         let mut builder = BatchBuilder::new().producer(ProducerId(1), ProducerEpoch(0), 0).transactional().control();
         builder.append(1, None, None, &[]);
-        assert_eq!(prepare(9, Some(builder.build().unwrap()), PLAIN).unwrap_err().code(), Code::InvalidRecord);
+        assert_eq!(code(&prepare(9, Some(builder.build().unwrap()), PLAIN).unwrap_err()), Code::InvalidRecord);
     }
 }

@@ -2,17 +2,17 @@
 
 use super::entry::{Entry, RequestedTopic, Resolved};
 use super::failure::{Failure, Unverified};
-use crate::group::topic::is_internal;
-use crate::ids::*;
-use crate::kafka::authorize::produce::{AuthorizedProduce, BY_ID, Denied};
-use crate::kafka::context::RequestContext;
-use crate::kafka::names::text;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Topic;
-use crate::platform::clock;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::Partition;
-use crate::replica::produce::checks::UncheckedRecords;
+use crate::authorize::produce::{AuthorizedProduce, BY_ID, Denied};
+use crate::context::RequestContext;
+use crate::names::text;
+use highwater_group::topic::is_internal;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_platform::clock;
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::produce::checks::UncheckedRecords;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use std::iter::repeat_n;

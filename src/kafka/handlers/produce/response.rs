@@ -2,14 +2,14 @@
 
 use super::entry::{Entry, RequestedTopic};
 use super::failure::Failure;
-use crate::kafka::authorize::produce::BY_ID;
-use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
-use crate::kafka::errors;
-use crate::kafka::names::text;
-use crate::metadata::image::Image;
-use crate::records::inspect::Rejected;
-use crate::replica::error::LeaderHint;
-use crate::replica::request::AppendOutcome;
+use crate::authorize::produce::BY_ID;
+use crate::endpoints::{ListenerRef, NamedLeaders, newest_leader};
+use crate::errors;
+use crate::names::text;
+use highwater_metadata::image::Image;
+use highwater_records::inspect::Rejected;
+use highwater_replica::error::LeaderHint;
+use highwater_replica::request::AppendOutcome;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
@@ -101,16 +101,16 @@ fn record_error(rejected: &Rejected) -> BatchIndexAndErrorMessage {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::names::topic_name;
-    use crate::kafka::versions::PRODUCE;
-    use crate::log::error::AppendError;
-    use crate::log::partition::append::Appended;
-    use crate::records::inspect::Rejection;
-    use crate::replica::error::PartitionError;
-    use crate::replica::produce::checks::Refusal;
-    use crate::replica::request::HighWatermarkWait;
+    use crate::handlers::testing;
+    use crate::names::topic_name;
+    use crate::versions::PRODUCE;
+    use highwater_ids::*;
+    use highwater_log::error::AppendError;
+    use highwater_log::partition::append::Appended;
+    use highwater_records::inspect::Rejection;
+    use highwater_replica::error::PartitionError;
+    use highwater_replica::produce::checks::Refusal;
+    use highwater_replica::request::HighWatermarkWait;
 
     pub fn stored(wait: Option<HighWatermarkWait>) -> Result<AppendOutcome, Failure> {
         let appended =

@@ -3,17 +3,17 @@
 use super::entry::{Entry, RequestedTopic};
 use super::failure::Failure;
 use super::response::response;
-use crate::ids::*;
-use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::ListenerRef;
-use crate::kafka::error_counts::count_errors;
-use crate::kafka::outcome::{CloseReason, Outcome};
-use crate::kafka::reply::HandlerTiming;
-use crate::platform::clock;
-use crate::replica::error::PartitionError;
-use crate::replica::request::{AppendOutcome, HighWatermarkWait};
-use crate::telemetry::traffic::requests::{Api, ResponseErrors};
-use crate::wire::codec::Header;
+use crate::context::RequestContext;
+use crate::endpoints::ListenerRef;
+use crate::error_counts::count_errors;
+use crate::outcome::{CloseReason, Outcome};
+use crate::reply::HandlerTiming;
+use highwater_ids::*;
+use highwater_platform::clock;
+use highwater_replica::error::PartitionError;
+use highwater_replica::request::{AppendOutcome, HighWatermarkWait};
+use highwater_telemetry::traffic::requests::{Api, ResponseErrors};
+use highwater_wire::codec::Header;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -106,7 +106,7 @@ impl ProduceResults {
 mod tests {
     use super::super::response::tests::{entries, moved, stored};
     use super::*;
-    use crate::replica::request::Acknowledged;
+    use highwater_replica::request::Acknowledged;
     use tokio::sync::oneshot;
 
     fn results(outcomes: Vec<Result<AppendOutcome, Failure>>) -> ProduceResults {

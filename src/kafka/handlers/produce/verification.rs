@@ -4,11 +4,11 @@
 
 use super::entry::{Checked, Entry};
 use super::failure::{Failure, Unverified};
-use crate::kafka::authorize::produce::AuthorizedProduce;
-use crate::kafka::context::RequestContext;
-use crate::replica::request::TransactionGuard;
-use crate::transaction::error::TransactionError;
-use crate::transaction::types::{PartitionName, Producer, Verification};
+use crate::authorize::produce::AuthorizedProduce;
+use crate::context::RequestContext;
+use highwater_replica::request::TransactionGuard;
+use highwater_transaction::error::TransactionError;
+use highwater_transaction::types::{PartitionName, Producer, Verification};
 
 /// From this version of Produce on, the leader adds its partitions to the transaction.
 const ADDS_PARTITIONS: i16 = 12;

@@ -2,13 +2,13 @@
 
 use super::acknowledging::{Acknowledging, ByPartition};
 use super::checks::{current_leader, error_fields, session_key};
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::{ListenerRef, NamedLeaders};
-use crate::kafka::errors::ErrorReply;
-use crate::kafka::names::text;
-use crate::wire::share::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::endpoints::{ListenerRef, NamedLeaders};
+use crate::errors::ErrorReply;
+use crate::names::text;
+use highwater_ids::*;
+use highwater_wire::share::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };

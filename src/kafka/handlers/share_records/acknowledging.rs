@@ -1,16 +1,16 @@
 //! Applies the acknowledgements of one request, and waits until they are stored.
 
 use super::checks::check_partition;
-use crate::ids::TopicPartition;
-use crate::kafka::authorize::fetch::FetchGate;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::ErrorReply;
-use crate::share::acknowledgements::{self, WireBatch};
-use crate::share::error::ShareError;
-use crate::share::partition::Confirmation;
-use crate::share::sessions::SessionKey;
-use crate::share::types::Rules;
-use crate::wire::share::CLOSE_SESSION;
+use crate::authorize::fetch::FetchGate;
+use crate::context::RequestContext;
+use crate::errors::ErrorReply;
+use highwater_ids::TopicPartition;
+use highwater_share::acknowledgements::{self, WireBatch};
+use highwater_share::error::ShareError;
+use highwater_share::partition::Confirmation;
+use highwater_share::sessions::SessionKey;
+use highwater_share::types::Rules;
+use highwater_wire::share::CLOSE_SESSION;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};

@@ -1,14 +1,14 @@
 //! The checks and error codes that ShareFetch and ShareAcknowledge have in common.
 
-use crate::ids::*;
-use crate::kafka::authorize::fetch::FetchGate;
-use crate::kafka::endpoints::{ListenerRef, NamedLeaders, newest_leader};
-use crate::kafka::errors::{self, Code, ErrorReply};
-use crate::kafka::handlers::fetch::session::TopicKey;
-use crate::kafka::names::text;
-use crate::metadata::image::Image;
-use crate::share::error::{SessionError, ShareError};
-use crate::share::sessions::SessionKey;
+use crate::authorize::fetch::FetchGate;
+use crate::endpoints::{ListenerRef, NamedLeaders, newest_leader};
+use crate::errors::{self, Code, ErrorReply};
+use crate::handlers::fetch::session::TopicKey;
+use crate::names::text;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_share::error::{SessionError, ShareError};
+use highwater_share::sessions::SessionKey;
 use kafka_protocol::protocol::StrBytes;
 
 /// Kafka's limit, which fits a UUID.

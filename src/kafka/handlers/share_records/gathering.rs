@@ -1,14 +1,14 @@
 //! Acquires the records of a ShareFetch, and waits while there are not enough.
 
 use super::checks::check_partition;
-use crate::ids::TopicPartition;
-use crate::kafka::authorize::fetch::FetchGate;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::share::fetch::{Fetch, PartitionFetch, Progress};
-use crate::share::sessions::SessionKey;
-use crate::share::types::{Acquired, Rules};
+use crate::authorize::fetch::FetchGate;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
 use bytes::Bytes;
+use highwater_ids::TopicPartition;
+use highwater_share::fetch::{Fetch, PartitionFetch, Progress};
+use highwater_share::sessions::SessionKey;
+use highwater_share::types::{Acquired, Rules};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 

@@ -5,18 +5,18 @@
 //! ```
 
 use super::mutation_quota;
-use crate::config::{definition, topic};
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::{submit_valid, timeout};
-use crate::kafka::names::{QUORUM_TOPIC, text, topic_name};
-use crate::metadata::command::MetadataError;
-use crate::metadata::config_view::{self, DescribedConfig};
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::{submit_valid, timeout};
+use crate::names::{QUORUM_TOPIC, text, topic_name};
+use highwater_config::{definition, topic};
+use highwater_ids::*;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::config_view::{self, DescribedConfig};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

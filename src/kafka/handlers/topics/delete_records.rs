@@ -6,14 +6,14 @@
 //!
 //! Kafka Streams purges its repartition topics with this request.
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::{RequestContext, Services};
-use crate::kafka::errors::{self, Code};
-use crate::kafka::handlers::intents::timeout;
-use crate::kafka::names::topic_name;
-use crate::platform::{clock, threads};
-use crate::replica::deletion::{self, Deletion, DeletionError, TopicRefusal};
+use crate::authorize::proof::Authorized;
+use crate::context::{RequestContext, Services};
+use crate::errors::{self, Code};
+use crate::handlers::intents::timeout;
+use crate::names::topic_name;
+use highwater_ids::*;
+use highwater_platform::{clock, threads};
+use highwater_replica::deletion::{self, Deletion, DeletionError, TopicRefusal};
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use std::collections::BTreeMap;
@@ -107,9 +107,9 @@ fn answer(rows: Vec<Row>) -> DeleteRecordsResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::DELETE_RECORDS;
-    use crate::replica::error::PartitionError;
+    use crate::handlers::testing;
+    use crate::versions::DELETE_RECORDS;
+    use highwater_replica::error::PartitionError;
 
     #[test]
     fn every_version_encodes_deleted_and_failed_rows() {

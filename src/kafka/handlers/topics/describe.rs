@@ -5,16 +5,16 @@
 //! ```
 
 use super::metadata::image_after_fencing;
-use crate::group::topic::is_internal;
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::endpoints::ListenerRef;
-use crate::kafka::errors::Code;
-use crate::kafka::handlers::operations::TOPIC_OPERATIONS;
-use crate::kafka::names::{is_valid_topic, topic_name};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Topic};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::endpoints::ListenerRef;
+use crate::errors::Code;
+use crate::handlers::operations::TOPIC_OPERATIONS;
+use crate::names::{is_valid_topic, topic_name};
+use highwater_group::topic::is_internal;
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::{Partition, Topic};
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -155,8 +155,8 @@ fn described(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::DESCRIBE_TOPIC_PARTITIONS;
+    use crate::handlers::testing;
+    use crate::versions::DESCRIBE_TOPIC_PARTITIONS;
     use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
     use std::sync::Arc;
 

@@ -1,14 +1,14 @@
 //! ElectLeaders (KIP-460): returns leadership to the preferred replicas, or elects uncleanly where no other replica
 //! is left.
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::{submit_valid, timeout};
-use crate::kafka::names::{text, topic_name};
-use crate::metadata::image::Image;
-use crate::metadata::intent::{Intent, TopicOutcome};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::{submit_valid, timeout};
+use crate::names::{text, topic_name};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{Intent, TopicOutcome};
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
@@ -113,9 +113,9 @@ fn answer(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::ELECT_LEADERS;
-    use crate::metadata::intent::IntentError;
+    use crate::handlers::testing;
+    use crate::versions::ELECT_LEADERS;
+    use highwater_metadata::intent::IntentError;
     use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
     fn named(topic: &str, partitions: &[i32]) -> TopicPartitions {

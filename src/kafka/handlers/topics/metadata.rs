@@ -5,22 +5,22 @@
 //! ```
 
 use super::mutation_quota;
-use crate::group::topic::is_internal;
-use crate::ids::*;
-use crate::kafka::authorize::proof::{Authorized, Permitted};
-use crate::kafka::context::{RequestContext, Services};
-use crate::kafka::endpoints::{ListenerRef, controller_for_clients};
-use crate::kafka::errors::{self, Code};
-use crate::kafka::handlers::operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use crate::kafka::names::{is_valid_topic, text, topic_name};
-use crate::metadata::command::MetadataError;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::image::topics::{Partition, Topic};
-use crate::metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError, TopicIntent};
-use crate::metadata::update::Update;
-use crate::platform::clock;
+use crate::authorize::proof::{Authorized, Permitted};
+use crate::context::{RequestContext, Services};
+use crate::endpoints::{ListenerRef, controller_for_clients};
+use crate::errors::{self, Code};
+use crate::handlers::operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+use crate::names::{is_valid_topic, text, topic_name};
+use highwater_group::topic::is_internal;
+use highwater_ids::*;
+use highwater_metadata::command::MetadataError;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::topics::{Partition, Topic};
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError, TopicIntent};
+use highwater_metadata::update::Update;
+use highwater_platform::clock;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };

@@ -1,14 +1,14 @@
 //! Charges created and deleted partitions to `controller_mutation_rate` (KIP-599).
 
-use crate::ids::TopicId;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::throttle::Meter;
-use crate::metadata::image::Image;
-use crate::metadata::image::config_layers::ConfigLayers;
-use crate::metadata::intent::{PartitionsIntent, TopicIntent};
-use crate::quota::counts;
-use crate::quota::kind::QuotaKind;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::throttle::Meter;
+use highwater_ids::TopicId;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::intent::{PartitionsIntent, TopicIntent};
+use highwater_quota::counts;
+use highwater_quota::kind::QuotaKind;
 
 /// The change of one topic.
 pub trait Mutation {

@@ -1,14 +1,14 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::{submit_valid, timeout};
-use crate::kafka::names::{text, topic_name};
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Topic};
-use crate::metadata::intent::{Intent, ReassignmentWish, TopicOutcome};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::{submit_valid, timeout};
+use crate::names::{text, topic_name};
+use highwater_ids::*;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::{Partition, Topic};
+use highwater_metadata::intent::{Intent, ReassignmentWish, TopicOutcome};
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
@@ -128,9 +128,9 @@ fn wire(brokers: &[BrokerId]) -> Vec<WireBroker> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kafka::handlers::testing;
-    use crate::kafka::versions::{ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS};
-    use crate::metadata::image::topics::Reassignment;
+    use crate::handlers::testing;
+    use crate::versions::{ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS};
+    use highwater_metadata::image::topics::Reassignment;
     use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
     use std::sync::Arc;

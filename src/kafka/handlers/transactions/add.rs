@@ -1,15 +1,15 @@
 //! AddPartitionsToTxn and AddOffsetsToTxn.
 
 use super::codes;
-use crate::kafka::audit::lines;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::metadata::group_partition::{OFFSETS_TOPIC, partition_for};
-use crate::transaction::coordinator::PartitionResults;
-use crate::transaction::error::TransactionError;
-use crate::transaction::types::{PartitionName, Producer, Verification};
+use crate::audit::lines;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
 use futures::future::join_all;
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use highwater_transaction::coordinator::PartitionResults;
+use highwater_transaction::error::TransactionError;
+use highwater_transaction::types::{PartitionName, Producer, Verification};
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,

@@ -1,8 +1,8 @@
 //! Translates the coordinator's errors into the codes that a client understands in its version of a request.
 
-use crate::kafka::errors::Code;
-use crate::transaction::error::TransactionError;
-use crate::transaction::messages::code_of;
+use crate::errors::Code;
+use highwater_transaction::error::TransactionError;
+use highwater_transaction::messages::code_of;
 
 /// Returns the code for one of the coordinator's own APIs. Their old versions lack PRODUCER_FENCED (KIP-588).
 pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {

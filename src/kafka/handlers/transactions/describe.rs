@@ -1,16 +1,16 @@
 //! DescribeTransactions and ListTransactions (KIP-664), for the ids that this broker coordinates.
 
-use crate::group::consumer::regex::Pattern;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::Code;
-use crate::kafka::names::{text, topic_name};
-use crate::kafka::repeated::first_of_each;
-use crate::kafka::throttle::{Meter, charged};
-use crate::platform::{clock, threads};
-use crate::transaction::messages::{self, code_of};
-use crate::transaction::types::{Description, State, by_topic};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::Code;
+use crate::names::{text, topic_name};
+use crate::repeated::first_of_each;
+use crate::throttle::{Meter, charged};
 use futures::stream::{self, StreamExt};
+use highwater_group::consumer::regex::Pattern;
+use highwater_platform::{clock, threads};
+use highwater_transaction::messages::{self, code_of};
+use highwater_transaction::types::{Description, State, by_topic};
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::list_transactions_response::TransactionState as Listed;
 use kafka_protocol::messages::{

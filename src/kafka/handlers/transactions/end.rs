@@ -1,11 +1,11 @@
 //! EndTxn: commits or aborts a transaction.
 
 use super::codes;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::outcome::CloseReason;
-use crate::transaction::error::TransactionError;
-use crate::transaction::types::{End, Producer};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::outcome::CloseReason;
+use highwater_transaction::error::TransactionError;
+use highwater_transaction::types::{End, Producer};
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 const WITH_FENCED: i16 = 2;

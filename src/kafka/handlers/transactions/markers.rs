@@ -3,15 +3,15 @@
 
 use super::operator_abort;
 use super::producers::hosted;
-use crate::ids::*;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
-use crate::log::partition::transactions::types::TransactionMarker;
-use crate::records::control::Outcome;
-use crate::replica::request::HighWatermarkWait;
-use crate::transaction::messages::image_index;
-use crate::wire::markers::{MarkerFacts, leader_epoch};
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{self, Code};
+use highwater_ids::*;
+use highwater_log::partition::transactions::types::TransactionMarker;
+use highwater_records::control::Outcome;
+use highwater_replica::request::HighWatermarkWait;
+use highwater_transaction::messages::image_index;
+use highwater_wire::markers::{MarkerFacts, leader_epoch};
 use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

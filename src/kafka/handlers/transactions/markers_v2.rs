@@ -2,7 +2,7 @@
 //!
 //! Only admin clients send it. Coordinators send version 1, with the same fact in a tag (`wire/markers.rs`).
 
-use crate::kafka::body_reader::{BodyReader, Parsed};
+use crate::body_reader::{BodyReader, Parsed};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 

@@ -1,11 +1,11 @@
 //! WriteTxnMarkers from a client, as `kafka-transactions abort` sends it. It aborts only a transaction that hangs.
 
 use super::producers::hosted;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
-use crate::log::partition::transactions::types::TransactionMarker;
-use crate::records::control::Outcome;
-use crate::transaction::hanging::HangingError;
+use crate::context::RequestContext;
+use crate::errors::{self, Code};
+use highwater_log::partition::transactions::types::TransactionMarker;
+use highwater_records::control::Outcome;
+use highwater_transaction::hanging::HangingError;
 
 pub async fn abort(context: &RequestContext, marker: &TransactionMarker, topic: &str, index: i32) -> Result<(), Code> {
     // Only a coordinator can know that all partitions of a transaction commit.
@@ -27,7 +27,7 @@ pub async fn abort(context: &RequestContext, marker: &TransactionMarker, topic: 
             Err(error @ (HangingError::NoSuchTransaction { .. } | HangingError::NotHanging { .. })) => {
                 // The response has no field for a message.
                 if context.services.state.log_limit.admit().is_some() {
-                    tracing::warn!(?partition, %error, "refused a client's request to abort a transaction");
+                    logging::warn!(?partition, %error, "refused a client's request to abort a transaction");
                 }
                 Code::InvalidTxnState
             }

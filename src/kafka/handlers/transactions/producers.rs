@@ -1,11 +1,11 @@
 //! DescribeProducers: the producers that a replica remembers, and their open transactions (KIP-664).
 
-use crate::ids::TopicPartition;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{self, Code};
-use crate::kafka::repeated::each_partition_once;
-use crate::replica::partition::Partition;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors::{self, Code};
+use crate::repeated::each_partition_once;
+use highwater_ids::TopicPartition;
+use highwater_replica::partition::Partition;
 use kafka_protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use std::sync::Arc;

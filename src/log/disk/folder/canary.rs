@@ -1,11 +1,11 @@
 //! The canary's log. It shares the journal, the open files and the free space with the partitions' logs.
 
 use super::LogFolder;
-use crate::ids::{TopicId, TopicPartition};
-use crate::log::config::LogConfig;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::recovery;
-use crate::platform::{clock, disk};
+use crate::config::LogConfig;
+use crate::partition::log::PartitionLog;
+use crate::partition::recovery;
+use highwater_ids::{TopicId, TopicPartition};
+use highwater_platform::{clock, disk};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

@@ -4,10 +4,10 @@ use super::new_folders::NewFolders;
 use super::open_files::OpenFiles;
 use super::remover::Remover;
 use super::shared_sync::SharedSync;
-use crate::log::disk::journal::writer::Journal;
-use crate::log::disk::recent::RecentBatches;
-use crate::platform::disk;
-use crate::platform::disk::free_space::FreeSpace;
+use crate::disk::journal::writer::Journal;
+use crate::disk::recent::RecentBatches;
+use highwater_platform::disk;
+use highwater_platform::disk::free_space::FreeSpace;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Context {
         if let Err(error) = &synced
             && !self.offline.load(Ordering::Relaxed)
         {
-            tracing::error!(
+            logging::error!(
                 folder = %self.loss_marker.with_file_name("").display(), %error,
                 "cannot sync the file system: the folder goes offline; replace the disk and restart the node"
             );
@@ -56,7 +56,7 @@ impl Context {
         self.went_offline.notify_waiters();
         self.journal.fail();
         if !was_offline && let Err(error) = note_loss(&self.loss_marker) {
-            tracing::error!(
+            logging::error!(
                 path = %self.loss_marker.display(), %error,
                 "cannot make the file that tells the next start of lost writes"
             );

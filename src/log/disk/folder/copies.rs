@@ -3,15 +3,15 @@
 
 use super::open_logs::OpenLogGuard;
 use super::{COPY_SUFFIX, LogFolder, PartitionFolder, folder_name, parse_name};
-use crate::ids::*;
-use crate::log::error::FolderError;
-use crate::platform::disk;
+use crate::error::FolderError;
+use highwater_ids::*;
+use highwater_platform::disk;
 use std::io;
 use std::path::{Path, PathBuf};
 
 impl LogFolder {
     /// Makes the empty folder of a copy. Its name is durable, so that the move goes on after a crash.
-    pub(in crate::log) fn make_copy(&self, id: TopicPartition, topic: &str) -> Result<PathBuf, FolderError> {
+    pub(crate) fn make_copy(&self, id: TopicPartition, topic: &str) -> Result<PathBuf, FolderError> {
         let path = self.copy_path(id, topic);
         match self.remove_later(&path).and_then(|()| disk::create_dir_all_durable(&path)) {
             Ok(()) => Ok(path),
@@ -20,7 +20,7 @@ impl LogFolder {
     }
 
     /// Turns a finished copy into the folder of its partition, durably.
-    pub(in crate::log) fn adopt_copy(&self, id: TopicPartition, topic: &str) -> Result<(), FolderError> {
+    pub(crate) fn adopt_copy(&self, id: TopicPartition, topic: &str) -> Result<(), FolderError> {
         let (name, path) = (folder_name(topic, id), self.copy_path(id, topic));
         let renamed = disk::rename(&path, &self.path().join(&name));
         // Noted after an error too, because the new name may exist and must then be deleted.
@@ -29,19 +29,19 @@ impl LogFolder {
     }
 
     /// Marks a log as open again, because its move has failed.
-    pub(in crate::log) fn mark_open(&self, id: TopicPartition) -> Option<OpenLogGuard> {
+    pub(crate) fn mark_open(&self, id: TopicPartition) -> Option<OpenLogGuard> {
         self.inner.open.begin(id)
     }
 
-    pub(in crate::log) fn discard_copy(&self, path: &Path) {
+    pub(crate) fn discard_copy(&self, path: &Path) {
         if !self.is_offline()
             && let Err(error) = self.remove_later(path).and_then(|()| disk::sync_dir(self.path()))
         {
-            tracing::warn!(path = %path.display(), %error, "cannot remove the unfinished copy of a replica; check the disk");
+            logging::warn!(path = %path.display(), %error, "cannot remove the unfinished copy of a replica; check the disk");
         }
     }
 
-    pub(in crate::log) fn unfinished_copies(&self) -> Result<Vec<PartitionFolder>, FolderError> {
+    pub(crate) fn unfinished_copies(&self) -> Result<Vec<PartitionFolder>, FolderError> {
         let entries = disk::list(self.path()).map_err(|source| FolderError::Io { path: self.path().into(), source })?;
         let copy = |entry: disk::Entry| {
             let id = parse_name(entry.name.strip_suffix(COPY_SUFFIX)?)?;
@@ -50,7 +50,7 @@ impl LogFolder {
         Ok(entries.into_iter().filter_map(copy).collect())
     }
 
-    pub(in crate::log) fn remove_later(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn remove_later(&self, path: &Path) -> io::Result<()> {
         self.inner.context.remover.remove_later(path)
     }
 

@@ -1,6 +1,6 @@
 //! The high watermarks of all partitions in one file, as lines of text. A replica that starts again goes on from them.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 

@@ -2,12 +2,12 @@
 
 use super::context::Context;
 use super::{LogFolder, PARTITIONS};
-use crate::ids::TopicPartition;
-use crate::log::disk::journal::checkpointer::Checkpointer;
-use crate::log::disk::journal::file::FILE_NAMES;
-use crate::log::disk::journal::replay::Replay;
-use crate::log::error::FolderError;
-use crate::platform::disk;
+use crate::disk::journal::checkpointer::Checkpointer;
+use crate::disk::journal::file::FILE_NAMES;
+use crate::disk::journal::replay::Replay;
+use crate::error::FolderError;
+use highwater_ids::TopicPartition;
+use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -38,7 +38,7 @@ impl LogFolder {
     pub fn start_journal(&self) -> Result<(), FolderError> {
         let (context, path) = (self.inner.context.clone(), self.inner.path.clone());
         let started = Checkpointer::start(context.journal.clone(), move |error| {
-            tracing::error!(
+            logging::error!(
                 folder = %path.display(), %error,
                 "a checkpoint of the journal failed: the log folder goes offline; replace the disk and restart the node"
             );

@@ -1,6 +1,6 @@
 //! Makes the names of new partition folders durable. One sync serves all folders that were made before it.
 
-use crate::platform::disk;
+use highwater_platform::disk;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};

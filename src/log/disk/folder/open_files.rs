@@ -7,10 +7,10 @@
 //! rolled segments like this while their bytes are not durable. A failed write-back is reported only to files that were
 //! open when it failed.
 
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::disk::{File, Reach};
-use crate::platform::threads;
 use arc_swap::ArcSwapOption;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::disk::{File, Reach};
+use highwater_platform::threads;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
@@ -193,7 +193,7 @@ impl LazyFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::disk;
+    use highwater_platform::disk;
 
     #[test]
     fn the_bound_holds_and_used_files_stay() {

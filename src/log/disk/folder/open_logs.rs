@@ -1,6 +1,6 @@
 //! The logs of a data folder that are open. Two open logs of one partition would write over each other.
 
-use crate::ids::TopicPartition;
+use highwater_ids::TopicPartition;
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -4,10 +4,10 @@
 //! A path is first renamed to `….deleted`, before the caller goes on. If the node stops before the path is removed, the
 //! next opening of the folder removes it.
 
-use crate::platform::threads::Condition;
-use crate::platform::threads::inbox::{self, Inbox, Sender, Taken};
-use crate::platform::threads::worker::{self, Next};
-use crate::platform::{disk, random};
+use highwater_platform::threads::Condition;
+use highwater_platform::threads::inbox::{self, Inbox, Sender, Taken};
+use highwater_platform::threads::worker::{self, Next};
+use highwater_platform::{disk, random};
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -107,7 +107,7 @@ fn remove(path: &Path) {
         _ => disk::remove_file(path),
     };
     if let Err(error) = removed {
-        tracing::warn!(
+        logging::warn!(
             path = %path.display(), %error,
             "cannot remove a deleted file or folder; the next start tries again"
         );

@@ -3,8 +3,8 @@
 //! Such a sync also waits for the writes of other programs. So a folder with few logs syncs them one by one. So
 //! does a folder whose file system or kernel is not known to honour it.
 
-use crate::ids::TopicPartition;
-use crate::platform::disk::{self, File};
+use highwater_ids::TopicPartition;
+use highwater_platform::disk::{self, File};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
@@ -57,7 +57,7 @@ impl SharedSync {
     pub fn covers(&self, id: TopicPartition, clean: bool) -> bool {
         let is_untouched = self.untouched.lock().remove(&id);
         let sync = || {
-            let warn = |error: &io::Error| tracing::warn!(%error, "cannot sync the file system; each log is synced");
+            let warn = |error: &io::Error| logging::warn!(%error, "cannot sync the file system; each log is synced");
             self.sync().inspect_err(warn).is_ok()
         };
         is_untouched && (clean || *self.first.get_or_init(sync))

@@ -8,13 +8,13 @@
 //! | retention, compaction | a segment's id is gone | the files of that segment are removed |
 //! | truncation, repair | another version | the copy begins anew |
 
-use crate::ids::*;
-use crate::log::disk::folder::LogFolder;
-use crate::log::disk::folder::remover::DELETED_SUFFIX;
-use crate::log::error::{FolderError, MoveError};
-use crate::log::partition::handover::Layout;
-use crate::log::segment::parse_file_name;
-use crate::platform::disk::{self, File};
+use crate::disk::folder::LogFolder;
+use crate::disk::folder::remover::DELETED_SUFFIX;
+use crate::error::{FolderError, MoveError};
+use crate::partition::handover::Layout;
+use crate::segment::parse_file_name;
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;

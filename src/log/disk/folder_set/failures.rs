@@ -3,8 +3,8 @@
 //! An empty log is made for a lost replica only after the controller has stopped relying on that replica.
 
 use super::FolderSet;
-use crate::ids::*;
-use crate::log::error::FolderError;
+use crate::error::FolderError;
+use highwater_ids::*;
 
 impl FolderSet {
     /// Whether every folder has failed. The node ends then.
@@ -60,7 +60,7 @@ impl FolderSet {
     }
 
     /// Trusts the folders again whose logs are all recovered. Returns false if one has other logs; see
-    /// [`LogFolder::forget_loss`](crate::log::disk::folder::LogFolder::forget_loss).
+    /// [`LogFolder::forget_loss`](crate::disk::folder::LogFolder::forget_loss).
     pub fn forget_loss(&self) -> bool {
         let mut is_forgotten = !self.is_offline();
         for folder in self.online().filter(|folder| folder.may_have_lost_writes()) {

@@ -8,10 +8,10 @@
 //! A folder is known by its id, so a disk may be mounted elsewhere. The id lies among the partitions' folders, so it
 //! vanishes with them.
 
-use crate::ids::*;
-use crate::log::disk::folder::{IDENTITY_FILE, PARTITIONS};
-use crate::log::error::FolderError;
-use crate::platform::disk;
+use crate::disk::folder::{IDENTITY_FILE, PARTITIONS};
+use crate::error::FolderError;
+use highwater_ids::*;
+use highwater_platform::disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;

@@ -1,9 +1,9 @@
 //! One configured log folder: whether it works, and how much space it has.
 
 use super::known::Identity;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::FolderError;
-use crate::platform::disk;
+use crate::disk::folder::LogFolder;
+use crate::error::FolderError;
+use highwater_platform::disk;
 use parking_lot::Mutex;
 use std::path::PathBuf;
 
@@ -102,11 +102,11 @@ impl Member {
         let space = Space { total_bytes, free_bytes, reserve_bytes: free_space.withheld() };
         let before = std::mem::replace(&mut *self.space.lock(), space);
         match (before.is_full(), space.is_full()) {
-            (false, true) => tracing::warn!(
+            (false, true) => logging::warn!(
                 folder = %self.path.display(), free_bytes, reserve_bytes = space.reserve_bytes,
                 "the log folder is full and refuses records; delete topics, shorten their retention, or move replicas"
             ),
-            (true, false) => tracing::info!(folder = %self.path.display(), "the log folder takes records again"),
+            (true, false) => logging::info!(folder = %self.path.display(), "the log folder takes records again"),
             _ => {}
         }
     }

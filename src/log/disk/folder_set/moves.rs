@@ -2,9 +2,9 @@
 
 use super::copy::LogCopy;
 use super::{FolderSet, Move};
-use crate::ids::*;
-use crate::log::disk::folder::PARTITIONS;
-use crate::log::error::MoveError;
+use crate::disk::folder::PARTITIONS;
+use crate::error::MoveError;
+use highwater_ids::*;
 use std::collections::BTreeMap;
 use std::path::Path;
 

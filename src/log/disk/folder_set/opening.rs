@@ -11,13 +11,13 @@
 use super::known::{FolderList, Identity, KnownFolder, KnownFolders};
 use super::member::Member;
 use super::{FolderSet, Move, Places};
-use crate::ids::*;
-use crate::log::disk::folder::context::note_loss;
-use crate::log::disk::folder::{self, LOSS_MARKER, LogFolder, PARTITIONS, PartitionFolder};
-use crate::log::error::FolderError;
-use crate::log::segment::parse_file_name;
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::{clock, disk, random};
+use crate::disk::folder::context::note_loss;
+use crate::disk::folder::{self, LOSS_MARKER, LogFolder, PARTITIONS, PartitionFolder};
+use crate::error::FolderError;
+use crate::segment::parse_file_name;
+use highwater_ids::*;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::{clock, disk, random};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -76,7 +76,7 @@ impl FolderSet {
                     let is_better = rank(folder, &path)? > rank(other, other_path)?;
                     let worse = if is_better { other } else { folder };
                     if let Some(aside) = worse.keep_as_stray(id, clock::wall_ms())? {
-                        tracing::warn!(
+                        logging::warn!(
                             partition = %id, path = %aside.path.display(),
                             "two log folders hold this replica: this copy is set aside, and may be removed"
                         );
@@ -166,7 +166,7 @@ fn open_members(
             Ok(opened) => Some(opened),
             Err(error) if error.is_transient() || matches!(error, FolderError::InUse { .. }) => return Err(error),
             Err(error) => {
-                tracing::error!(
+                logging::error!(
                     folder = %path.display(), %error,
                     "the log folder is offline; mount or replace its disk, or take it out of log_dirs, and restart"
                 );
@@ -235,9 +235,8 @@ fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).components().collect()
 }
 
-#[cfg(test)]
 impl FolderSetConfig {
-    /// Node 1, with the data folder as its only log folder.
+    /// For tests: node 1, with the data directory as its only log directory.
     pub fn of_data_dir(path: &Path, clean: bool) -> FolderSetConfig {
         let (data_dir, folders, free_space) = (path.to_path_buf(), vec![path.to_path_buf()], FreeSpace::of(path));
         FolderSetConfig { data_dir, folders, node: BrokerId(1), cluster: ClusterId::default(), clean, free_space }

@@ -9,11 +9,11 @@
 
 use super::FolderSet;
 use super::copy::LogCopy;
-use crate::ids::*;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::{FolderError, MoveError};
-use crate::log::partition::log::PartitionLog;
-use crate::platform::disk::{self, File};
+use crate::disk::folder::LogFolder;
+use crate::error::{FolderError, MoveError};
+use crate::partition::log::PartitionLog;
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
 
 impl FolderSet {
     /// Replaces `log` by its copy. The caller holds the log's lock, and no flush is under way.

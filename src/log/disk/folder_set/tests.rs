@@ -3,11 +3,11 @@
 use super::copy::LogCopy;
 use super::opening::FolderSetConfig;
 use super::*;
-use crate::log::error::{AppendError, MoveError};
-use crate::log::testing::{Batch, compact, config, flush, keyed, records_of, valid};
-use crate::platform::disk;
-use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
-use crate::records::builder::BatchBuilder;
+use crate::error::{AppendError, MoveError};
+use crate::testing::{Batch, compact, config, flush, keyed, records_of, valid};
+use highwater_platform::disk;
+use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
+use highwater_records::builder::BatchBuilder;
 use std::path::PathBuf;
 use uuid::Uuid;
 

@@ -1,8 +1,8 @@
 //! The worker that makes the journal's checkpoints, so that no flush waits for one.
 
 use super::writer::Journal;
-use crate::platform::clock;
-use crate::platform::threads::worker::{self, Next, WorkerHandle};
+use highwater_platform::clock;
+use highwater_platform::threads::worker::{self, Next, WorkerHandle};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -5,8 +5,8 @@
 //! release  2, topic id (16), partition (4)
 //! ```
 
-use crate::ids::{Offset, TopicId, TopicPartition};
 use bytes::{Buf, BufMut};
+use highwater_ids::{Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
 const APPEND: u8 = 1;

@@ -10,11 +10,11 @@
 //! Each lap has a random salt. So neither a frame of an earlier lap nor a client's record in it passes for a frame of
 //! this lap.
 
-use crate::platform::disk::File;
-use crate::platform::disk::direct::{BLOCK_BYTES, BlockWriter};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::random;
 use bytes::{Buf, BufMut};
+use highwater_platform::disk::File;
+use highwater_platform::disk::direct::{BLOCK_BYTES, BlockWriter};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::random;
 use std::io;
 use std::path::{Path, PathBuf};
 

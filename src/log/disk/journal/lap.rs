@@ -5,9 +5,9 @@
 
 use super::entry::Entry;
 use super::file::{FILE_BYTES_MIN, FRAME_HEADER_BYTES, FRAMES_AT, HEADER_BYTES, parse_header};
-use crate::platform::disk::direct::BLOCK_BYTES;
-use crate::records::batch::{batches, compute_crc};
 use bytes::Buf;
+use highwater_platform::disk::direct::BLOCK_BYTES;
+use highwater_records::batch::{batches, compute_crc};
 use std::borrow::Cow;
 use std::iter;
 

@@ -5,8 +5,8 @@
 
 use super::entry::Entry;
 use super::lap::{Frame, are_good_batches};
-use crate::ids::{LeaderEpoch, Offset, TopicPartition};
-use crate::records::batch::batches;
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_records::batch::batches;
 use std::collections::BTreeMap;
 
 /// Bytes that follow one another in a segment's file.

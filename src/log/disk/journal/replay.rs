@@ -7,12 +7,12 @@ use super::file::{FILE_BYTES_MAX, FILE_NAMES, KEPT_SUFFIX};
 use super::lap::Lap;
 use super::plan::Plan;
 use super::restore::{Restoration, segment_bases};
-use crate::ids::TopicPartition;
-use crate::log::damage::Damage;
-use crate::log::disk::parallel;
-use crate::log::segment::file_name;
-use crate::platform::disk::direct::BLOCK_BYTES;
-use crate::platform::disk::{self, File};
+use crate::damage::Damage;
+use crate::disk::parallel;
+use crate::segment::file_name;
+use highwater_ids::TopicPartition;
+use highwater_platform::disk::direct::BLOCK_BYTES;
+use highwater_platform::disk::{self, File};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,19 +78,19 @@ impl Replay<'_> {
         }
         let restored_bytes = self.restore(logs)?;
         if restored_bytes > 0 {
-            tracing::info!(folder = %self.folder.display(), restored_bytes, "restored records from the journal");
+            logging::info!(folder = %self.folder.display(), restored_bytes, "restored records from the journal");
         }
         let in_doubt = logs.iter().filter(|(log, _)| self.plan.may_lack_records(**log));
         let logs_in_doubt = note_losses(in_doubt.map(|(_, path)| path.as_path()).collect(), "the journal was damaged")?;
         for FoundFile { path, is_damaged, unreadable_blocks } in &self.files {
             if *is_damaged {
-                tracing::error!(
+                logging::error!(
                     kept = %kept_path(path).display(), unreadable_blocks, logs_in_doubt,
                     "the journal is damaged: its intact entries were replayed, and logs in doubt catch up from other \
                      replicas; test the disk, and then remove the kept file"
                 );
             } else if *unreadable_blocks > 0 {
-                tracing::warn!(
+                logging::warn!(
                     kept = %kept_path(path).display(), unreadable_blocks,
                     "the disk cannot read a part of the journal that is not needed; test the disk, and then remove \
                      the kept file"
@@ -156,7 +156,7 @@ impl Replay<'_> {
         let mut directories: Vec<&Path> = incomplete.iter().filter_map(|segment| segment.parent()).collect();
         directories.dedup();
         let logs_in_doubt = note_losses(directories, "an earlier run ignored the journal")?;
-        tracing::error!(
+        logging::error!(
             folder = %self.folder.display(), logs_in_doubt,
             "the journal is older than the last run and is not replayed: that run lost the records that only the \
              journal had; the journal's files are kept as *{KEPT_SUFFIX}, and may be removed"

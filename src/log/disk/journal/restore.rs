@@ -1,15 +1,15 @@
 //! Compares the runs of a journal with their segment, and writes them into it.
 
 use super::plan::{Run, SegmentRuns};
-use crate::ids::{LeaderEpoch, Offset};
-use crate::log::damage::Damage;
-use crate::log::partition::checkpoint::Checkpoint;
-use crate::log::partition::compaction::state::CompactionState;
-use crate::log::segment::batch_check::Place;
-use crate::log::segment::scan::scan;
-use crate::log::segment::{file_name, parse_file_name};
-use crate::platform::disk::{self, File};
-use crate::records::batch::batches;
+use crate::damage::Damage;
+use crate::partition::checkpoint::Checkpoint;
+use crate::partition::compaction::state::CompactionState;
+use crate::segment::batch_check::Place;
+use crate::segment::scan::scan;
+use crate::segment::{file_name, parse_file_name};
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_platform::disk::{self, File};
+use highwater_records::batch::batches;
 use std::io;
 use std::path::Path;
 
@@ -71,7 +71,7 @@ impl<'a> Restoration<'a> {
             return Ok(0);
         }
         if difference.is_unreadable {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.directory.display(), segment = %self.wanted.base,
                 "the disk cannot read a part of the segment, so the journal's copy is written over it; test the disk"
             );

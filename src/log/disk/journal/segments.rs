@@ -4,8 +4,8 @@
 //! on FUSE.
 
 use super::entry::SegmentName;
-use crate::ids::{Offset, TopicPartition};
-use crate::platform::disk::File;
+use highwater_ids::{Offset, TopicPartition};
+use highwater_platform::disk::File;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

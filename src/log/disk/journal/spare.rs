@@ -1,7 +1,7 @@
 //! The journal's other file, and the pace of the checkpoint that frees it.
 
 use super::file::JournalFile;
-use crate::platform::disk::File;
+use highwater_platform::disk::File;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -48,7 +48,7 @@ impl Checkpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
+    use highwater_platform::clock;
 
     #[test]
     fn a_checkpoint_keeps_up_with_time_and_with_the_new_lap() {

@@ -1,7 +1,7 @@
 //! Tells which batches of one segment belong to aborted transactions.
 
-use crate::ids::{Offset, ProducerId};
-use crate::records::batch::BatchHeader;
+use highwater_ids::{Offset, ProducerId};
+use highwater_records::batch::BatchHeader;
 use std::ops::Range;
 
 /// The offsets of aborted transactions, each up to its marker. Sorted by producer and offset.

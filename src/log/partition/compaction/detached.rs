@@ -4,9 +4,9 @@ use super::aborted::AbortedBatches;
 use super::key_map::KeyMap;
 use super::pass::note_keys;
 use super::survivors::{Fate, Rules, Survivors};
-use crate::ids::Offset;
-use crate::log::partition::transactions::types::AbortedTransaction;
-use crate::records::batch::{self, BatchHeader};
+use crate::partition::transactions::types::AbortedTransaction;
+use highwater_ids::Offset;
+use highwater_records::batch::{self, BatchHeader};
 use std::ops::Range;
 
 /// Notes the newest offset of each key in the dirty part.

@@ -1,7 +1,7 @@
 //! The reasons for which a pass ends early. The segments that it has not replaced are still in place.
 
-use crate::log::damage::Damage;
-use crate::log::error::ReadError;
+use crate::damage::Damage;
+use crate::error::ReadError;
 use std::io;
 
 #[derive(Debug, thiserror::Error)]

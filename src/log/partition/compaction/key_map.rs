@@ -1,8 +1,8 @@
 //! The newest offset of each key, in a table of fixed size. It holds a hash of 16 bytes for each key and not the key
 //! itself, so a slot takes 24 bytes.
 
-use crate::ids::Offset;
-use crate::platform::random;
+use highwater_ids::Offset;
+use highwater_platform::random;
 use std::hash::{DefaultHasher, Hasher};
 
 /// Bytes that one slot of the table takes.

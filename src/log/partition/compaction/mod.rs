@@ -46,6 +46,6 @@ pub mod prepend;
 mod source;
 pub mod state;
 mod survivors;
-pub(in crate::log) mod swap;
+pub(crate) mod swap;
 
 pub use source::Pace;

@@ -1,11 +1,11 @@
 //! Writes new segments under temporary names. They take part in the log only after the swap.
 
 use super::swap::{EXTENSIONS, temporary_name};
-use crate::ids::Offset;
-use crate::log::disk::folder::context::Context;
-use crate::log::segment::Segment;
-use crate::platform::disk::File;
-use crate::records::batch::BatchHeader;
+use crate::disk::folder::context::Context;
+use crate::segment::Segment;
+use highwater_ids::Offset;
+use highwater_platform::disk::File;
+use highwater_records::batch::BatchHeader;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

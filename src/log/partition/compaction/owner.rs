@@ -4,12 +4,12 @@
 use super::output::NewSegment;
 use super::pass::{Compactable, LogVersion, Rewritten};
 use super::state::CompactionState;
-use crate::ids::Offset;
-use crate::log::partition::log::PartitionLog;
-use crate::log::segment::Segment;
-use crate::platform::threads;
-use crate::records::validate::ValidBatches;
-use crate::wire::compaction::LeaderCompaction;
+use crate::partition::log::PartitionLog;
+use crate::segment::Segment;
+use highwater_ids::Offset;
+use highwater_platform::threads;
+use highwater_records::validate::ValidBatches;
+use highwater_wire::compaction::LeaderCompaction;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};

@@ -16,16 +16,16 @@ use super::source::{Pace, visit_batches};
 use super::state::{CompactionFile, CompactionState};
 use super::survivors::{ANY_SIZE, Fate, Rules, Survivors};
 use super::swap::Swap;
-use crate::ids::{Offset, ProducerEpoch, ProducerId};
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::context::Context;
-use crate::log::error::ReadError;
-use crate::log::partition::transactions::reader::AbortedReader;
-use crate::log::partition::view::{Published, View};
-use crate::log::segment::{SEGMENT_BYTES_MAX, Segment};
-use crate::platform::{disk, random};
-use crate::records::batch::BatchHeader;
-use crate::records::scan::scan;
+use crate::config::LogConfig;
+use crate::disk::folder::context::Context;
+use crate::error::ReadError;
+use crate::partition::transactions::reader::AbortedReader;
+use crate::partition::view::{Published, View};
+use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use highwater_ids::{Offset, ProducerEpoch, ProducerId};
+use highwater_platform::{disk, random};
+use highwater_records::batch::BatchHeader;
+use highwater_records::scan::scan;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -252,7 +252,7 @@ impl Compactable {
                 return CompactionError::Outdated;
             }
             if !disk::is_transient(&error) && !disk::is_open_failure(&error) {
-                tracing::error!(
+                logging::error!(
                     folder = %self.folder.display(), %error,
                     "a disk error during compaction is final: the data folder goes offline; replace the disk and \
                      restart the node"
@@ -283,7 +283,7 @@ pub(super) fn note_keys(newest: &mut KeyMap, header: &BatchHeader, batch: &[u8],
 
 impl Pass {
     /// Rewrites the next segments that have records to remove. The caller swaps them in with
-    /// [`swap_compacted`](crate::log::partition::log::PartitionLog::swap_compacted) before it asks for more.
+    /// [`swap_compacted`](crate::partition::log::PartitionLog::swap_compacted) before it asks for more.
     ///
     /// Returns `None` once the pass is finished. The log remembers then that the part is clean.
     pub fn rewrite_next(&mut self, pace: Pace<'_>) -> Result<Option<Rewritten>, CompactionError> {
@@ -315,7 +315,7 @@ impl Pass {
         }
         let covered_end = self.survivors.covered_end();
         if let Some(offset) = self.survivors.oversized_batch {
-            tracing::info!(
+            logging::info!(
                 folder = %self.log.folder.display(), %offset,
                 "release 0.2 may have skipped the large batch at this offset, so the log is compacted again from there"
             );
@@ -323,7 +323,7 @@ impl Pass {
             return if self.log.written(repeated)? { Ok(None) } else { Err(CompactionError::Outdated) };
         }
         if let Some(offset) = self.survivors.unreadable_batch {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.log.folder.display(), %offset,
                 "the records of the batch at this offset cannot be read, so compaction keeps it and all later tombstones"
             );

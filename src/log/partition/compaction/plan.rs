@@ -1,7 +1,7 @@
 //! Decides when a log is compacted, and which of its segments are rewritten together. Reads and writes nothing.
 
-use crate::ids::Offset;
-use crate::log::config::LogConfig;
+use crate::config::LogConfig;
+use highwater_ids::Offset;
 use std::ops::Range;
 
 /// Number of segments that are rewritten together at most. Their files stay open until the swap.
@@ -91,7 +91,7 @@ pub fn groups(segments: &[ClosedSegment], bytes_max: u64, config: &LogConfig) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::testing::config;
+    use crate::testing::config;
 
     /// Makes segments from their ends, sizes and newest timestamps.
     fn segments(facts: &[(i64, u64, i64)]) -> Vec<ClosedSegment> {

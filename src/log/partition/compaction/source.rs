@@ -1,11 +1,11 @@
 //! Reads the batches of a closed segment in order, and checks each as the scrub does. A pass stops at damage.
 
 use super::error::CompactionError;
-use crate::ids::*;
-use crate::log::partition::scrub::first_damage;
-use crate::log::partition::view::View;
-use crate::log::segment::batch_check::{BLOCK_BYTES, FileWindow, Place, check_for_repair};
-use crate::records::batch::BatchHeader;
+use crate::partition::scrub::first_damage;
+use crate::partition::view::View;
+use crate::segment::batch_check::{BLOCK_BYTES, FileWindow, Place, check_for_repair};
+use highwater_ids::*;
+use highwater_records::batch::BatchHeader;
 use std::ops::ControlFlow;
 
 /// Told of the bytes that a pass has just read or written. It may sleep, so that the disk has time for others. Returns

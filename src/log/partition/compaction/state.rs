@@ -4,9 +4,9 @@
 //! Invariant on disk: the file tells of gaps before the first batch behind a gap is durable. Without that, a recovery
 //! would take the gap for damage.
 
-use crate::ids::Offset;
-use crate::log::partition::checksum_line;
-use crate::platform::disk;
+use crate::partition::checksum_line;
+use highwater_ids::Offset;
+use highwater_platform::disk;
 use parking_lot::Mutex;
 use std::io;
 use std::ops::Range;
@@ -92,7 +92,7 @@ impl CompactionState {
     pub fn load(folder: &Path) -> io::Result<CompactionState> {
         let Some(bytes) = disk::read_file(&folder.join(COMPACTION_FILE))? else { return Ok(Self::default()) };
         Ok(Self::decode(&bytes).unwrap_or_else(|| {
-            tracing::warn!(
+            logging::warn!(
                 folder = %folder.display(),
                 "the log's compaction file is damaged; the whole log counts as dirty"
             );

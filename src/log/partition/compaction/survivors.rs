@@ -3,12 +3,12 @@
 use super::aborted::AbortedBatches;
 use super::key_map::KeyMap;
 use super::state::WaitingTombstones;
-use crate::ids::{Offset, ProducerId};
-use crate::records::batch::BatchHeader;
-use crate::records::error::RecordError;
-use crate::records::retain::{Retained, retain, without_records};
-use crate::records::scan::RecordHead;
 use bytes::Bytes;
+use highwater_ids::{Offset, ProducerId};
+use highwater_records::batch::BatchHeader;
+use highwater_records::error::RecordError;
+use highwater_records::retain::{Retained, retain, without_records};
+use highwater_records::scan::RecordHead;
 use std::collections::HashSet;
 
 /// Compaction reads a batch of any size, piece by piece. Only the leader limits how far a batch may expand.
@@ -200,10 +200,10 @@ fn emptied(header: &BatchHeader, must_stay: bool) -> Fate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::*;
-    use crate::records::batch::BatchHeader;
-    use crate::records::builder::BatchBuilder;
-    use crate::records::record::{Record, Records};
+    use highwater_ids::*;
+    use highwater_records::batch::BatchHeader;
+    use highwater_records::builder::BatchBuilder;
+    use highwater_records::record::{Record, Records};
 
     const DAY_MS: i64 = 86_400_000;
     const NOW_MS: i64 = 20_000 * DAY_MS;

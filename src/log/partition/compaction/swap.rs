@@ -9,11 +9,11 @@
 //! a list the new segments are only temporary files, which every opening removes. The steps are changes of names in
 //! one folder, which reach the disk in their order.
 
-use crate::ids::Offset;
-use crate::log::disk::folder::remover::Remover;
-use crate::log::error::ReadError;
-use crate::log::segment::file_name;
-use crate::platform::disk::{self, TEMPORARY_SUFFIX};
+use crate::disk::folder::remover::Remover;
+use crate::error::ReadError;
+use crate::segment::file_name;
+use highwater_ids::Offset;
+use highwater_platform::disk::{self, TEMPORARY_SUFFIX};
 use std::io;
 use std::path::{Path, PathBuf};
 

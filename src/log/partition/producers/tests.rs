@@ -1,5 +1,5 @@
 use super::*;
-use crate::log::testing::Batch;
+use crate::testing::Batch;
 
 /// A leader's log reduced to its producers.
 #[derive(Default)]

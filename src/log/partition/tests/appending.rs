@@ -1,18 +1,18 @@
 //! Appends: the bytes that they leave on the disk, and the log after a full or broken disk refused one.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::flusher::{Flushable, Flusher};
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::AppendError;
-use crate::log::partition::checkpoint::Checkpoint;
-use crate::log::partition::flush::FlushTask;
-use crate::log::partition::log::PartitionLog;
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk;
-use crate::platform::disk::faults::{Fault, Operation, arm};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::records::batch::compute_crc;
+use crate::config::LogConfig;
+use crate::disk::flusher::{Flushable, Flusher};
+use crate::disk::folder::LogFolder;
+use crate::error::AppendError;
+use crate::partition::checkpoint::Checkpoint;
+use crate::partition::flush::FlushTask;
+use crate::partition::log::PartitionLog;
+use crate::testing::{Batch, batches_in, config, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk;
+use highwater_platform::disk::faults::{Fault, Operation, arm};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_records::batch::compute_crc;
 use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::sync::Arc;

@@ -1,19 +1,19 @@
 //! Compaction of a whole log: what is left, what must stay, and what a crash leaves behind.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::damage::Damage;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::compaction::error::CompactionError;
-use crate::log::partition::compaction::state::CompactionState;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::scrub::ScrubCursor;
-use crate::log::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, open, records_of, valid};
-use crate::platform::disk::faults::{Fault, arm, end_after};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::disk::{self, File};
-use crate::records::builder::BatchBuilder;
-use crate::records::compression::Compression;
+use crate::config::LogConfig;
+use crate::damage::Damage;
+use crate::disk::folder::LogFolder;
+use crate::partition::compaction::error::CompactionError;
+use crate::partition::compaction::state::CompactionState;
+use crate::partition::log::PartitionLog;
+use crate::partition::scrub::ScrubCursor;
+use crate::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, open, records_of, valid};
+use highwater_ids::*;
+use highwater_platform::disk::faults::{Fault, arm, end_after};
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::disk::{self, File};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::compression::Compression;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

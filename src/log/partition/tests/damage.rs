@@ -1,17 +1,17 @@
 //! Bits that flip on the disk. They are found wherever they are, cut off when asked, and never forgotten in between.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::damage::Damage;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::TruncateError;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::patch::PatchOutcome;
-use crate::log::partition::scrub::{ScrubCursor, ScrubProgress};
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk::{self, File};
-use crate::records::validate::ValidBatches;
+use crate::config::LogConfig;
+use crate::damage::Damage;
+use crate::disk::folder::LogFolder;
+use crate::error::TruncateError;
+use crate::partition::log::PartitionLog;
+use crate::partition::patch::PatchOutcome;
+use crate::partition::scrub::{ScrubCursor, ScrubProgress};
+use crate::testing::{Batch, batches_in, config, open, valid};
 use bytes::Bytes;
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
+use highwater_records::validate::ValidBatches;
 use std::path::Path;
 
 const ALL: Offset = Offset(i64::MAX);

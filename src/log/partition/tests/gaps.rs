@@ -1,18 +1,18 @@
 //! A log with gaps, as compaction leaves them: followers copy it, recoveries keep it, and searches find their way.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::AppendError;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::patch::PatchOutcome;
-use crate::log::partition::scrub::ScrubCursor;
-use crate::log::testing::{Batch, KeyedRecord, compact, config, flush, keyed, open, records_of, valid};
-use crate::platform::disk::{self, File};
-use crate::records::builder::BatchBuilder;
-use crate::records::record::Records;
-use crate::records::validate::ValidBatches;
-use crate::wire::compaction::LeaderCompaction;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::error::AppendError;
+use crate::partition::log::PartitionLog;
+use crate::partition::patch::PatchOutcome;
+use crate::partition::scrub::ScrubCursor;
+use crate::testing::{Batch, KeyedRecord, compact, config, flush, keyed, open, records_of, valid};
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
+use highwater_wire::compaction::LeaderCompaction;
 use proptest::prelude::*;
 
 const ALL: Offset = Offset(i64::MAX);

@@ -1,19 +1,19 @@
 //! The files of a log as `highwater log` reads them: while the log is open, after its close, and damaged.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::inspect::batches::{Found, Rest, SegmentFile};
-use crate::log::inspect::entries::{Field, entries};
-use crate::log::inspect::error::InspectError;
-use crate::log::inspect::file_kind::FileName;
-use crate::log::inspect::report::FileReport;
-use crate::log::inspect::verify::{Listener, verify};
-use crate::log::partition::log::PartitionLog;
-use crate::log::segment::file_name;
-use crate::log::testing::{Batch, compact, config, flush, keyed, open, valid};
-use crate::platform::disk::{self, File};
-use crate::records::builder::BatchBuilder;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::inspect::batches::{Found, Rest, SegmentFile};
+use crate::inspect::entries::{Field, entries};
+use crate::inspect::error::InspectError;
+use crate::inspect::file_kind::FileName;
+use crate::inspect::report::FileReport;
+use crate::inspect::verify::{Listener, verify};
+use crate::partition::log::PartitionLog;
+use crate::segment::file_name;
+use crate::testing::{Batch, compact, config, flush, keyed, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk::{self, File};
+use highwater_records::builder::BatchBuilder;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 

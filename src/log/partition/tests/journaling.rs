@@ -1,16 +1,16 @@
 //! The journal under crashes. A test plays a power cut by shortening a segment to the bytes that were synced in it.
 
 use super::inspecting::problems;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::disk::journal::lap::{Frame, Lap};
-use crate::log::inspect::unreplayed::incomplete_segments;
-use crate::log::partition::log::PartitionLog;
-use crate::log::testing::{compact, config, flush, keyed, open, records_of};
-use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
-use crate::platform::disk::{self, File, Reach};
-use crate::records::builder::BatchBuilder;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::disk::journal::lap::{Frame, Lap};
+use crate::inspect::unreplayed::incomplete_segments;
+use crate::partition::log::PartitionLog;
+use crate::testing::{compact, config, flush, keyed, open, records_of};
+use highwater_ids::*;
+use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
+use highwater_platform::disk::{self, File, Reach};
+use highwater_records::builder::BatchBuilder;
 use std::io;
 use std::path::PathBuf;
 use tempfile::TempDir;

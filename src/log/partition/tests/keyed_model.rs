@@ -1,14 +1,14 @@
 //! Random lives of a compacted log, compared with a model of it: all records that were ever appended and not cut off.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::scrub::ScrubCursor;
-use crate::log::testing::{KeyedRecord, compact, config, flush, keyed, open, records_of};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::records::builder::BatchBuilder;
-use crate::records::compression::Compression;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::partition::log::PartitionLog;
+use crate::partition::scrub::ScrubCursor;
+use crate::testing::{KeyedRecord, compact, config, flush, keyed, open, records_of};
+use highwater_ids::*;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::compression::Compression;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

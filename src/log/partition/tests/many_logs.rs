@@ -1,14 +1,14 @@
 //! A folder with so many logs that they share their syncs at the start and at the stop.
 
-use crate::ids::*;
-use crate::log::disk::close_many::close_all;
-use crate::log::disk::folder::LogFolder;
-use crate::log::disk::folder::shared_sync::{SHARING_LOGS_MIN, SMALL_SEGMENT_BYTES};
-use crate::log::partition::log::PartitionLog;
-use crate::log::segment::file_name;
-use crate::log::testing::{Batch, config, valid};
-use crate::platform::disk::faults::{Fault, Operation, arm, end_after};
-use crate::platform::disk::{self, File, Reach};
+use crate::disk::close_many::close_all;
+use crate::disk::folder::LogFolder;
+use crate::disk::folder::shared_sync::{SHARING_LOGS_MIN, SMALL_SEGMENT_BYTES};
+use crate::partition::log::PartitionLog;
+use crate::segment::file_name;
+use crate::testing::{Batch, config, valid};
+use highwater_ids::*;
+use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
+use highwater_platform::disk::{self, File, Reach};
 use std::path::Path;
 use uuid::Uuid;
 

@@ -1,13 +1,13 @@
 //! Random lives of a log, compared with a model of it: a list of batches.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::producers::Producers;
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::records::batch::BatchHeader;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::partition::log::PartitionLog;
+use crate::partition::producers::Producers;
+use crate::testing::{Batch, batches_in, config, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_records::batch::BatchHeader;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]

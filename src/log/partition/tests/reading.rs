@@ -1,14 +1,14 @@
 //! Readers see whole batches, at every boundary, while the log changes under them.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::ReadError;
-use crate::log::partition::reader::Remaining;
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk::Reach;
-use crate::platform::disk::faults::{Fault, arm};
-use crate::records::batch::{HEADER_BYTES, compute_crc};
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::error::ReadError;
+use crate::partition::reader::Remaining;
+use crate::testing::{Batch, batches_in, config, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk::Reach;
+use highwater_platform::disk::faults::{Fault, arm};
+use highwater_records::batch::{HEADER_BYTES, compute_crc};
 use proptest::prelude::*;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
@@ -173,7 +173,7 @@ fn a_follower_gets_the_same_log_as_its_leader() {
         let chunk = leader.reader().read(follower.log_end(), 400, ALL, true).unwrap();
         follower.append_as_follower(&valid(chunk.bytes.to_vec()), 0).unwrap();
     }
-    let everything = |log: &crate::log::partition::log::PartitionLog| {
+    let everything = |log: &crate::partition::log::PartitionLog| {
         let (mut from, mut all) = (log.log_start(), Vec::new());
         while from < log.log_end() {
             let chunk = log.reader().read(from, 1 << 20, ALL, true).unwrap().bytes;

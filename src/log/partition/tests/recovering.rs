@@ -1,14 +1,14 @@
 //! Crashes: the log cut at every byte, damaged in the middle, its derived files stale, missing or torn.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::FolderError;
-use crate::log::partition::log::PartitionLog;
-use crate::log::segment::file_name;
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk::faults::{Fault, Operation, arm};
-use crate::platform::disk::{self, File};
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::error::FolderError;
+use crate::partition::log::PartitionLog;
+use crate::segment::file_name;
+use crate::testing::{Batch, batches_in, config, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk::faults::{Fault, Operation, arm};
+use highwater_platform::disk::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 

@@ -1,11 +1,11 @@
 //! Truncation, restart, log start and retention.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::log::PartitionLog;
-use crate::log::testing::{Batch, batches_in, config, open, valid};
-use crate::platform::disk;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::partition::log::PartitionLog;
+use crate::testing::{Batch, batches_in, config, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk;
 
 const ALL: Offset = Offset(i64::MAX);
 

@@ -1,11 +1,11 @@
 //! The configs that decide when a segment ends, and how its disk space is reserved.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::partition::log::PartitionLog;
-use crate::log::testing::{Batch, config, valid};
-use crate::platform::disk;
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::partition::log::PartitionLog;
+use crate::testing::{Batch, config, valid};
+use highwater_ids::*;
+use highwater_platform::disk;
 use uuid::Uuid;
 
 fn logs(folder: &LogFolder, count: i32, config: &LogConfig) -> Vec<PartitionLog> {

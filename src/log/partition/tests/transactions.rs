@@ -1,18 +1,18 @@
 //! Random lives of a log with transactions. A read_committed consumer must get exactly the committed records.
 
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::disk::folder::LogFolder;
-use crate::log::error::TruncateError;
-use crate::log::inspect::entries::{Field, entries};
-use crate::log::inspect::file_kind::FileName;
-use crate::log::partition::log::PartitionLog;
-use crate::log::partition::producer_snapshot::{decode, encode};
-use crate::log::partition::reader::Remaining;
-use crate::log::testing::{Batch, batches_in, config, flush, open, valid};
-use crate::platform::disk::free_space::FreeSpace;
-use crate::platform::disk::{self, Reach};
-use crate::records::control::{Marker, Outcome, marker_batch, marker_in};
+use crate::config::LogConfig;
+use crate::disk::folder::LogFolder;
+use crate::error::TruncateError;
+use crate::inspect::entries::{Field, entries};
+use crate::inspect::file_kind::FileName;
+use crate::partition::log::PartitionLog;
+use crate::partition::producer_snapshot::{decode, encode};
+use crate::partition::reader::Remaining;
+use crate::testing::{Batch, batches_in, config, flush, open, valid};
+use highwater_ids::*;
+use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::disk::{self, Reach};
+use highwater_records::control::{Marker, Outcome, marker_batch, marker_in};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

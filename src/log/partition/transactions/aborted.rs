@@ -1,7 +1,7 @@
 //! The index of aborted transactions: the newest rows, and a list of the files that hold the older ones.
 
 use super::types::AbortedTransaction;
-use crate::ids::Offset;
+use highwater_ids::Offset;
 
 /// The rows in one file. These facts suffice to make the file again from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

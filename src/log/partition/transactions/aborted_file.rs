@@ -5,9 +5,9 @@
 
 use super::aborted::Block;
 use super::types::AbortedTransaction;
-use crate::ids::*;
-use crate::log::segment::file_name;
-use crate::platform::disk;
+use crate::segment::file_name;
+use highwater_ids::*;
+use highwater_platform::disk;
 use std::io;
 use std::path::{Path, PathBuf};
 

@@ -9,8 +9,8 @@
 //! `unstable` and `aborted` are parts of the producer state. So they are snapshotted, recovered and truncated with it.
 //! `owner` has the calls that need the log's lock. See docs/internals/transactions-in-a-log.md.
 
-pub(in crate::log) mod aborted;
-pub(in crate::log) mod aborted_file;
+pub(crate) mod aborted;
+pub(crate) mod aborted_file;
 mod owner;
 pub mod reader;
 pub mod types;

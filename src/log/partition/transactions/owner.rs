@@ -3,10 +3,10 @@
 use super::aborted_file;
 use super::reader::AbortedReader;
 use super::types::{ProducerState, TransactionMarker};
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::log::segment::parse_file_name;
-use crate::platform::disk;
+use crate::partition::log::PartitionLog;
+use crate::segment::parse_file_name;
+use highwater_ids::*;
+use highwater_platform::disk;
 use std::io;
 use std::sync::Arc;
 
@@ -72,7 +72,7 @@ impl PartitionLog {
     }
 
     /// Moves old rows of the index from memory to files. After an error they stay, and a later call tries again.
-    pub(in crate::log::partition) fn spill_aborted(&mut self) -> io::Result<()> {
+    pub(in crate::partition) fn spill_aborted(&mut self) -> io::Result<()> {
         let block_rows = self.config.aborted_block_rows;
         while let Some(index) = &mut self.producers.aborted
             && let Some(rows) = index.full_block(block_rows)
@@ -85,12 +85,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    pub(in crate::log::partition) fn aborted_blocks(&self) -> usize {
+    pub(in crate::partition) fn aborted_blocks(&self) -> usize {
         self.producers.aborted.as_ref().map_or(0, |index| index.blocks.len())
     }
 
     /// Removes all files that the index does not list, if the number of its blocks is no longer `before`.
-    pub(in crate::log::partition) fn remove_aborted_files(&self, before: usize) {
+    pub(in crate::partition) fn remove_aborted_files(&self, before: usize) {
         if self.aborted_blocks() == before {
             return;
         }
@@ -106,7 +106,7 @@ impl PartitionLog {
                 .try_for_each(|entry| disk::remove_file(&self.folder.join(entry.name)))
         });
         if let Err(error) = removed {
-            tracing::warn!(
+            logging::warn!(
                 folder = %self.folder.display(), %error,
                 "cannot remove an old file of aborted transactions; it only wastes space"
             );

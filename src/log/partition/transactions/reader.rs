@@ -3,14 +3,14 @@
 use super::aborted::{AbortedIndex, Block};
 use super::aborted_file;
 use super::types::AbortedTransaction;
-use crate::ids::*;
-use crate::log::error::ReadError;
-use crate::log::partition::producer_snapshot::rebuild_producers;
-use crate::log::partition::producers::Producers;
-use crate::log::partition::reader::{Chunk, Remaining};
-use crate::log::partition::view::{Published, View};
-use crate::platform::disk::Reach;
-use crate::records::batch::{self, BatchHeader};
+use crate::error::ReadError;
+use crate::partition::producer_snapshot::rebuild_producers;
+use crate::partition::producers::Producers;
+use crate::partition::reader::{Chunk, Remaining};
+use crate::partition::view::{Published, View};
+use highwater_ids::*;
+use highwater_platform::disk::Reach;
+use highwater_records::batch::{self, BatchHeader};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -116,7 +116,7 @@ impl AbortedReader {
         })?;
         rows.retain(|row| row.marker_offset >= block.first_marker);
         let stored = aborted_file::store(&self.folder, block, &rows);
-        tracing::warn!(
+        logging::warn!(
             folder = %self.folder.display(), block = %block.last_marker, ?stored,
             "a file of aborted transactions was missing or damaged, and is made again from the log"
         );

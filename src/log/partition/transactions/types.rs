@@ -1,7 +1,7 @@
 //! The plain data of transactions in a log.
 
-use crate::ids::*;
-use crate::records::control::Outcome;
+use highwater_ids::*;
+use highwater_records::control::Outcome;
 
 /// A coordinator's order to end a producer's transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! An open transaction does so. An ended one does so until the high watermark has passed its marker, because a new
 //! leader may lack that marker.
 
-use crate::ids::*;
+use highwater_ids::*;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Bound on ended transactions. A recovery reaches it, because it knows no high watermark.

@@ -3,12 +3,12 @@
 //! The limits decide whether a committed change is refused, so nodes of neighbouring releases must agree on them.
 
 use super::Change;
-use crate::metadata::access::acl::Acl;
-use crate::metadata::access::change::AccessChange;
-use crate::metadata::access::credential::DelegationToken;
-use crate::metadata::command::{Answer, MetadataError};
-use crate::metadata::image::access::{ACLS_MAX, Access, ENTRIES_MAX};
-use crate::telemetry::limits::{self, Limit};
+use crate::access::acl::Acl;
+use crate::access::change::AccessChange;
+use crate::access::credential::DelegationToken;
+use crate::command::{Answer, MetadataError};
+use crate::image::access::{ACLS_MAX, Access, ENTRIES_MAX};
+use highwater_telemetry::limits::{self, Limit};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
@@ -124,9 +124,9 @@ fn check_limit(count: usize, limit: usize, metric: &Limit, noun: &str) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::access::acl::*;
-    use crate::metadata::access::credential::{ScramCredential, ScramMechanism};
-    use crate::metadata::access::principal::Principal;
+    use crate::access::acl::*;
+    use crate::access::credential::{ScramCredential, ScramMechanism};
+    use crate::access::principal::Principal;
 
     fn token(id: usize, owner: &str, expiry_ms: i64) -> AccessChange {
         AccessChange::AddToken(DelegationToken {

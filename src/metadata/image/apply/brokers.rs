@@ -2,12 +2,12 @@
 
 use super::Change;
 use super::transition::{Decision, drain, elect_returned, hand_over, on_fenced};
-use crate::ids::*;
-use crate::metadata::command::{Answer, BrokerRegistration, ElectionReason, FenceReason, MetadataError};
-use crate::metadata::event::Event;
-use crate::metadata::image::Image;
-use crate::metadata::image::brokers::Broker;
-use crate::metadata::image::topics::Partition;
+use crate::command::{Answer, BrokerRegistration, ElectionReason, FenceReason, MetadataError};
+use crate::event::Event;
+use crate::image::Image;
+use crate::image::brokers::Broker;
+use crate::image::topics::Partition;
+use highwater_ids::*;
 use std::collections::BTreeSet;
 
 /// How much of a broker's data survived until it registered again.

@@ -1,12 +1,12 @@
 //! Commands about the bucket: its ownership, and a restore from it.
 
 use super::Change;
-use crate::ids::*;
-use crate::metadata::bucket_change::{BucketChange, RestoredPartitions};
-use crate::metadata::command::{Answer, ConfigResource, MetadataError};
-use crate::metadata::event::Event;
-use crate::metadata::image::bucket::{BucketState, Ownership};
-use crate::metadata::image::topics::Topic;
+use crate::bucket_change::{BucketChange, RestoredPartitions};
+use crate::command::{Answer, ConfigResource, MetadataError};
+use crate::event::Event;
+use crate::image::bucket::{BucketState, Ownership};
+use crate::image::topics::Topic;
+use highwater_ids::*;
 use std::sync::Arc;
 use uuid::Uuid;
 

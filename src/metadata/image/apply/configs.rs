@@ -2,11 +2,11 @@
 
 use super::Change;
 use super::transition::Decision;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
-use crate::metadata::image::configs::{CLIENT_METRICS_FEATURE, CONTROLLER_NOTES, DURABILITY, MIN_INSYNC_REPLICAS};
-use crate::metadata::image::topics::Topic;
+use crate::command::*;
+use crate::event::Event;
+use crate::image::configs::{CLIENT_METRICS_FEATURE, CONTROLLER_NOTES, DURABILITY, MIN_INSYNC_REPLICAS};
+use crate::image::topics::Topic;
+use highwater_ids::*;
 use std::sync::Arc;
 
 impl Change<'_> {

@@ -5,12 +5,12 @@
 
 use super::Change;
 use super::mirrors::{floor_above, is_before_cutover, refused};
-use crate::ids::*;
-use crate::metadata::command::{ElectionReason, MetadataError};
-use crate::metadata::event::Event;
-use crate::metadata::group_partition::has_fixed_partitions;
-use crate::metadata::image::mirrors::*;
-use crate::metadata::mirror_change::{LeaderReport, ReversedTopic};
+use crate::command::{ElectionReason, MetadataError};
+use crate::event::Event;
+use crate::group_partition::has_fixed_partitions;
+use crate::image::mirrors::*;
+use crate::mirror_change::{LeaderReport, ReversedTopic};
+use highwater_ids::*;
 use std::sync::Arc;
 
 impl Change<'_> {

@@ -4,11 +4,11 @@
 use super::Change;
 use super::isr::find;
 use super::transition::Decision;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
+use crate::command::*;
+use crate::event::Event;
+use crate::image::Image;
+use crate::image::topics::Partition;
+use highwater_ids::*;
 
 /// Decides how a replica leaves; `None` if it must stay.
 type Decide = fn(&Partition, BrokerId, &Image) -> Option<Decision>;

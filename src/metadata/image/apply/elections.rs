@@ -3,7 +3,7 @@
 use super::Change;
 use super::isr::find;
 use super::transition::{Decision, choose};
-use crate::metadata::command::*;
+use crate::command::*;
 
 impl Change<'_> {
     pub(super) fn elect_leaders(&mut self, elections: &[Election]) -> Answer {

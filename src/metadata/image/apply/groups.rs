@@ -1,11 +1,11 @@
 //! Consumer groups and producer ids.
 
 use super::Change;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
-use crate::metadata::group_partition::partition_for;
-use crate::metadata::image::groups::Group;
+use crate::command::*;
+use crate::event::Event;
+use crate::group_partition::partition_for;
+use crate::image::groups::Group;
+use highwater_ids::*;
 use std::sync::Arc;
 
 /// The largest block of producer ids. Kafka hands out 1,000 at a time.

@@ -1,10 +1,10 @@
 //! Stories of a link and its topic `m`, whose two partitions lie on brokers 1 and 2.
 
 use super::stories::{World, id};
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::image::mirrors::*;
-use crate::metadata::mirror_change::*;
+use crate::command::*;
+use crate::image::mirrors::*;
+use crate::mirror_change::*;
+use highwater_ids::*;
 
 fn topic() -> TopicId {
     TopicId(id(8))

@@ -2,11 +2,11 @@
 //! that move the writes from one cluster to the other.
 
 use super::Change;
-use crate::ids::*;
-use crate::metadata::command::{Answer, MetadataError, NewPartitions, NewTopic};
-use crate::metadata::event::Event;
-use crate::metadata::image::mirrors::*;
-use crate::metadata::mirror_change::{MirrorChange, TopicOrigin};
+use crate::command::{Answer, MetadataError, NewPartitions, NewTopic};
+use crate::event::Event;
+use crate::image::mirrors::*;
+use crate::mirror_change::{MirrorChange, TopicOrigin};
+use highwater_ids::*;
 use imbl::Vector;
 use std::sync::Arc;
 

@@ -6,10 +6,10 @@
 //! ```
 
 use super::transition::{Decision, ReplicaSet, elect, replica_set_of};
-use crate::ids::*;
-use crate::metadata::command::MetadataError;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Reassignment};
+use crate::command::MetadataError;
+use crate::image::Image;
+use crate::image::topics::{Partition, Reassignment};
+use highwater_ids::*;
 use std::collections::BTreeSet;
 
 /// Begins a move to `target`, even while an earlier move is under way. Replicas that the earlier move added and that

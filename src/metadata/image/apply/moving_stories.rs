@@ -3,9 +3,9 @@
 //! A moving partition reads `… · to 2 3 4: adding 4, removing 1`.
 
 use super::stories::{AFTER_KILL, AFTER_POWER_LOSS, Restart, WIPED, World};
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
+use crate::command::*;
+use crate::event::Event;
+use highwater_ids::*;
 
 /// Brokers 1 to 5, and `t` on 1, 2 and 3.
 fn five() -> World {

@@ -1,8 +1,8 @@
 //! The cost of a power loss, told as scripts (replication.md, rule 9).
 
 use super::stories::{AFTER_KILL, AFTER_POWER_LOSS, Restart, World};
-use crate::metadata::command::{ConfigResource, MetadataError};
-use crate::metadata::image::configs::{DURABILITY, DURABILITY_PAGE_CACHE};
+use crate::command::{ConfigResource, MetadataError};
+use crate::image::configs::{DURABILITY, DURABILITY_PAGE_CACHE};
 
 #[test]
 fn power_loss_costs_what_was_only_in_the_page_cache() {

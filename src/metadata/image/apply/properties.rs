@@ -1,14 +1,14 @@
 //! Any sequence of commands leaves the image consistent, and the same sequence gives the same image everywhere.
 
 use super::stories::{Restart, id, registration};
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::group_change::*;
-use crate::metadata::group_partition::partition_for;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::Partition;
-use crate::metadata::raft::snapshot::{decode_image, encode_image};
-use crate::metadata::raft::types::{decode_message, encode_message};
+use crate::command::*;
+use crate::group_change::*;
+use crate::group_partition::partition_for;
+use crate::image::Image;
+use crate::image::topics::Partition;
+use crate::raft::snapshot::{decode_image, encode_image};
+use crate::raft::types::{decode_message, encode_message};
+use highwater_ids::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -2,10 +2,10 @@
 
 use super::isr::find;
 use super::{Change, moving};
-use crate::ids::*;
-use crate::metadata::command::{Answer, ElectionReason, MetadataError, ReassignmentChange};
-use crate::metadata::event::Event;
-use crate::metadata::image::topics::Partition;
+use crate::command::{Answer, ElectionReason, MetadataError, ReassignmentChange};
+use crate::event::Event;
+use crate::image::topics::Partition;
+use highwater_ids::*;
 
 impl Change<'_> {
     pub(super) fn alter_reassignments(&mut self, changes: &[ReassignmentChange]) -> Answer {

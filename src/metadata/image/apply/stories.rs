@@ -2,12 +2,12 @@
 //!
 //! A partition reads `leader 1 · isr 1 2 · elr 3 · epochs 4/7` (leader epoch / partition epoch).
 
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
-use crate::metadata::group_change::*;
-use crate::metadata::image::Image;
-use crate::metadata::raft::types::{decode, encode};
+use crate::command::*;
+use crate::event::Event;
+use crate::group_change::*;
+use crate::image::Image;
+use crate::raft::types::{decode, encode};
+use highwater_ids::*;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 

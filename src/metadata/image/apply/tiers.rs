@@ -2,10 +2,10 @@
 
 use super::Change;
 use super::isr::find;
-use crate::ids::*;
-use crate::metadata::command::{Answer, MetadataError};
-use crate::metadata::image::tiers::TieredPartition;
-use crate::metadata::tier_change::TierChange;
+use crate::command::{Answer, MetadataError};
+use crate::image::tiers::TieredPartition;
+use crate::tier_change::TierChange;
+use highwater_ids::*;
 
 impl Change<'_> {
     pub(super) fn commit_tier(&mut self, broker: BrokerId, changes: &[TierChange]) -> Answer {

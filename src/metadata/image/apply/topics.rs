@@ -1,11 +1,11 @@
 //! Commands about topics: creating, deleting, adding partitions.
 
 use super::Change;
-use crate::ids::*;
-use crate::metadata::command::*;
-use crate::metadata::event::Event;
-use crate::metadata::group_partition::has_fixed_partitions;
-use crate::metadata::image::topics::{Partition, Topic};
+use crate::command::*;
+use crate::event::Event;
+use crate::group_partition::has_fixed_partitions;
+use crate::image::topics::{Partition, Topic};
+use highwater_ids::*;
 use imbl::Vector;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 //!
 //! A [`Decision`] names the next ISR and leader. [`apply_decision`] derives the ELR and the epochs from them.
 
-use crate::ids::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::topics::{Partition, Reassignment, counted_replicas};
+use crate::image::Image;
+use crate::image::topics::{Partition, Reassignment, counted_replicas};
+use highwater_ids::*;
 
 /// The next state of a partition, as decided.
 #[derive(Clone, Debug, PartialEq, Eq)]

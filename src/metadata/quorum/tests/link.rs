@@ -1,6 +1,6 @@
 //! A link between hosts, made of a TCP proxy, with a delay and a limited bandwidth.
 
-use crate::platform::{clock, network};
+use highwater_platform::{clock, network};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,19 +1,19 @@
 //! Reads a partition and its source as a read_committed consumer does, and compares their live keys.
 
 use super::table::{KeyTable, KeyTally, Side};
-use crate::ids::{Offset, ProducerId};
-use crate::metadata::image::Image;
-use crate::metadata::mirror_change::LeaderReport;
-use crate::mirror::records::batches;
-use crate::mirror::records::context::CopyContext;
-use crate::mirror::records::copy::PartitionCopy;
-use crate::mirror::source::client::Source;
-use crate::mirror::source::metadata::SourceMetadata;
-use crate::mirror::source::offsets::OffsetQuery;
-use crate::platform::{clock, threads};
-use crate::replica::partition::Partition;
-use crate::replica::request::{OffsetSpec, ReadRequest};
+use crate::records::batches;
+use crate::records::context::CopyContext;
+use crate::records::copy::PartitionCopy;
+use crate::source::client::Source;
+use crate::source::metadata::SourceMetadata;
+use crate::source::offsets::OffsetQuery;
 use bytes::Bytes;
+use highwater_ids::{Offset, ProducerId};
+use highwater_metadata::image::Image;
+use highwater_metadata::mirror_change::LeaderReport;
+use highwater_platform::{clock, threads};
+use highwater_replica::partition::Partition;
+use highwater_replica::request::{OffsetSpec, ReadRequest};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,12 +44,7 @@ struct CommittedRead {
 
 impl PartitionCopy {
     /// Returns true if a comparison is due. The caller must then run [`PartitionCopy::compare_keys`].
-    pub(in crate::mirror) fn begin_key_comparison(
-        &self,
-        context: &CopyContext,
-        image: &Image,
-        only_urgent: bool,
-    ) -> bool {
+    pub(crate) fn begin_key_comparison(&self, context: &CopyContext, image: &Image, only_urgent: bool) -> bool {
         let is_in_doubt = self.keys.lock().is_in_doubt();
         let can_prove = is_in_doubt && self.may_be_marked(image) && self.meter.lock().is_complete();
         let stable_end = can_prove.then(|| self.leader(context)).flatten().map(|(_, status)| status.last_stable);
@@ -57,13 +52,13 @@ impl PartitionCopy {
     }
 
     /// Compares the keys. A difference marks the topic, which then cannot be promoted.
-    pub(in crate::mirror) async fn compare_keys(self: Arc<Self>, context: Arc<CopyContext>) {
+    pub(crate) async fn compare_keys(self: Arc<Self>, context: Arc<CopyContext>) {
         let outcome = compare(&context, &self).await;
         if let Ok((_, KeyTally { stale, missing, first_difference: Some(_), .. })) = outcome
             && self.may_be_marked(&context.quorum.image())
         {
             let (topic, partition) = (&*self.topic, self.id.partition);
-            tracing::warn!(topic, partition, stale, missing, "a mirror has other keys than its source; copy it again");
+            logging::warn!(topic, partition, stale, missing, "a mirror has other keys than its source; copy it again");
             let copy = self.clone();
             let mark = move || {
                 copy.cursor.lock().finding.get_or_insert(LeaderReport::MissedTombstones);

@@ -1,7 +1,7 @@
 //! Decides when the keys of one partition are compared, and keeps the last outcome.
 
 use super::table::KeyTally;
-use crate::ids::Offset;
+use highwater_ids::Offset;
 use std::time::{Duration, Instant};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);

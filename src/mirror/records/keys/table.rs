@@ -1,9 +1,9 @@
 //! The newest committed record of each key in two logs, in bounded memory. Keys are known by their hashes.
 
-use crate::ids::{Offset, ProducerId};
-use crate::records::error::RecordError;
-use crate::records::scan::scan;
-use crate::records::validate::ValidBatches;
+use highwater_ids::{Offset, ProducerId};
+use highwater_records::error::RecordError;
+use highwater_records::scan::scan;
+use highwater_records::validate::ValidBatches;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::{Range, RangeInclusive};

@@ -1,6 +1,6 @@
 use super::StoreErrorKind::*;
 use super::*;
-use crate::platform::disk;
+use crate::disk;
 
 fn in_directory(root: &std::path::Path) -> Store {
     let (endpoint, region, key_id, secret_key, credentials_file, s3) = Default::default();

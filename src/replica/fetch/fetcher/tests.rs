@@ -1,17 +1,17 @@
 //! The follower loop over a real connection, against a leader that keeps fetch sessions as the fetch handler does.
 
 use super::*;
-use crate::config::topic::Durability;
-use crate::platform::network::{self, TcpListener, TcpStream};
-use crate::replica::error::PartitionError;
-use crate::replica::fetch::fetchers::Fetchers;
-use crate::replica::partition::IntegrityEvent;
-use crate::replica::partition::suspicion::SuspectRange;
-use crate::replica::request::{FollowerState, ReadRequest};
-use crate::replica::testing::{Replica, answer, batch, flip, image, image_at, three};
-use crate::replica::watcher::Watcher;
-use crate::wire::compaction::FollowerCompaction;
+use crate::error::PartitionError;
+use crate::fetch::fetchers::Fetchers;
+use crate::partition::IntegrityEvent;
+use crate::partition::suspicion::SuspectRange;
+use crate::request::{FollowerState, ReadRequest};
+use crate::testing::{Replica, answer, batch, flip, image, image_at, three};
+use crate::watcher::Watcher;
 use bytes::{Bytes, BytesMut};
+use highwater_config::topic::Durability;
+use highwater_platform::network::{self, TcpListener, TcpStream};
+use highwater_wire::compaction::FollowerCompaction;
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -62,8 +62,8 @@ async fn serve_one(mut stream: TcpStream, leader: Arc<Partition>, calls: Arc<Cal
                     broker_epoch: BrokerEpoch(request.replica_state.replica_epoch),
                     last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
                     log_start: Offset(partition.log_start_offset),
-                    refused: partition.unknown_tagged_fields.contains_key(&crate::wire::codec::FETCH_REFUSED_TAG),
-                    fills: partition.unknown_tagged_fields.contains_key(&crate::wire::codec::FETCH_FILLS_TAG),
+                    refused: partition.unknown_tagged_fields.contains_key(&highwater_wire::codec::FETCH_REFUSED_TAG),
+                    fills: partition.unknown_tagged_fields.contains_key(&highwater_wire::codec::FETCH_FILLS_TAG),
                     compaction: FollowerCompaction::of(partition),
                 }),
             });

@@ -1,11 +1,11 @@
 //! Appends from the produce to the acknowledgement: three replicas over real logs, with the fetches carried by hand.
 
 use super::*;
-use crate::replica::error::LeaderHint;
-use crate::replica::request::OffsetSpec;
-use crate::replica::status::RoleSnapshot;
-use crate::replica::testing::{Replica, answer, batch, batch_of, image, three};
-use crate::replica::watcher::Watcher;
+use crate::error::LeaderHint;
+use crate::request::OffsetSpec;
+use crate::status::RoleSnapshot;
+use crate::testing::{Replica, answer, batch, batch_of, image, three};
+use crate::watcher::Watcher;
 use futures::FutureExt;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,15 +3,15 @@
 //! and each transaction has the same outcome on all of them.
 
 use super::*;
-use crate::config::topic::Durability;
-use crate::metadata::image::Image;
-use crate::platform::disk::Reach;
-use crate::records::batch::batches;
-use crate::records::builder::BatchBuilder;
-use crate::records::control::Outcome;
-use crate::records::record::Records;
-use crate::records::validate::ValidBatches;
-use crate::replica::testing::{Replica, id, image, marker};
+use crate::testing::{Replica, id, image, marker};
+use highwater_config::topic::Durability;
+use highwater_metadata::image::Image;
+use highwater_platform::disk::Reach;
+use highwater_records::batch::batches;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::Outcome;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,15 +1,15 @@
 //! Flushes that the tests begin and end by hand.
 
 use super::*;
-use crate::config::topic::TopicConfig;
-use crate::ids::*;
-use crate::platform::clock;
-use crate::platform::disk::faults::{Fault, Operation, arm};
-use crate::replica::config::ReplicaConfig;
-use crate::replica::error::PartitionError;
-use crate::replica::status::RoleSnapshot;
-use crate::replica::testing::{Replica, batch, batch_of, image, three, topic_config};
+use crate::config::ReplicaConfig;
+use crate::error::PartitionError;
+use crate::status::RoleSnapshot;
+use crate::testing::{Replica, batch, batch_of, image, three, topic_config};
 use futures::FutureExt;
+use highwater_config::topic::TopicConfig;
+use highwater_ids::*;
+use highwater_platform::clock;
+use highwater_platform::disk::faults::{Fault, Operation, arm};
 use std::time::Duration;
 
 #[tokio::test]

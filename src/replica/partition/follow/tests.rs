@@ -1,12 +1,12 @@
 //! Followers over real logs, with the fetches carried by hand.
 
 use super::*;
-use crate::log::config::LogConfig;
-use crate::replica::error::PartitionError;
-use crate::replica::partition::IntegrityEvent;
-use crate::replica::request::{FollowerState, ReadRequest};
-use crate::replica::testing::{Replica, batch, flip, image, three};
-use crate::wire::compaction::LeaderCompaction;
+use crate::error::PartitionError;
+use crate::partition::IntegrityEvent;
+use crate::request::{FollowerState, ReadRequest};
+use crate::testing::{Replica, batch, flip, image, three};
+use highwater_log::config::LogConfig;
+use highwater_wire::compaction::LeaderCompaction;
 
 #[tokio::test]
 async fn acked_records_are_truncated_only_after_an_unclean_election() {
@@ -77,7 +77,7 @@ async fn a_follower_takes_nothing_of_a_newer_epoch_than_it_follows() {
     };
     let records = two.partition.read(&request).unwrap().chunk.bytes;
     assert!(!records.is_empty());
-    let fetched = crate::replica::request::Fetched {
+    let fetched = crate::request::Fetched {
         records,
         compaction: Default::default(),
         high_watermark: Offset(0),

@@ -1,10 +1,10 @@
 use super::*;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::*;
-use crate::records::builder::BatchBuilder;
-use crate::records::control::Outcome;
-use crate::replica::error::MirrorRefusal;
-use crate::replica::testing::{Replica, batch, batch_of, id, image, marker};
+use crate::error::MirrorRefusal;
+use crate::testing::{Replica, batch, batch_of, id, image, marker};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::*;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::Outcome;
 use std::sync::Arc;
 
 const FLOOR: i32 = 100_003;

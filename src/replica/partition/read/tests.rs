@@ -1,8 +1,8 @@
 //! Fetches of followers, as the leader answers them.
 
 use super::*;
-use crate::config::topic::Durability;
-use crate::replica::testing::{batch, image, three};
+use crate::testing::{batch, image, three};
+use highwater_config::topic::Durability;
 use std::sync::Arc;
 
 #[tokio::test]
@@ -66,9 +66,9 @@ async fn a_leader_deposed_while_it_reads_answers_nothing() {
 /// `leader.replication.throttled.rate` limits all that this leader sends, to whichever replicas.
 #[tokio::test]
 async fn replicas_that_a_move_adds_share_what_the_leader_may_send() {
-    use crate::metadata::command::ConfigResource;
-    use crate::metadata::image::Image;
-    use crate::metadata::image::topics::Reassignment;
+    use highwater_metadata::command::ConfigResource;
+    use highwater_metadata::image::Image;
+    use highwater_metadata::image::topics::Reassignment;
     let [one, two, three] = three(Durability::PageCache);
     let moving = |version, isr: &[i32], adding: &[i32], rate: Option<i64>| {
         let mut image = image(1, isr, 1, version, None);

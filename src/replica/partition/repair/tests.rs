@@ -1,11 +1,11 @@
 //! Damaged copies, each on a real log.
 
 use super::*;
-use crate::config::topic::Durability;
-use crate::replica::partition::suspicion::SuspectRange;
-use crate::replica::request::Fetched;
-use crate::replica::testing::{Replica, batch, flip, image, three};
+use crate::partition::suspicion::SuspectRange;
+use crate::request::Fetched;
+use crate::testing::{Replica, batch, flip, image, three};
 use bytes::Bytes;
+use highwater_config::topic::Durability;
 use std::time::Duration;
 
 /// Opens a damaged copy. Readiness waits until the controller has been told of the damage, and here nobody tells it.

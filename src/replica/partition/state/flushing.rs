@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 /// Dropped when the flush that it waits for has ended.
 pub type Waiter = mpsc::Sender<()>;
 
-/// The flushes of one log. Invariant: at most one is under way, see [`crate::log::disk::flusher::Flushable`].
+/// The flushes of one log. Invariant: at most one is under way, see [`highwater_log::disk::flusher::Flushable`].
 #[derive(Debug, Default)]
 pub struct Flushing {
     under_way: bool,

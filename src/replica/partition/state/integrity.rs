@@ -1,8 +1,8 @@
 //! Decides what to do about damage in one copy, by the newest image.
 
-use crate::ids::*;
-use crate::metadata::image::topics::Partition as PartitionImage;
-use crate::replica::context::ReadyHold;
+use crate::context::ReadyHold;
+use highwater_ids::*;
+use highwater_metadata::image::topics::Partition as PartitionImage;
 use std::time::{Duration, Instant};
 
 /// A partition is checked this often at most, however often suspicions are raised.

@@ -1,11 +1,11 @@
 //! The rules of a partition that is or was the mirror of another cluster's (docs/internals/mirroring.md).
 
-use crate::ids::*;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::Image;
-use crate::metadata::image::mirrors::{MirrorState, Reversal};
-use crate::records::validate::ValidBatches;
-use crate::replica::error::MirrorRefusal;
+use crate::error::MirrorRefusal;
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{MirrorState, Reversal};
+use highwater_records::validate::ValidBatches;
 
 /// The image's facts about a mirror partition. All but `is_in_cutover` change only with the leader epoch.
 #[derive(Clone, Debug)]

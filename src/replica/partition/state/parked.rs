@@ -1,9 +1,9 @@
 //! Replies to acks=all requests that wait for the high watermark.
 
-use crate::ids::Offset;
-use crate::platform::clock;
-use crate::replica::error::PartitionError;
-use crate::replica::request::Acknowledged;
+use crate::error::PartitionError;
+use crate::request::Acknowledged;
+use highwater_ids::Offset;
+use highwater_platform::clock;
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 

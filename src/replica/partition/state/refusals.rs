@@ -17,11 +17,11 @@
 //! replica was opened, or may still be on its way. So a new leader refuses a first batch in mid-sequence once, and
 //! clients then send in order.
 
-use crate::ids::*;
-use crate::log::error::AppendError;
-use crate::records::batch::BatchHeader;
-use crate::records::validate::ValidBatches;
-use crate::replica::error::{LeaderHint, PartitionError};
+use crate::error::{LeaderHint, PartitionError};
+use highwater_ids::*;
+use highwater_log::error::AppendError;
+use highwater_records::batch::BatchHeader;
+use highwater_records::validate::ValidBatches;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -254,8 +254,8 @@ fn producers(records: &ValidBatches) -> impl Iterator<Item = &BatchHeader> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::clock;
-    use crate::replica::testing::batch_of;
+    use crate::testing::batch_of;
+    use highwater_platform::clock;
 
     const HINT: LeaderHint = LeaderHint { leader: Some(BrokerId(1)), epoch: LeaderEpoch(4) };
 

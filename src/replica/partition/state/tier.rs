@@ -5,14 +5,14 @@
 //!     ├── the bucket only ──┼──── both ─────┼── disks only ──────┼──── … log end
 //! ```
 
-use crate::config::topic::TopicConfig;
-use crate::config::topic_tiering::Tiering;
-use crate::ids::*;
-use crate::log::config::LogConfig;
-use crate::log::partition::log::PartitionLog;
-use crate::metadata::image::Image;
-use crate::metadata::image::tiers::TieredPartition;
-use crate::replica::config::untiered_log_config;
+use crate::config::untiered_log_config;
+use highwater_config::topic::TopicConfig;
+use highwater_config::topic_tiering::Tiering;
+use highwater_ids::*;
+use highwater_log::config::LogConfig;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::TieredPartition;
 use std::sync::Weak;
 
 /// The time for a follower to begin at the tiered end and to catch up from there.

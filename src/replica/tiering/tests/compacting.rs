@@ -1,8 +1,8 @@
 //! Compaction in the bucket.
 
 use super::world::World;
-use crate::records::builder::BatchBuilder;
-use crate::records::control::Outcome;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::Outcome;
 use std::collections::BTreeMap;
 
 const COMPACTED: [(&str, &str); 3] =

@@ -1,14 +1,14 @@
 //! Replicas that begin at the tiered end: new ones, those that were away, and those of a restored cluster.
 
 use super::world::{World, request};
-use crate::ids::*;
-use crate::metadata::image::bucket::Ownership;
-use crate::platform::clock;
-use crate::platform::store::StoreErrorKind;
-use crate::records::builder::BatchBuilder;
-use crate::records::control::Outcome;
-use crate::replica::error::PartitionError;
-use crate::replica::testing::marker;
+use crate::error::PartitionError;
+use crate::testing::marker;
+use highwater_ids::*;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_platform::clock;
+use highwater_platform::store::StoreErrorKind;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::control::Outcome;
 
 fn idempotent(sequence: i32) -> BatchBuilder {
     BatchBuilder::new().producer(ProducerId(5), ProducerEpoch(0), sequence)

@@ -1,16 +1,16 @@
 //! Uploads, reads across the border, retention, and a store or a controller that fails.
 
 use super::world::{World, request, time_of};
-use crate::ids::*;
-use crate::log::partition::reader::Remaining;
-use crate::log::partition::scrub::ScrubCursor;
-use crate::metadata::command::{Command, MetadataError};
-use crate::platform::store::StoreErrorKind;
-use crate::records::control::Outcome;
-use crate::replica::error::PartitionError;
-use crate::replica::request::OffsetSpec;
-use crate::replica::testing::{flip, id};
-use crate::replica::watcher::Watcher;
+use crate::error::PartitionError;
+use crate::request::OffsetSpec;
+use crate::testing::{flip, id};
+use crate::watcher::Watcher;
+use highwater_ids::*;
+use highwater_log::partition::reader::Remaining;
+use highwater_log::partition::scrub::ScrubCursor;
+use highwater_metadata::command::{Command, MetadataError};
+use highwater_platform::store::StoreErrorKind;
+use highwater_records::control::Outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn records_leave_the_disks_and_are_read_and_found_in_the_bucket() {

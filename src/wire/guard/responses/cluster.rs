@@ -1,6 +1,6 @@
 //! The fields of responses about the cluster: versions, configs, disks, brokers and controllers.
 
-use crate::wire::guard::schema::{Field, fixed, structs, text};
+use crate::guard::schema::{Field, fixed, structs, text};
 
 pub const API_VERSIONS: &[Field] = &[
     fixed("error_code", 2),

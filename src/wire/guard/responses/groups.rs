@@ -1,6 +1,6 @@
 //! The fields of responses about consumer groups and their offsets.
 
-use crate::wire::guard::schema::{Field, blob, fixed, fixeds, one, optional, structs, text, texts};
+use crate::guard::schema::{Field, blob, fixed, fixeds, one, optional, structs, text, texts};
 
 pub const FIND_COORDINATOR: &[Field] = &[
     fixed("throttle_time_ms", 4).since(1),

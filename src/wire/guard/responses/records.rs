@@ -1,6 +1,6 @@
 //! The fields of responses about records: producing, fetching, offsets and deletion.
 
-use crate::wire::guard::schema::{Field, blob, fixed, one, structs, text};
+use crate::guard::schema::{Field, blob, fixed, one, structs, text};
 
 pub const PRODUCE: &[Field] = &[
     structs(

@@ -1,6 +1,6 @@
 //! The fields of responses about topics and the replicas of their partitions.
 
-use crate::wire::guard::schema::{Field, fixed, fixeds, optional, structs, text};
+use crate::guard::schema::{Field, fixed, fixeds, optional, structs, text};
 
 pub const METADATA: &[Field] = &[
     fixed("throttle_time_ms", 4).since(3),

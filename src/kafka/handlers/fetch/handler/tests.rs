@@ -1,11 +1,11 @@
 use super::*;
-use crate::kafka::handlers::fetch::frame;
-use crate::kafka::handlers::fetch::gathering::{brokers_in, failure};
-use crate::kafka::handlers::testing::{self, ORDERS};
-use crate::kafka::names::topic_name;
-use crate::kafka::versions::FETCH;
-use crate::log::partition::reader::Chunk;
-use crate::replica::error::PartitionError;
+use crate::handlers::fetch::frame;
+use crate::handlers::fetch::gathering::{brokers_in, failure};
+use crate::handlers::testing::{self, ORDERS};
+use crate::names::topic_name;
+use crate::versions::FETCH;
+use highwater_log::partition::reader::Chunk;
+use highwater_replica::error::PartitionError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 
 const EXTERNAL: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };

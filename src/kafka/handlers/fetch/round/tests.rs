@@ -1,8 +1,8 @@
 use super::*;
-use crate::kafka::handlers::fetch::session::position;
-use crate::kafka::handlers::testing::ORDERS;
-use crate::log::partition::reader::Chunk;
+use crate::handlers::fetch::session::position;
+use crate::handlers::testing::ORDERS;
 use bytes::Bytes;
+use highwater_log::partition::reader::Chunk;
 
 const KEY: TopicKey = TopicKey::Id(ORDERS);
 const CONSUMER: FetchRules =
@@ -258,7 +258,7 @@ fn a_nearer_replica_is_named_at_once_and_again() {
 fn throttled_records_are_read_again_when_due() {
     let mut session = session(2);
     let tokens = session.hot();
-    let until = crate::platform::clock::now() + std::time::Duration::from_millis(70);
+    let until = highwater_platform::clock::now() + std::time::Duration::from_millis(70);
     let mut round = FetchRound::new(FOLLOWER);
     let held = |token: u32| (token == tokens[0]).then_some(until);
     round.read(&mut session, &tokens, |token, _, _| Ok(ReadOutcome { held_until: held(token), ..outcome(0, 20) }));

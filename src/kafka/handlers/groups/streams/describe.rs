@@ -1,18 +1,18 @@
 //! Handles StreamsGroupDescribe.
 
 use super::heartbeat::task_ids;
-use crate::group::streams::Description;
-use crate::group::streams::requests::NamedTasks;
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
-use crate::kafka::repeated::first_of_each;
-use crate::metadata::streams_group::{
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
+use crate::repeated::first_of_each;
+use highwater_group::streams::Description;
+use highwater_group::streams::requests::NamedTasks;
+use highwater_metadata::streams_group::{
     self as stored, INSTANCE_TAG, InternalTopic, STREAMS_ASSIGNOR, StreamsMember, Tasks,
 };
-use crate::wire::streams::common::{Endpoint, KeyValue, TopicInfo};
-use crate::wire::streams::describe::*;
+use highwater_wire::streams::common::{Endpoint, KeyValue, TopicInfo};
+use highwater_wire::streams::describe::*;
 use std::collections::BTreeMap;
 
 pub async fn handle(

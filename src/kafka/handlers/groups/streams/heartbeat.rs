@@ -1,15 +1,15 @@
 //! Handles StreamsGroupHeartbeat.
 
 use super::{internal_topics, request};
-use crate::group::error::GroupError;
-use crate::group::streams::plan::Obstacle;
-use crate::group::streams::requests::{Endpoints, HeartbeatResponse};
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::groups::deposed::unless_deposed;
-use crate::wire::streams::common::{Endpoint, TaskIds};
-use crate::wire::streams::heartbeat::*;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::groups::deposed::unless_deposed;
+use highwater_group::error::GroupError;
+use highwater_group::streams::plan::Obstacle;
+use highwater_group::streams::requests::{Endpoints, HeartbeatResponse};
+use highwater_wire::streams::common::{Endpoint, TaskIds};
+use highwater_wire::streams::heartbeat::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The heartbeat interval of a member whose internal topics were just created. Its tasks are ready by then.

@@ -1,16 +1,16 @@
 //! Creates the repartition and changelog topics of a streams group in the name of a member. The member's ACLs and quota
 //! apply, and the audit log names it.
 
-use crate::config::{definition, topic};
-use crate::group::streams::plan::listed;
-use crate::kafka::authorize::proof::Scope;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors::{Code, ErrorReply};
-use crate::kafka::handlers::intents::submit_valid;
-use crate::kafka::handlers::topics::mutation_quota;
-use crate::metadata::intent::{Intent, TopicIntent};
-use crate::metadata::streams_group::InternalTopic;
-use crate::wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
+use crate::authorize::proof::Scope;
+use crate::context::RequestContext;
+use crate::errors::{Code, ErrorReply};
+use crate::handlers::intents::submit_valid;
+use crate::handlers::topics::mutation_quota;
+use highwater_config::{definition, topic};
+use highwater_group::streams::plan::listed;
+use highwater_metadata::intent::{Intent, TopicIntent};
+use highwater_metadata::streams_group::InternalTopic;
+use highwater_wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

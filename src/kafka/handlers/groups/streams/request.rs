@@ -1,12 +1,12 @@
 //! Translates a StreamsGroupHeartbeat request for the coordinator, and refuses the features that are not served.
 
-use crate::controller::topic_names::check_name;
-use crate::group::error::GroupError;
-use crate::group::streams::requests::{Heartbeat, NamedTasks};
-use crate::kafka::context::RequestContext;
-use crate::metadata::streams_group::{Endpoint, InternalTopic, Subtopology, Topology};
-use crate::wire::streams::common::{KeyValue, TaskIds, TopicInfo};
-use crate::wire::streams::heartbeat::{self as wire, StreamsGroupHeartbeatRequest};
+use crate::context::RequestContext;
+use highwater_group::error::GroupError;
+use highwater_group::streams::requests::{Heartbeat, NamedTasks};
+use highwater_metadata::streams_group::{Endpoint, InternalTopic, Subtopology, Topology};
+use highwater_metadata::topic_names::check_name;
+use highwater_wire::streams::common::{KeyValue, TaskIds, TopicInfo};
+use highwater_wire::streams::heartbeat::{self as wire, StreamsGroupHeartbeatRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The offsets of tasks are hints for warm-up tasks, and are ignored.

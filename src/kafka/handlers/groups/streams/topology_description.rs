@@ -1,10 +1,10 @@
 //! Handles StreamsGroupTopologyDescriptionUpdate.
 
-use crate::kafka::authorize::proof::Authorized;
-use crate::kafka::context::RequestContext;
-use crate::kafka::errors;
-use crate::kafka::handlers::groups::deposed::unless_deposed;
-use crate::wire::streams::topology_description::*;
+use crate::authorize::proof::Authorized;
+use crate::context::RequestContext;
+use crate::errors;
+use crate::handlers::groups::deposed::unless_deposed;
+use highwater_wire::streams::topology_description::*;
 
 pub async fn handle(
     context: &RequestContext,

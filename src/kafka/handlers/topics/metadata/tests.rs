@@ -1,6 +1,6 @@
 use super::*;
-use crate::kafka::handlers::testing::{self, OFFSETS, ORDERS};
-use crate::kafka::versions::METADATA;
+use crate::handlers::testing::{self, OFFSETS, ORDERS};
+use crate::versions::METADATA;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use uuid::Uuid;
 
@@ -150,7 +150,7 @@ fn only_missing_and_ordinary_topics_are_created() {
 #[test]
 fn a_failed_creation_says_whether_to_ask_again() {
     let names = || vec!["a".to_string(), "b".to_string()];
-    let outcome = crate::metadata::intent::TopicOutcome { id: ORDERS, partitions: 1, replication_factor: 1 };
+    let outcome = highwater_metadata::intent::TopicOutcome { id: ORDERS, partitions: 1, replication_factor: 1 };
     let results = vec![Ok(outcome), Err(IntentError::InvalidReplicationFactor(String::new()))];
     assert_eq!(
         failures(names(), Ok(IntentAnswer::Topics(results))),

@@ -3,9 +3,9 @@
 //! Commits wait for the disk behind each of these syncs. So a checkpoint goes in steps, no faster than it must.
 
 use super::{Journal, sync_all};
-use crate::log::disk::journal::file::{FILE_BYTES_MAX, FILE_BYTES_MIN, JournalFile, path_of};
-use crate::log::disk::journal::spare::{Checkpoint, SYNC_INTERVAL, Spare};
-use crate::platform::{clock, disk, random};
+use crate::disk::journal::file::{FILE_BYTES_MAX, FILE_BYTES_MIN, JournalFile, path_of};
+use crate::disk::journal::spare::{Checkpoint, SYNC_INTERVAL, Spare};
+use highwater_platform::{clock, disk, random};
 use std::io;
 use std::time::Duration;
 

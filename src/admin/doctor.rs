@@ -1,0 +1,91 @@
+//! The methods of the `Doctor` service.
+
+pub mod bundle;
+
+use crate::metrics::Metrics;
+use highwater_admin_context::nodes;
+use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_config::node::NodeConfig;
+use highwater_doctor::examiner::Examiner;
+use highwater_ids::BrokerId;
+use highwater_platform::threads;
+use highwater_proto::admin::doctor_client::DoctorClient;
+use highwater_proto::admin::doctor_server::Doctor;
+use highwater_proto::admin::{
+    DescribeNodeRequest, FindProblemsRequest, FindProblemsResponse, ListBundleFilesRequest, ListBundleFilesResponse,
+    NodeFacts,
+};
+use highwater_telemetry::recent_log;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::{Request, Response, Status};
+
+/// How long a bundle waits for a part that needs the disks, and for another node.
+const PART_WAIT: Duration = Duration::from_secs(3);
+const FORWARD_WAIT: Duration = Duration::from_secs(8);
+
+pub struct DoctorService {
+    pub config: Arc<NodeConfig>,
+    pub metrics: Arc<Metrics>,
+    pub examiner: Arc<Examiner>,
+}
+
+impl DoctorService {
+    async fn own_bundle_files(&self) -> Result<ListBundleFilesResponse, Status> {
+        let (metrics, facts) = tokio::join!(
+            timeout(PART_WAIT, self.metrics.clone().page()),
+            timeout(PART_WAIT, self.examiner.gatherer.local.clone().facts(true))
+        );
+        let (image, config) = (self.examiner.gatherer.quorum.image(), self.config.clone());
+        let writing = threads::spawn_blocking(move || ListBundleFilesResponse {
+            node: config.node_id.0,
+            log: recent_log::text(),
+            configs: bundle::configs(&image, &config),
+            metrics: metrics
+                .ok()
+                .flatten()
+                .unwrap_or_else(|| "# The node did not compute its metrics in time.\n".into()),
+            facts: facts.ok().flatten(),
+        });
+        writing.await.map_err(|_| stopping())
+    }
+}
+
+impl Doctor for DoctorService {
+    async fn find_problems(
+        &self,
+        request: Request<FindProblemsRequest>,
+    ) -> Result<Response<FindProblemsResponse>, Status> {
+        self.examiner.examine(request.into_inner().thorough).await.map(Response::new).ok_or_else(stopping)
+    }
+
+    async fn describe_node(&self, request: Request<DescribeNodeRequest>) -> Result<Response<NodeFacts>, Status> {
+        let facts = self.examiner.gatherer.local.clone().facts(request.into_inner().thorough).await;
+        facts.map(Response::new).ok_or_else(stopping)
+    }
+
+    async fn list_bundle_files(
+        &self,
+        request: Request<ListBundleFilesRequest>,
+    ) -> Result<Response<ListBundleFilesResponse>, Status> {
+        let (request, nodes) = (request.into_inner(), &self.examiner.gatherer.nodes);
+        let node = request.node.map_or(nodes.me, BrokerId);
+        if node == nodes.me {
+            return self.own_bundle_files().await.map(Response::new);
+        }
+        if request.forwarded {
+            return Err(nodes.misdirected());
+        }
+        // A fenced broker is asked too. If it runs, its log says why it is fenced.
+        let call = |channel| async move {
+            let mut client = DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            client.list_bundle_files(ListBundleFilesRequest { forwarded: true, ..request }).await
+        };
+        nodes.call(node, FORWARD_WAIT, call).await.map(Response::new).map_err(|status| nodes::failure_of(node, &status))
+    }
+}
+
+fn stopping() -> Status {
+    Status::unavailable("the node is stopping")
+}

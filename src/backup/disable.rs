@@ -1,0 +1,120 @@
+//! Turns the tiering of a topic off, after all its replicas have got the records back from the bucket.
+//!
+//! The wish is a topic config. So the downloads go on after an interruption, and no replica drops records between the
+//! last look and the switch.
+
+use super::cluster::TierCluster;
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_admin_context::{errors, intents};
+use highwater_config::topic_tiering::{DELETE_ON_DISABLE, DOWNLOAD, ENABLE};
+use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_metadata::intent::Intent;
+use highwater_proto::admin::{DescribeCopiesRequest, DisableTierRequest, DisableTierResponse};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tonic::Status;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub async fn run(
+    cluster: TierCluster,
+    DisableTierRequest { topic: name }: DisableTierRequest,
+    progress: Progress<DisableTierResponse>,
+) -> Result<DisableTierResponse, Status> {
+    let (mut report, mut has_asked) = (DisableTierResponse::default(), false);
+    loop {
+        intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+        let image = cluster.quorum.image();
+        let topic = image.topic_by_name(&name).ok_or_else(|| errors::no_topic(&name))?;
+        let is_downloading = image.configs.topic_value(&name, DOWNLOAD) == Some("true");
+        if !image.configs.is_tiered(&name) {
+            if is_downloading {
+                // The consent to a deletion must not outlive this command.
+                configure(&cluster, &name, &[(DOWNLOAD, None), (DELETE_ON_DISABLE, None)]).await?;
+            }
+            if has_asked && !report.was_tiered {
+                return Err(refused(format!(
+                    "another command has turned the tiering off meanwhile; `highwater topic describe {name}` shows \
+                     where the partitions begin now"
+                )));
+            }
+            return Ok(DisableTierResponse { is_complete: true, ..report });
+        }
+        if !is_downloading {
+            if has_asked {
+                return Err(refused(format!("{DOWNLOAD} was unset meanwhile, so topic {name} stays tiered")));
+            }
+            check_releases(&image)?;
+            configure(&cluster, &name, &[(DOWNLOAD, Some("true"))]).await?;
+        }
+        has_asked = true;
+        report = look(&cluster, &image, topic).await;
+        if report.replicas_done == report.replicas && is_downloading {
+            configure(&cluster, &name, &[(ENABLE, Some("false")), (DELETE_ON_DISABLE, Some("true"))]).await?;
+            report.was_tiered = true;
+        } else {
+            progress.send(report.clone()).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn check_releases(image: &Image) -> Result<(), Status> {
+    match image.brokers.iter().find(|(_, broker)| broker.registration.release() < Some((0, 5))) {
+        Some((id, _)) => Err(refused(format!("broker {id} runs a release before 0.5; upgrade all nodes first"))),
+        None => Ok(()),
+    }
+}
+
+/// Asks each replica whether its log begins at the partition's log start.
+async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTierResponse {
+    let nodes: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|one| one.replicas.iter().copied()).collect();
+    let (mut report, mut copies, mut problems) = (DisableTierResponse::default(), BTreeMap::new(), BTreeMap::new());
+    for node in nodes {
+        let request = DescribeCopiesRequest { topic: topic.name.clone(), partition: None };
+        match cluster.describe_copies(node, request).await {
+            Ok(described) => {
+                copies.extend(described.copies.into_iter().map(|copy| ((node, copy.partition), copy)));
+                problems.insert(node, described.problem)
+            }
+            Err(status) => problems.insert(node, status.message().to_string()),
+        };
+    }
+    let mut has_problem = false;
+    for (number, partition) in (0..).zip(&topic.partitions) {
+        let entry = image.tiers.partitions.get(&TopicPartition::new(topic.id, number)).copied().unwrap_or_default();
+        for node in &partition.replicas {
+            report.replicas += 1;
+            let copy = copies.get(&(*node, number));
+            let lacks = |log_start: i64| entry.has_records() && log_start > entry.start.0;
+            let is_in_sync = partition.isr.contains(node);
+            if copy.is_some_and(|copy| copy.downloads && !lacks(copy.log_start)) && is_in_sync {
+                report.replicas_done += 1;
+                continue;
+            }
+            let problem =
+                copy.map(|copy| &copy.problem).into_iter().chain(problems.get(node)).find(|it| !it.is_empty());
+            let state = match (problem, copy) {
+                (Some(problem), _) => problem.clone(),
+                (None, Some(copy)) if lacks(copy.log_start) => {
+                    format!("its disk lacks the offsets below {}", copy.log_start)
+                }
+                (None, _) => "the replica is not in sync yet".to_string(),
+            };
+            if !has_problem {
+                has_problem = problem.is_some();
+                report.waiting_for = format!("{}-{number} on node {node}: {state}", topic.name);
+            }
+        }
+    }
+    report
+}
+
+async fn configure(cluster: &TierCluster, topic: &str, values: &[(&str, Option<&str>)]) -> Result<(), Status> {
+    let set = values.iter().map(|(name, value)| (name.to_string(), value.map(str::to_string))).collect();
+    let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.to_string()), set }];
+    intents::submit_one(&*cluster.controller, Intent::SetConfigs { changes, validate_only: false }).await
+}

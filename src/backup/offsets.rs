@@ -1,0 +1,141 @@
+//! Brings the group offsets of a checkpoint to their coordinators.
+
+use super::cluster::{TierCluster, client};
+use futures::future::join_all;
+use highwater_admin_context::nodes::failure_of;
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_group::coordinator::Coordinator;
+use highwater_group::error::GroupError;
+use highwater_ids::BrokerId;
+use highwater_platform::clock;
+use highwater_proto::admin::*;
+use highwater_tier::checkpoint::contents::{PartitionOffset, TopicOffsets};
+use prost::Message;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use tonic::Status;
+
+/// Offsets in one commit. With the largest metadata they stay below 1 MiB.
+const OFFSETS_PER_COMMIT: usize = 200;
+/// Limits of one round of calls.
+const ROUND_COMMITS_MAX: usize = 1_000;
+const ROUND_BYTES: usize = 1 << 20;
+const CALL_WAIT: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The restore fails if no commit succeeds for this long.
+const STALL_MAX: Duration = Duration::from_secs(60);
+
+/// Returns the groups whose offsets were refused, with the reasons.
+pub async fn restore(
+    cluster: &TierCluster,
+    offsets: Vec<TopicOffsets>,
+    progress: &Progress<RestoreResponse>,
+) -> Result<BTreeMap<String, String>, Status> {
+    let mut pending: VecDeque<RestoredOffsets> = offsets.iter().flat_map(encode).collect();
+    let (total, mut refusals, mut progressed_at) = (pending.len(), BTreeMap::new(), clock::now());
+    while !pending.is_empty() {
+        // A second command has completed the restore, and clients may have moved their offsets since.
+        if !cluster.quorum.image().tiers.bucket.is_restoring() {
+            break;
+        }
+        let (left, mut last_error) = (pending.len(), String::new());
+        for (node, commits) in next_round(cluster, &mut pending) {
+            let response = send(cluster, node, RestoreOffsetsRequest { offsets: commits.clone() }).await;
+            let mut results = response
+                .inspect_err(|status| last_error = status.message().into())
+                .unwrap_or_default()
+                .results
+                .into_iter();
+            for commit in commits {
+                match results.next() {
+                    Some(result) if result.error.is_empty() => {}
+                    Some(result) if !result.is_retriable => drop(refusals.insert(commit.group, result.error)),
+                    result => {
+                        last_error = result.map_or(last_error, |result| result.error);
+                        pending.push_back(commit);
+                    }
+                }
+            }
+        }
+        if pending.len() < left {
+            progressed_at = clock::now();
+        } else if clock::now() > progressed_at + STALL_MAX {
+            return Err(refused(format!("cannot restore the offsets of groups: {last_error}; run the restore again")));
+        } else {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        progress.step("group offsets", total - pending.len(), total).await;
+    }
+    Ok(refusals)
+}
+
+/// Takes the next commits, by coordinator. Without one, any broker gets the commit, and creates the offsets topic.
+fn next_round(
+    cluster: &TierCluster,
+    pending: &mut VecDeque<RestoredOffsets>,
+) -> BTreeMap<BrokerId, Vec<RestoredOffsets>> {
+    let image = cluster.quorum.image();
+    let any_broker = image.brokers.keys().copied().find(|broker| image.is_active(*broker)).unwrap_or(cluster.nodes.me);
+    let (mut round, mut bytes) = (BTreeMap::<BrokerId, Vec<RestoredOffsets>>::new(), 0);
+    for _ in 0..ROUND_COMMITS_MAX {
+        let Some(commit) = pending.pop_front_if(|_| bytes < ROUND_BYTES) else { break };
+        bytes += commit.encoded_len();
+        round.entry(image.group_coordinator(&commit.group).unwrap_or(any_broker)).or_default().push(commit);
+    }
+    round
+}
+
+async fn send(
+    cluster: &TierCluster,
+    node: BrokerId,
+    request: RestoreOffsetsRequest,
+) -> Result<RestoreOffsetsResponse, Status> {
+    if node == cluster.nodes.me {
+        return commit_here(cluster, request).await;
+    }
+    let call = |channel| async move { client(channel).restore_offsets(request).await };
+    cluster.nodes.call(node, CALL_WAIT, call).await.map_err(|status| failure_of(node, &status))
+}
+
+pub async fn commit_here(
+    cluster: &TierCluster,
+    request: RestoreOffsetsRequest,
+) -> Result<RestoreOffsetsResponse, Status> {
+    let groups = cluster.groups.get().ok_or_else(|| Status::unavailable("this node is no running broker"))?;
+    if request.offsets.len() > ROUND_COMMITS_MAX {
+        return Err(Status::invalid_argument(format!("a call has at most {ROUND_COMMITS_MAX} items")));
+    }
+    let commits: Vec<_> = request.offsets.into_iter().map(|offsets| commit(groups, offsets)).collect();
+    Ok(RestoreOffsetsResponse { results: join_all(commits).await })
+}
+
+async fn commit(
+    groups: &Coordinator,
+    RestoredOffsets { group, topic, partitions }: RestoredOffsets,
+) -> RestoredOffsetsResult {
+    use GroupError::*;
+    let decode = |RestoredOffset { partition, offset, metadata }| PartitionOffset { partition, offset, metadata };
+    let offsets = TopicOffsets { group, topic, partitions: partitions.into_iter().map(decode).collect() };
+    let committed = match groups.locate(&offsets.group).await {
+        Ok(_) => groups.restore_offsets(offsets).await,
+        Err(error) => Err(error),
+    };
+    let (error, is_retriable) = match committed {
+        Ok(()) => (String::new(), false),
+        Err(UnknownMember | RebalanceInProgress) => ("the group has members already".to_string(), false),
+        Err(error) => {
+            (error.to_string(), matches!(error, NotCoordinator | Loading | NotAvailable | UnknownTopicOrPartition))
+        }
+    };
+    RestoredOffsetsResult { error, is_retriable }
+}
+
+fn encode(offsets: &TopicOffsets) -> Vec<RestoredOffsets> {
+    let one = |PartitionOffset { partition, offset, metadata }| RestoredOffset { partition, offset, metadata };
+    let commits = offsets.partitions.chunks(OFFSETS_PER_COMMIT).map(|chunk| RestoredOffsets {
+        group: offsets.group.clone(),
+        topic: offsets.topic.clone(),
+        partitions: chunk.iter().cloned().map(one).collect(),
+    });
+    commits.collect()
+}

@@ -1,0 +1,245 @@
+//! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
+//! one.
+
+use super::cluster::TierCluster;
+use super::owner::{self, OwnerState};
+use super::plan::Plan;
+use super::source::Source;
+use super::{claim, offsets, serving, summary};
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_admin_context::{errors, intents};
+use highwater_controller::bucket::restore::{self, RestoreRefusal};
+use highwater_controller::producer_ids;
+use highwater_metadata::bucket_change::BucketChange;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
+use highwater_metadata::intent::{Intent, IntentAnswer};
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_platform::clock;
+use highwater_proto::admin::{RestoreRequest, RestoreResponse, RestoreSummary};
+use highwater_text::words::{counted, named};
+use highwater_tier::bucket::{Bucket, BucketError};
+use highwater_tier::checkpoint::contents::{Contents, Secrets};
+use highwater_tier::checkpoint::storage;
+use std::time::Duration;
+use tonic::Status;
+use uuid::Uuid;
+
+/// Attempts on a bucket whose owner still writes and deletes checkpoints.
+const ATTEMPTS: usize = 8;
+const CHANGES_PER_INTENT: usize = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for a new controller to look at the bucket.
+const FIRST_LOOK_WAIT: Duration = Duration::from_secs(10);
+
+/// A restore that has changed nothing yet.
+struct Prepared {
+    source: Source,
+    plan: Plan,
+    secrets: Secrets,
+    /// Its `refusal` tells whether the restore may go on.
+    summary: RestoreSummary,
+}
+
+pub async fn run(
+    cluster: TierCluster,
+    request: RestoreRequest,
+    progress: Progress<RestoreResponse>,
+) -> Result<RestoreResponse, Status> {
+    if !request.new_name.is_empty() {
+        return Err(Status::invalid_argument("a new name needs the topic to restore"));
+    }
+    cluster.local.bucket()?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    for _ in 0..ATTEMPTS {
+        let Some(prepared) = prepare(&cluster, &request, &progress).await? else { continue };
+        if request.dry_run {
+            return Ok(RestoreResponse { summary: Some(prepared.summary), ..RestoreResponse::default() });
+        }
+        if !prepared.summary.refusal.is_empty() {
+            return Err(refused(prepared.summary.refusal));
+        }
+        if let Some(number) = begin(&cluster, &prepared.source, &request).await? {
+            let summary = rebuild(&cluster, prepared, number, &request, &progress).await?;
+            return Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() });
+        }
+    }
+    Err(refused("another cluster keeps writing checkpoints; stop it, and run the restore again"))
+}
+
+/// Reads and checks all that the restore needs. Returns `None` if the checkpoint has expired meanwhile.
+async fn prepare(
+    cluster: &TierCluster,
+    request: &RestoreRequest,
+    progress: &Progress<RestoreResponse>,
+) -> Result<Option<Prepared>, Status> {
+    let bucket = cluster.local.bucket()?;
+    let source = Source::read(bucket, &cluster.quorum.image(), request.checkpoint).await?;
+    wait_for_first_look(cluster).await;
+    let mut contents = source.checkpoint.contents.clone();
+    if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
+        restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
+    }
+    let plan = Plan::of(cluster, &source.checkpoint, contents, request, progress).await?;
+    if plan.findings.damaged_objects > 0 && !source.is_kept(bucket).await? {
+        return Ok(None);
+    }
+
+    let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.quorum.image());
+    let allowed = check_cluster(&image, &source, &plan.contents, request)
+        .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
+        .and_then(|()| plan.check_damage(request));
+    let secrets = secrets.unwrap_or_default();
+    let mut summary = summary::of_cluster(bucket.store().url(), &source, &plan, &secrets, &image, request);
+    if !request.read_only && source.newest.owner != image.cluster_id {
+        let owner = owner::look(cluster, &source, request.dry_run && allowed.is_ok(), progress).await?;
+        summary.is_owner_running = matches!(owner, OwnerState::Running(_));
+        summary.warnings.extend(owner.warning(&source));
+    }
+    summary.refusal = allowed.err().map(|status| status.message().to_string()).unwrap_or_default();
+    Ok(Some(Prepared { source, plan, secrets, summary }))
+}
+
+/// Checks that this cluster can take the checkpoint.
+fn check_cluster(image: &Image, source: &Source, contents: &Contents, request: &RestoreRequest) -> Result<(), Status> {
+    let state = &image.tiers.bucket;
+    let has_begun = || contents.topics.iter().any(|topic| image.topic(topic.id).is_some());
+    match state.ownership {
+        Ownership::Unclaimed => return Err(refused(BucketError::Unclaimed)),
+        Ownership::Foreign { .. } => {}
+        _ if !state.is_restoring() => return Err(refused(RestoreRefusal::NotNew)),
+        _ if state.is_read_only() != request.read_only => {
+            let how = if request.read_only { "without --read-only" } else { "with --read-only" };
+            return Err(refused(RestoreRefusal::BegunOtherwise(how.to_string())));
+        }
+        _ if !request.read_only && !source.is_ours(image) && has_begun() => {
+            return Err(refused(RestoreRefusal::Overtaken));
+        }
+        _ => {}
+    }
+    let is_unexpected = request.newest_known_checkpoint.is_some_and(|known| source.highest_number() > known);
+    if is_unexpected && source.newest.owner != image.cluster_id {
+        return Err(refused(format!(
+            "cluster {} has written another checkpoint meanwhile, so it is still running; stop it, or give --read-only",
+            source.newest.owner
+        )));
+    }
+    restore::partitions(contents, image, replicas_max(request)).map(drop).map_err(refused)
+}
+
+fn replicas_max(request: &RestoreRequest) -> usize {
+    request.max_replicas.map_or(usize::MAX, |count| count as usize)
+}
+
+/// Binds this cluster to the checkpoint, and takes the bucket unless the restore is read-only. Returns the number of
+/// the checkpoint that the cluster goes on from, or `None` if another writer or command was faster.
+async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest) -> Result<Option<u64>, Status> {
+    let image = cluster.quorum.image();
+    if request.read_only {
+        if !image.tiers.bucket.is_read_only() {
+            let writer = Uuid::from_u64_pair(1, source.number);
+            claim::submit(cluster, BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer }).await?;
+            intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+        }
+        return Ok(cluster.quorum.image().tiers.bucket.read_only_checkpoint().filter(|begun| *begun == source.number));
+    }
+    if source.is_ours(&image) {
+        return Ok(Some(source.number));
+    }
+    claim::for_restore(cluster, source).await?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    let claim = Source::newest(cluster.local.bucket()?).await?;
+    let is_claimed = claim.is_ours(&cluster.quorum.image()) && claim.checkpoint.contents == source.checkpoint.contents;
+    Ok(is_claimed.then_some(claim.number))
+}
+
+async fn rebuild(
+    cluster: &TierCluster,
+    Prepared { plan, secrets, mut summary, .. }: Prepared,
+    checkpoint: u64,
+    request: &RestoreRequest,
+    progress: &Progress<RestoreResponse>,
+) -> Result<RestoreSummary, Status> {
+    let contents = &plan.contents;
+    logging::info!(checkpoint, cluster = %contents.cluster, request.read_only, "restoring the cluster from the bucket");
+    let move_ids = MirrorChange::MoveProducerIds { base: producer_ids::random_base(), retires_earlier: false };
+    intents::submit_one(&*cluster.controller, Intent::ChangeMirrors(vec![move_ids])).await?;
+    // The ACLs come before the topics, so that no topic is ever open to everybody.
+    let access = restore::access(contents, &secrets, &cluster.quorum.image());
+    summary
+        .warnings
+        .extend(submit_all(cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, progress).await?);
+    let set_configs = |changes| Intent::SetConfigs { changes, validate_only: false };
+    let configs = restore::configs(contents, &secrets);
+    summary.warnings.extend(submit_all(cluster, "configs", configs, set_configs, progress).await?);
+    let partitions = restore::partitions(contents, &cluster.quorum.image(), replicas_max(request)).map_err(refused)?;
+    let total = partitions.len();
+    for (done, partitions) in partitions.into_iter().enumerate() {
+        check_under_way(cluster)?;
+        claim::submit(cluster, BucketChange::RestorePartitions(partitions)).await?;
+        progress.step("topics", done + 1, total).await;
+    }
+    let refusals = offsets::restore(cluster, restore::offsets(contents), progress).await?;
+    if let Some(reason) = refusals.values().next() {
+        let groups = named("group", &Vec::from_iter(refusals.keys()));
+        summary.warnings.push(format!("the offsets of {groups} were refused: {reason}"));
+    }
+    let finish = match request.read_only {
+        true => BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer: READ_ONLY_COMPLETE },
+        false => BucketChange::FinishRestore { checkpoint },
+    };
+    claim::submit(cluster, finish).await?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    summary.not_served = serving::wait(cluster, "", summary.damaged_objects == 0, progress).await;
+    summary.restored = true;
+    Ok(summary)
+}
+
+/// Stops the slower of two commands, which would undo the changes that clients have made since the other one ended.
+fn check_under_way(cluster: &TierCluster) -> Result<(), Status> {
+    match cluster.quorum.image().tiers.bucket.is_restoring() {
+        true => Ok(()),
+        false => Err(Status::already_exists("another command has completed the restore")),
+    }
+}
+
+async fn open_secrets(bucket: &Bucket, source: &Source, request: &RestoreRequest) -> Result<Secrets, Status> {
+    const ADVICE: &str = "set the old cluster's key on all nodes, or give --without-secrets";
+    let Some(sealed) = source.checkpoint.secrets.clone().filter(|_| !request.without_secrets) else {
+        return Ok(Secrets::default());
+    };
+    let missing = || refused(format!("the checkpoint's users need highwater.tier.encryption.key; {ADVICE}"));
+    let key = bucket.config().encryption_key.clone().ok_or_else(missing)?;
+    storage::off_thread(move || sealed.open(&key)).await.map_err(|error| refused(format!("{error}; {ADVICE}")))
+}
+
+/// Waits until the controller has found the bucket to be another cluster's. It has checked all nodes' releases by then.
+async fn wait_for_first_look(cluster: &TierCluster) {
+    let deadline = clock::now() + FIRST_LOOK_WAIT;
+    while cluster.quorum.image().tiers.bucket.ownership == Ownership::Unclaimed && clock::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Submits changes in order. Returns a warning if the controller refuses some.
+async fn submit_all<T: Clone>(
+    cluster: &TierCluster,
+    subject: &str,
+    changes: Vec<T>,
+    intent: impl Fn(Vec<T>) -> Intent,
+    progress: &Progress<RestoreResponse>,
+) -> Result<Option<String>, Status> {
+    let (mut done, mut refusals) = (0, Vec::new());
+    for chunk in changes.chunks(CHANGES_PER_INTENT) {
+        check_under_way(cluster)?;
+        let IntentAnswer::Results(results) = intents::submit(&*cluster.controller, intent(chunk.to_vec())).await?
+        else {
+            return Err(errors::of_mismatch());
+        };
+        refusals.extend(results.into_iter().filter_map(Result::err));
+        done += chunk.len();
+        progress.step(subject, done, changes.len()).await;
+    }
+    let count = counted(refusals.len() as u64, "change");
+    Ok(refusals.first().map(|first| format!("this cluster refused {count} of {subject}: {first}")))
+}

@@ -1,0 +1,140 @@
+//! The methods of the `Tier` service.
+
+use super::cluster::TierCluster;
+use super::{copies, disable, offsets, repair, restore, status, sync, takeover, topic_restore, verify};
+use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::progress::{self, ProgressStream};
+use highwater_proto::admin::tier_server::Tier;
+use highwater_proto::admin::*;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Request, Response, Status};
+
+/// Syncs, checks and restores that run on one node at a time. Each holds objects in memory.
+const LONG_CALLS_MAX: usize = 4;
+
+#[derive(Clone)]
+pub struct TierService {
+    cluster: TierCluster,
+    long_calls: Arc<Semaphore>,
+}
+
+impl TierService {
+    pub fn new(parts: &AdminParts, nodes: Nodes) -> TierService {
+        TierService { cluster: TierCluster::new(parts, nodes), long_calls: Arc::new(Semaphore::new(LONG_CALLS_MAX)) }
+    }
+
+    fn admit(&self) -> Result<(TierCluster, OwnedSemaphorePermit), Status> {
+        let busy = |_| {
+            Status::resource_exhausted(format!("this node runs {LONG_CALLS_MAX} such commands already; wait for one"))
+        };
+        Ok((self.cluster.clone(), self.long_calls.clone().try_acquire_owned().map_err(busy)?))
+    }
+}
+
+async fn holding<T>(_permit: OwnedSemaphorePermit, work: impl Future<Output = T>) -> T {
+    work.await
+}
+
+impl Tier for TierService {
+    type SyncStream = ProgressStream<SyncTierResponse>;
+    type VerifyStream = ProgressStream<VerifyTierResponse>;
+    type TakeBucketStream = ProgressStream<TakeBucketResponse>;
+    type RepairStream = ProgressStream<RepairTierResponse>;
+    type DisableStream = ProgressStream<DisableTierResponse>;
+    type RestoreStream = ProgressStream<RestoreResponse>;
+
+    async fn describe(&self, request: Request<DescribeTierRequest>) -> Result<Response<DescribeTierResponse>, Status> {
+        let DescribeTierRequest { topic, with_disks } = request.into_inner();
+        let mut described = status::describe(&self.cluster, &topic).await?;
+        if with_disks {
+            described.disks = status::disks(&self.cluster, &topic).await?;
+        }
+        Ok(Response::new(described))
+    }
+
+    async fn sync(&self, _request: Request<SyncTierRequest>) -> Result<Response<Self::SyncStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, sync::run(cluster, progress))))
+    }
+
+    async fn verify(&self, request: Request<VerifyTierRequest>) -> Result<Response<Self::VerifyStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, verify::run(cluster, request.into_inner(), progress))))
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<Self::RestoreStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        let request = request.into_inner();
+        if request.topic.is_empty() {
+            return Ok(progress::start(|progress| holding(permit, restore::run(cluster, request, progress))));
+        }
+        Ok(progress::start(|progress| holding(permit, topic_restore::run(cluster, request, progress))))
+    }
+
+    async fn take_bucket(
+        &self,
+        request: Request<TakeBucketRequest>,
+    ) -> Result<Response<Self::TakeBucketStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|_| holding(permit, takeover::run(cluster, request.into_inner()))))
+    }
+
+    async fn claim(&self, _request: Request<ClaimBucketRequest>) -> Result<Response<ClaimBucketResponse>, Status> {
+        let (cluster, _permit) = self.admit()?;
+        Ok(Response::new(ClaimBucketResponse { url: takeover::run(cluster, TakeBucketRequest::default()).await?.url }))
+    }
+
+    async fn repair(&self, request: Request<RepairTierRequest>) -> Result<Response<Self::RepairStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, repair::all::run(cluster, request.into_inner(), progress))))
+    }
+
+    async fn disable(&self, request: Request<DisableTierRequest>) -> Result<Response<Self::DisableStream>, Status> {
+        let (cluster, permit) = self.admit()?;
+        Ok(progress::start(|progress| holding(permit, disable::run(cluster, request.into_inner(), progress))))
+    }
+
+    async fn repair_partition(
+        &self,
+        request: Request<RepairPartitionRequest>,
+    ) -> Result<Response<RepairTierResponse>, Status> {
+        let (cluster, _permit) = self.admit()?;
+        repair::leader::run(cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn describe_copies(
+        &self,
+        request: Request<DescribeCopiesRequest>,
+    ) -> Result<Response<DescribeCopiesResponse>, Status> {
+        copies::describe(&self.cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn upload_copy(&self, request: Request<UploadCopyRequest>) -> Result<Response<UploadedCopy>, Status> {
+        let (cluster, _permit) = self.admit()?;
+        copies::upload(&cluster, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn describe_node(&self, request: Request<DescribeTierRequest>) -> Result<Response<TierNode>, Status> {
+        self.cluster.local.describe(request.into_inner().topic).await.map(Response::new)
+    }
+
+    async fn upload(&self, request: Request<UploadRequest>) -> Result<Response<TierNode>, Status> {
+        self.cluster.local.upload(request.into_inner().targets).await.map(Response::new)
+    }
+
+    async fn write_checkpoint(
+        &self,
+        _request: Request<WriteCheckpointRequest>,
+    ) -> Result<Response<TierCheckpoint>, Status> {
+        self.cluster.local.write_checkpoint().await.map(Response::new)
+    }
+
+    async fn restore_offsets(
+        &self,
+        request: Request<RestoreOffsetsRequest>,
+    ) -> Result<Response<RestoreOffsetsResponse>, Status> {
+        offsets::commit_here(&self.cluster, request.into_inner()).await.map(Response::new)
+    }
+}

@@ -1,0 +1,140 @@
+//! Copies the objects of a checkpoint's topic into the directory of a new topic id. The two topics then share nothing,
+//! so either can be deleted. Each object keeps its name, so a repeated copy skips those that are there.
+
+use futures::{FutureExt, StreamExt, stream};
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_ids::{TopicId, TopicPartition};
+use highwater_metadata::image::tiers::{ObjectId, TierSummary};
+use highwater_platform::store::Store;
+use highwater_proto::admin::RestoreResponse;
+use highwater_tier::bucket::Bucket;
+use highwater_tier::checkpoint::contents::SavedTopic;
+use highwater_tier::error::TierError;
+use highwater_tier::manifest::{Manifest, SegmentRef};
+use highwater_tier::name::{self, ObjectKind};
+use highwater_tier::objects::{Objects, STATE_BYTES_MAX};
+use highwater_tier::segment::Trailer;
+use std::collections::BTreeSet;
+use tonic::Status;
+
+/// Objects that are copied at a time. Each is held in memory.
+const OBJECTS_AT_ONCE: usize = 4;
+
+#[derive(Clone)]
+struct PartitionCopy {
+    store: Store,
+    from: TopicPartition,
+    to: TopicPartition,
+    allows_damage: bool,
+}
+
+/// One object, with its row if it is a listed segment.
+type Object = (ObjectId, ObjectKind, Option<SegmentRef>);
+
+/// Returns the topic with its new id and the entries of the copy, and the segments that failed their checksums.
+pub async fn run(
+    bucket: &Bucket,
+    source: &SavedTopic,
+    target: TopicId,
+    allows_damage: bool,
+    progress: &Progress<RestoreResponse>,
+) -> Result<(SavedTopic, u64), Status> {
+    let mut topic = SavedTopic { id: target, ..source.clone() };
+    let total: u64 = source.partitions.iter().filter_map(|one| one.tiered?.stored).map(|stored| stored.segments).sum();
+    let (mut done, mut damaged) = (0, 0);
+    for (number, partition) in (0..).zip(&mut topic.partitions) {
+        let Some(entry) = &mut partition.tiered else { continue };
+        let Some(stored) = &mut entry.stored else { continue };
+        let (from, to) = (TopicPartition::new(source.id, number), TopicPartition::new(target, number));
+        let copy = PartitionCopy { store: bucket.store().clone(), from, to, allows_damage };
+        let (manifest, objects) = copy.list(*stored).await.map_err(failure)?;
+        let mut work = Vec::new();
+        for object in objects {
+            let copy = copy.clone();
+            work.push(async move { copy.store.run(copy.clone().transfer(object)).await }.boxed());
+        }
+        let mut results = stream::iter(work).buffer_unordered(OBJECTS_AT_ONCE);
+        while let Some(result) = results.next().await {
+            let is_whole = result.ok_or_else(|| Status::unavailable("the node is stopping"))?.map_err(failure)?;
+            (done, damaged) = (done + 1, damaged + u64::from(!is_whole));
+            progress.step("objects copied", done, done.max(total as usize)).await;
+        }
+        if let Some(manifest) = manifest {
+            stored.state = manifest.state;
+            let bytes = Manifest { partition: to, ..manifest }.encode();
+            Objects::new(&copy.store, to)
+                .put(stored.manifest, ObjectKind::Manifest, vec![bytes])
+                .await
+                .map_err(failure)?;
+        }
+    }
+    Ok((topic, damaged))
+}
+
+impl PartitionCopy {
+    /// Returns the manifest of the copy, and the objects that the target still lacks.
+    async fn list(&self, stored: TierSummary) -> Result<(Option<Manifest>, Vec<Object>), TierError> {
+        let source = Objects::new(&self.store, self.from);
+        let mut manifest = self.tolerate(source.manifest(stored.manifest).await)?;
+        let (mut objects, mut segments) = (Vec::new(), None);
+        if let Some(manifest) = &mut manifest {
+            // A producer of the source may still run, and its sequence numbers begin again in the new topic. So the
+            // state is kept only if it is needed to end transactions.
+            if let Some(id) = manifest.state {
+                let state = self.tolerate(source.state(id).await)?;
+                manifest.state = state.filter(|state| !state.open.is_empty()).map(|_| id);
+            }
+            objects.extend(manifest.state.map(|id| (id, ObjectKind::State, None)));
+            objects.extend(manifest.pages.iter().map(|page| (page.id, ObjectKind::Page, None)));
+            segments = self.tolerate(source.segments(manifest).await)?;
+        }
+        match segments {
+            Some(segments) => objects.extend(segments.into_iter().map(|one| (one.id, ObjectKind::Segment, Some(one)))),
+            // The list is lost, but the records can still be recovered from the segments.
+            None => {
+                let all = self.names(self.from).await?.into_iter();
+                let older =
+                    all.filter(|(id, kind)| *kind == ObjectKind::Segment && id.revision <= stored.manifest.revision);
+                objects.extend(older.map(|(id, kind)| (id, kind, None)));
+            }
+        }
+        let present = self.names(self.to).await?;
+        objects.retain(|(id, kind, _)| !present.contains(&(*id, *kind)));
+        Ok((manifest, objects))
+    }
+
+    /// Returns false for a segment that is in the bucket but fails its checksums.
+    async fn transfer(self, (id, kind, segment): Object) -> Result<bool, TierError> {
+        let name = name::object_name(self.from, id, kind);
+        let read = self.store.get(&name, segment.map_or(STATE_BYTES_MAX, |segment| segment.object_bytes())).await;
+        let Some(bytes) = self.tolerate(read.map_err(|error| TierError::of_object(&name, error)))? else {
+            return Ok(true);
+        };
+        let checked = segment.map(|segment| Trailer::split(&segment, &bytes)).transpose();
+        let is_whole = self.tolerate(checked.map_err(|reason| TierError::Damaged { name, reason }))?.is_some();
+        Objects::new(&self.store, self.to).put(id, kind, vec![bytes]).await?;
+        Ok(is_whole)
+    }
+
+    async fn names(&self, partition: TopicPartition) -> Result<BTreeSet<(ObjectId, ObjectKind)>, TierError> {
+        let listing = self.store.list(&name::directory(partition), None).await?;
+        Ok(listing.iter().filter_map(|object| name::parse(&object.name)).collect())
+    }
+
+    /// Turns damage into `None`, if the operator has accepted it.
+    fn tolerate<T>(&self, read: Result<T, TierError>) -> Result<Option<T>, TierError> {
+        match read {
+            Err(error) if self.allows_damage && error.damaged_object().is_some() => Ok(None),
+            read => read.map(Some),
+        }
+    }
+}
+
+fn failure(error: TierError) -> Status {
+    match error.damaged_object() {
+        Some(object) => refused(format!(
+            "the object {object} is missing or damaged; try another --checkpoint, or restore the rest with --allow-damage"
+        )),
+        None => refused(error),
+    }
+}

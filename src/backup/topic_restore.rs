@@ -1,0 +1,205 @@
+//! Restores one topic of a checkpoint as a new topic of the running cluster.
+//!
+//! ```text
+//! plan ─→ hold: no garbage is collected ─→ copy the objects ─→ look for the copies ─→ create the topic ─→ release
+//! ```
+
+use super::cluster::TierCluster;
+use super::plan::Plan;
+use super::source::{self, Source};
+use super::{claim, inspection, serving, summary, topic_copy, topic_history};
+use highwater_admin_context::intents;
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_controller::bucket::restore;
+use highwater_ids::TopicId;
+use highwater_metadata::bucket_change::BucketChange;
+use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::image::Image;
+use highwater_metadata::topic_names::{SimilarNames, check_name};
+use highwater_platform::{clock, random};
+use highwater_proto::admin::{RestoreRequest, RestoreResponse};
+use highwater_text::words::counted;
+use highwater_tier::bucket::Bucket;
+use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
+use highwater_tier::checkpoint::hold::{self, FoundHold, Hold};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tonic::Status;
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+pub async fn run(
+    cluster: TierCluster,
+    request: RestoreRequest,
+    progress: Progress<RestoreResponse>,
+) -> Result<RestoreResponse, Status> {
+    if request.read_only
+        || request.without_secrets
+        || request.newest_offsets
+        || request.newest_known_checkpoint.is_some()
+    {
+        return Err(Status::invalid_argument("an option of the request concerns only the restore of a whole cluster"));
+    }
+    let name = if request.new_name.is_empty() { &request.topic } else { &request.new_name };
+    check_name(name).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if is_internal(name) {
+        return Err(Status::invalid_argument(format!("{name} is the name of an internal topic")));
+    }
+    let bucket = cluster.local.bucket()?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    let found = hold::find(bucket, name).await.map_err(refused)?;
+    let begun = found.and_then(|found| resumable(found, &cluster.quorum.image()));
+    let (source, saved) = find_topic(bucket, &request, begun).await?;
+    let contents = Contents { cluster: source.checkpoint.contents.cluster, topics: vec![saved], ..Contents::default() };
+    let plan = Plan::of(&cluster, &source.checkpoint, contents, &request, &progress).await?;
+    let mut summary = summary::of_topic(bucket.store().url(), &source, &plan);
+
+    let saved = &plan.contents.topics[0];
+    summary.warnings.extend(summary::stopped_uploads(&plan.contents.topics));
+    if request.checkpoint.is_none() {
+        summary.warnings.extend(topic_history::warnings(bucket, &source, saved).await);
+    }
+    let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
+    let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
+    let renamed = |topic: SavedTopic| {
+        let topic = SavedTopic { id: hold.target, name: name.clone(), is_mirror: false, ..topic };
+        Contents { topics: vec![topic], ..Contents::default() }
+    };
+    let replicas_max = request.max_replicas.map_or(usize::MAX, |count| count as usize);
+    let allowed =
+        check(&cluster, &renamed(saved.clone()), replicas_max).await.and_then(|()| plan.check_damage(&request));
+    if request.dry_run {
+        summary.refusal = allowed.err().map(|status| status.message().to_string()).unwrap_or_default();
+        return Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() });
+    }
+    allowed?;
+
+    match found {
+        Some(_) => hold.renew(bucket, name).await.map_err(refused)?,
+        None if hold.create(bucket, name).await.map_err(refused)? => {}
+        None => return Err(refused(format!("another command has just begun to restore topic {name}"))),
+    }
+    logging::info!(checkpoint = source.number, from = %request.topic, to = %name, "restoring a topic");
+    let (copied, unreadable) = tokio::select! {
+        biased;
+        failure = keep(bucket, name, hold) => return Err(failure),
+        copied = topic_copy::run(bucket, saved, hold.target, request.allow_damage, &progress) => copied?,
+    };
+    let contents = renamed(copied);
+    let copy = inspection::run(bucket, &contents.topics, &BTreeMap::new(), Some(&progress)).await?;
+    if copy.damaged_objects > plan.findings.damaged_objects {
+        return Err(refused(format!("the copy is not whole: {}", copy.loss())));
+    }
+    if unreadable > 0 {
+        summary.damaged_objects += unreadable;
+        let segments = counted(unreadable, "segment");
+        summary
+            .warnings
+            .push(format!("the checksums of {segments} are wrong; run `highwater tier verify --deep {name}`"));
+    }
+
+    Hold { is_copied: true, ..hold }.renew(bucket, name).await.map_err(refused)?;
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    for partitions in restore::partitions(&contents, &cluster.quorum.image(), replicas_max).map_err(refused)? {
+        claim::submit(&cluster, BucketChange::RestoreTopic(partitions)).await?;
+    }
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    summary.not_served = serving::wait(&cluster, name, false, &progress).await;
+    hold::release(bucket, name).await.map_err(refused)?;
+    summary.restored = true;
+    Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() })
+}
+
+/// Returns the hold of an earlier command, if its copies are certain to be there.
+fn resumable(found: FoundHold, image: &Image) -> Option<Hold> {
+    found.hold.filter(|hold| image.topic(hold.target).is_some() || (found.is_reliable && !hold.is_copied))
+}
+
+/// Returns the chosen checkpoint, or that of an interrupted command, or else the newest one that has the topic.
+async fn find_topic(
+    bucket: &Bucket,
+    request: &RestoreRequest,
+    begun: Option<Hold>,
+) -> Result<(Source, SavedTopic), Status> {
+    let (newest, name) = (Source::newest(bucket).await?, &request.topic);
+    let topic_in = |source: &Source| source.checkpoint.contents.topics.iter().find(|one| one.name == *name).cloned();
+    if let Some(begun) = begun.filter(|_| request.checkpoint.is_none())
+        && let Some(source) = newest.older(bucket, begun.checkpoint).await?
+        && let Some(topic) = topic_in(&source).filter(|topic| topic.id == begun.source)
+    {
+        return Ok((source, topic));
+    }
+    let kept = newest.listing.iter().rev().map(|kept| kept.number).filter(|number| *number <= newest.number);
+    let numbers: Vec<u64> = request.checkpoint.map_or_else(|| kept.collect(), |chosen| vec![chosen]);
+    for number in numbers {
+        let Some(source) = newest.older(bucket, number).await? else {
+            if request.checkpoint.is_some() {
+                return Err(source::not_kept(number));
+            }
+            break;
+        };
+        match topic_in(&source) {
+            Some(topic) if topic.has_tiered_records() => return Ok((source, topic)),
+            Some(_) if request.checkpoint.is_some() => {
+                return Err(refused(format!("checkpoint {number} has no records of topic {name}")));
+            }
+            _ => {}
+        }
+    }
+    Err(Status::not_found(match request.checkpoint {
+        Some(number) => format!("checkpoint {number} has no topic {name}"),
+        None => format!("no kept checkpoint has records of topic {name}"),
+    }))
+}
+
+/// Checks that this cluster can create the one topic of `contents`.
+async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) -> Result<(), Status> {
+    let (image, peers, topic) = (cluster.quorum.image(), cluster.local.peers()?, &contents.topics[0]);
+    let not_owner =
+        |status: Status| format!("only the bucket's owner can restore a single topic: {}", status.message());
+    cluster.until_writable().await.map_err(not_owner).map_err(refused)?;
+    match image.topic_by_name(&topic.name) {
+        Some(present) if present.id == topic.id => {}
+        Some(present) => {
+            let partitions = counted(present.partitions.len() as u64, "partition");
+            return Err(refused(format!(
+                "topic {} exists, with {partitions}; give another name with --as",
+                topic.name
+            )));
+        }
+        None => SimilarNames::new(&image).check(&topic.name).map_err(refused)?,
+    }
+    restore::partitions(contents, &image, replicas_max).map_err(refused)?;
+
+    // A node of release 0.4 could not read the command, and as the controller it would ignore the hold.
+    let members = cluster.quorum.status().members;
+    for node in cluster.nodes.all() {
+        let release = image.brokers.get(&node).map(|broker| broker.registration.release());
+        let is_voter = members.iter().any(|member| member.node.node == node && member.voter);
+        if release.map_or(!is_voter, |release| release >= Some((0, 5))) {
+            continue;
+        }
+        let problem = match peers.saved_configs(node).await {
+            Ok(Some(_)) => continue,
+            Ok(None) => "runs a release before 0.5; upgrade all nodes first".to_string(),
+            Err(error) => format!("does not tell its release ({error}); start it, or remove it"),
+        };
+        return Err(refused(format!("cannot restore a single topic while node {node} {problem}")));
+    }
+    Ok(())
+}
+
+/// Renews the hold. Returns only once the hold cannot be relied on any more.
+async fn keep(bucket: &Bucket, name: &str, hold: Hold) -> Status {
+    let mut renewed_at = clock::now();
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        let now = clock::now();
+        if now > renewed_at + hold::RELIABLE_FOR {
+            return refused("the restore could not renew its hold on the bucket in time");
+        }
+        if hold.renew(bucket, name).await.is_ok() {
+            renewed_at = now;
+        }
+    }
+}

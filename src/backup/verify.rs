@@ -1,0 +1,223 @@
+//! Checks that the bucket has every object that the image leads to, and that the checkpoints can be read.
+
+use super::cluster::TierCluster;
+use super::status::tiered_topics;
+use futures::StreamExt;
+use highwater_admin_api::ranges;
+use highwater_admin_context::intents;
+use highwater_admin_context::progress::{Progress, refused};
+use highwater_controller::bucket::ownership::TOPICS_DIRECTORY;
+use highwater_ids::{Offset, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
+use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
+use highwater_platform::store::StoreErrorKind;
+use highwater_proto::admin::{TierProblem, TierRange, VerifyTierRequest, VerifyTierResponse};
+use highwater_tier::bucket::{Bucket, BucketError};
+use highwater_tier::checkpoint::error::CheckpointError;
+use highwater_tier::checkpoint::storage;
+use highwater_tier::error::TierError;
+use highwater_tier::name;
+use highwater_tier::objects::Objects;
+use highwater_tier::verify::{self, Inventory, Unreadable};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use tonic::Status;
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// Problems of one partition that are reported.
+const PROBLEMS_MAX: usize = 1_000;
+
+struct Verifier {
+    quorum: Quorum,
+    bucket: Bucket,
+    is_deep: bool,
+    report: VerifyTierResponse,
+    progress: Progress<VerifyTierResponse>,
+    reported_at: Instant,
+}
+
+pub async fn run(
+    cluster: TierCluster,
+    request: VerifyTierRequest,
+    progress: Progress<VerifyTierResponse>,
+) -> Result<VerifyTierResponse, Status> {
+    let bucket = cluster.local.bucket()?.clone();
+    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    let image = cluster.quorum.image();
+    let topics = tiered_topics(&image, &request.topic)?;
+    let wanted: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
+    let entries = image.tiers.partitions.iter().filter(|(id, _)| wanted.contains(&id.topic));
+    let stored: Vec<_> = entries.filter_map(|(_, entry)| entry.stored).collect();
+    if stored.is_empty() {
+        return Err(refused(format!("nothing was checked, because {}", why_nothing(&image, topics.is_empty()))));
+    }
+    let segments_total = stored.iter().map(|stored| stored.segments).sum();
+    let mut report = VerifyTierResponse { segments_total, ..VerifyTierResponse::default() };
+    let mut warnings = Vec::new();
+    match topics.iter().map(|topic| topic.partitions.len()).sum::<usize>().saturating_sub(stored.len()) {
+        0 => {}
+        count => warnings.push(format!("{count} of the partitions have uploaded nothing yet")),
+    }
+    match bucket.check_writable(&image) {
+        Ok(()) | Err(BucketError::NotProbed) => {}
+        // The objects in this store say nothing about those in the cluster's bucket.
+        Err(error) if image.tiers.bucket.ownership == Ownership::Owned && !matches!(error, BucketError::Store(_)) => {
+            report.problems.push(TierProblem { problem: error.to_string(), ..TierProblem::default() });
+        }
+        Err(error) => warnings.push(error.to_string()),
+    }
+    let (quorum, is_deep) = (cluster.quorum.clone(), request.deep);
+    let mut verifier =
+        Verifier { quorum, bucket: bucket.clone(), is_deep, report, progress, reported_at: clock::now() };
+    let verifying = async move {
+        for topic in topics {
+            for number in (0..).take(topic.partitions.len()) {
+                let mut only = Vec::new();
+                only.extend(request.offsets.iter().filter(|one| one.partition == number && one.topic == topic.name));
+                if request.offsets.is_empty() || !only.is_empty() {
+                    verifier.check_partition(&topic.name, TopicPartition::new(topic.id, number), &only).await?;
+                }
+            }
+        }
+        if request.topic.is_empty() {
+            verifier.check_checkpoints().await?;
+            for directory in verifier.bucket.store().directories(TOPICS_DIRECTORY).await.map_err(refused)? {
+                if !wanted.iter().any(|topic| topic.to_string() == directory) {
+                    let objects = verifier.bucket.store().list(&format!("{TOPICS_DIRECTORY}/{directory}"), None).await;
+                    verifier.report.unreferenced_objects += objects.map_err(refused)?.len() as u64;
+                }
+            }
+        }
+        Ok(VerifyTierResponse { is_complete: true, warnings, ..verifier.report })
+    };
+    bucket.store().run(verifying).await.unwrap_or_else(|| Err(Status::unavailable("the node is stopping")))
+}
+
+fn why_nothing(image: &Image, has_no_topics: bool) -> &'static str {
+    match image.tiers.bucket.ownership {
+        Ownership::Foreign { .. } => {
+            "the bucket belongs to another cluster; `highwater cluster restore --dry-run` shows it"
+        }
+        _ if has_no_topics => "no topic is tiered",
+        _ => "no records were uploaded yet; `highwater tier sync` uploads them",
+    }
+}
+
+impl Verifier {
+    /// Checks all segments, or those with the offsets in `only`.
+    async fn check_partition(&mut self, topic: &str, id: TopicPartition, only: &[&TierRange]) -> Result<(), Status> {
+        let (objects, mut entry) = (Objects::new(self.bucket.store(), id), self.entry_of(id));
+        let mut found = verify::inventory(&objects, &entry).await.map_err(refused)?;
+        if !found.unlisted.is_empty() && self.entry_of(id) != entry {
+            // A lost list would hide all its segments from the check, and the next one may be whole.
+            entry = self.entry_of(id);
+            found = verify::inventory(&objects, &entry).await.map_err(refused)?;
+        }
+        let mut state = entry.stored.and_then(|stored| stored.state).filter(|_| only.is_empty());
+        if self.bucket.is_read_only()
+            && !found.unlisted.is_empty()
+            && let Some(later) = inventory_of_owner(&objects, entry).await.map_err(refused)?
+        {
+            (found, state) = (later, None);
+        }
+        if !only.is_empty() {
+            found.segments.retain(|it| only.iter().any(|range| range.start < it.end.0 && it.base.0 < range.end));
+        }
+        let mut unreadable = found.unlisted;
+        if let Some(state) = state
+            && let Err(error) = objects.state(state).await
+        {
+            unreadable.push(Unreadable::of(Offset::ZERO..Offset::ZERO, error).map_err(refused)?);
+        }
+        let mut checks = verify::check_segments(&objects, found.segments, self.is_deep);
+        while let Some((segment, outcome)) = checks.next().await {
+            if let Err(error) = outcome {
+                let damage = Unreadable::of(segment.base.max(entry.start)..segment.end, error).map_err(refused)?;
+                unreadable.extend(Some(damage).filter(|_| unreadable.len() < PROBLEMS_MAX));
+            }
+            self.report.segments += 1;
+            self.report.bytes += segment.object_bytes();
+            self.report_if_due().await;
+        }
+
+        // Retention may have removed objects during a long check.
+        let present = self.entry_of(id);
+        let needed = match unreadable.is_empty() || present.manifest() == entry.manifest() {
+            true => None,
+            false => Some(verify::inventory(&objects, &present).await.map_err(refused)?.objects),
+        };
+        for Unreadable { offsets, error } in unreadable {
+            let object = error.damaged_object().ok_or_else(|| refused(&error))?;
+            if needed.as_ref().is_none_or(|needed| name::parse(object).is_some_and(|object| needed.contains(&object))) {
+                self.bucket.note_damage(object);
+                self.report.problems.push(TierProblem {
+                    topic: topic.to_string(),
+                    partition: Some(id.partition),
+                    object: object.into(),
+                    problem: problem_of(&error),
+                    offsets: ranges::rows(topic, id.partition, Some(offsets).filter(|it| !it.is_empty())).pop(),
+                });
+            }
+        }
+        let listing = self.bucket.store().list(&name::directory(id), None).await.map_err(refused)?;
+        let is_referenced = |name: &str| name::parse(name).is_some_and(|object| found.objects.contains(&object));
+        self.report.unreferenced_objects += listing.iter().filter(|object| !is_referenced(&object.name)).count() as u64;
+        self.report.objects += found.objects.len() as u64;
+        self.report.partitions += 1;
+        self.report_if_due().await;
+        Ok(())
+    }
+
+    async fn check_checkpoints(&mut self) -> Result<(), Status> {
+        let listing = storage::list(&self.bucket).await.map_err(refused)?;
+        if listing.is_empty() {
+            let problem = "the bucket has no checkpoint, so no cluster can be restored from it".to_string();
+            self.report.problems.push(TierProblem { problem, ..TierProblem::default() });
+        }
+        for listed in listing {
+            match storage::read(&self.bucket, listed.number).await {
+                Ok(_) => self.report.objects += 1,
+                // The checkpoint has just expired.
+                Err(CheckpointError::Store(error)) if error.kind == StoreErrorKind::NotFound => {}
+                Err(CheckpointError::Store(error)) => return Err(refused(error)),
+                Err(error) => {
+                    let (object, problem) = (storage::name(listed.number), error.to_string());
+                    self.report.problems.push(TierProblem { object, problem, ..TierProblem::default() });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn entry_of(&self, id: TopicPartition) -> TieredPartition {
+        self.quorum.image().tiers.partitions.get(&id).copied().unwrap_or_default()
+    }
+
+    async fn report_if_due(&mut self) {
+        if !self.report.problems.is_empty() || clock::now() >= self.reported_at + REPORT_INTERVAL {
+            let problems = std::mem::take(&mut self.report.problems);
+            self.progress.send(VerifyTierResponse { problems, ..self.report.clone() }).await;
+            self.reported_at = clock::now();
+        }
+    }
+}
+
+/// Finds a drill's records in the newest manifest, as its reads do, because the bucket's owner deletes older manifests.
+/// Returns `None` if the owner has deleted some of the records too.
+async fn inventory_of_owner(objects: &Objects, entry: TieredPartition) -> Result<Option<Inventory>, TierError> {
+    let Some(stored) = entry.stored else { return Ok(None) };
+    let Some(manifest) = objects.newest_manifest_after(stored.manifest).await? else { return Ok(None) };
+    let later = TieredPartition { stored: Some(TierSummary { manifest, ..stored }), ..entry };
+    let found = verify::inventory(objects, &later).await?;
+    Ok(Some(found).filter(|found| found.segments.first().is_some_and(|first| first.base <= entry.start)))
+}
+
+fn problem_of(error: &TierError) -> String {
+    match error {
+        TierError::Damaged { reason, .. } => format!("the object is damaged: {reason}"),
+        _ => "the object is missing".to_string(),
+    }
+}

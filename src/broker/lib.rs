@@ -1,0 +1,31 @@
+//! Builds the parts of a node, starts them from the lowest floor up, and stops them in reverse order.
+//!
+//! ```text
+//! node::run ─┬→ folder: lock and identity ─→ parts: nothing started yet
+//!            ├→ starting: quorum ─→ cluster port ─→ form or join ─→ logs ─→ admin port ─→ registration ─→ session
+//!            │             ─→ groups ─→ replica port ─→ unfenced ─→ Kafka ports ─→ ready
+//!            ├→ node::supervise: the disk, the quorum and the session, until a signal
+//!            └→ stopping: hand over leaders ─→ close ports ─→ close logs ─→ fence self ─→ quorum ─→ clean-stop marker
+//! ```
+//!
+//! Raft, sessions and the cluster port live on a runtime of their own (`Parts::control`), the rest on the caller's.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod client_ports;
+mod crashes;
+mod declared_topics;
+mod durability;
+mod error;
+mod folder;
+mod format;
+mod mirrored_groups;
+mod node;
+mod parts;
+mod privacy;
+mod registration;
+mod settings;
+mod starting;
+mod stopping;
+
+pub use node::run;

@@ -1,0 +1,316 @@
+//! Reads partitions. Each has a task that follows the leader and continues after the last offset that it passed on.
+
+use super::errors::{self, Reaction};
+use super::leader::Leader;
+use super::metadata::Metadata;
+use bytes::Bytes;
+use futures::future::try_join_all;
+use highwater_platform::clock;
+use highwater_records::batch::TimestampType;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use kafka_protocol::messages::fetch_response::AbortedTransaction;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use kafka_protocol::protocol::StrBytes;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+/// The last version that names topics; later ones identify them by id.
+const FETCH_VERSION: i16 = 12;
+const LIST_OFFSETS_VERSION: i16 = 7;
+const READ_COMMITTED: i8 = 1;
+const WAIT_MAX: Duration = Duration::from_millis(500);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(20);
+const FETCH_BYTES_MAX: i32 = 4 << 20;
+/// Size limit of one batch, decompressed.
+const BATCH_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    Earliest,
+    Latest,
+    At(i64),
+    /// The first record at or after this time, in milliseconds since 1970. Without one, the end of the log.
+    Time(i64),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("offset {offset} is not in the log of partition {partition}")]
+pub struct OutOfRange {
+    pub partition: usize,
+    pub offset: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReceivedRecord {
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    /// Whether the broker set the timestamp, and not the producer.
+    pub is_append_time: bool,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// Set if a share group delivered the record.
+    pub delivery_count: Option<i16>,
+}
+
+/// The result of one fetch from one partition; `records` may be empty.
+#[derive(Debug)]
+pub struct Fetched {
+    pub partition: usize,
+    pub records: Vec<ReceivedRecord>,
+    /// The next offset to fetch.
+    pub next: i64,
+    /// Where the records end that may be read now.
+    pub last_stable: i64,
+    pub high_watermark: i64,
+}
+
+/// Like [`start_offset`], for several partitions side by side.
+pub async fn start_offsets(
+    metadata: &Metadata,
+    partitions: &[usize],
+    start: Start,
+    deadline: Duration,
+) -> anyhow::Result<BTreeMap<usize, i64>> {
+    let offsets = try_join_all(partitions.iter().map(|partition| start_offset(metadata, *partition, start, deadline)));
+    Ok(partitions.iter().copied().zip(offsets.await?).collect())
+}
+
+/// Asks the leader for the offset to start at; retries until `deadline`.
+pub async fn start_offset(
+    metadata: &Metadata,
+    partition: usize,
+    start: Start,
+    deadline: Duration,
+) -> anyhow::Result<i64> {
+    const EARLIEST: i64 = -2;
+    const LATEST: i64 = -1;
+    let mut leader = Leader::new(metadata.clone(), partition);
+    match start {
+        Start::At(offset) => Ok(offset),
+        Start::Earliest => list_offset(&mut leader, EARLIEST, deadline).await,
+        Start::Latest => list_offset(&mut leader, LATEST, deadline).await,
+        Start::Time(time_ms) => {
+            // Ask for the end first, so that no record falls between the two requests.
+            let end = list_offset(&mut leader, LATEST, deadline).await?;
+            list_offset(&mut leader, time_ms, deadline).await.map(|found| if found < 0 { end } else { found })
+        }
+    }
+}
+
+async fn list_offset(leader: &mut Leader, timestamp: i64, deadline: Duration) -> anyhow::Result<i64> {
+    let partition = leader.partition;
+    let wanted = ListOffsetsPartition::default().with_partition_index(index(partition)).with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default().with_name(name(&leader.metadata)).with_partitions(vec![wanted]);
+    let request = ListOffsetsRequest::default().with_isolation_level(READ_COMMITTED).with_topics(vec![topic]);
+    let began = clock::now();
+    loop {
+        let answer = leader.call(LIST_OFFSETS_VERSION, &request, CALL_TIMEOUT).await;
+        let found = answer.ok().and_then(|answer| {
+            let partition = answer.topics.first()?.partitions.first()?;
+            Some((partition.error_code, partition.offset))
+        });
+        let failure = match found {
+            None => "no answer from the leader".to_string(),
+            Some((code, offset)) => match errors::reaction(code) {
+                Reaction::Done => return Ok(offset),
+                Reaction::AskMetadata | Reaction::Retry => {
+                    let _ = leader.refresh_metadata::<()>().await;
+                    errors::code_name(code)
+                }
+                Reaction::OutOfRange | Reaction::Final => {
+                    anyhow::bail!("cannot get an offset of partition {partition}: {}", errors::code_name(code))
+                }
+            },
+        };
+        if began.elapsed() > deadline {
+            anyhow::bail!("cannot get an offset of partition {partition} within {deadline:?}: {failure}");
+        }
+    }
+}
+
+/// Fetches from `offset` on, and passes everything to `out` until that is closed. Errors are final, such as an offset
+/// that is no longer in the log.
+pub async fn read_partition(
+    metadata: Metadata,
+    partition: usize,
+    offset: i64,
+    out: mpsc::Sender<Fetched>,
+) -> anyhow::Result<()> {
+    let mut leader = Leader::new(metadata, partition);
+    let mut position = offset;
+    while !out.is_closed() {
+        let Some(fetched) = fetch(&mut leader, position, FETCH_BYTES_MAX).await? else { continue };
+        position = fetched.next;
+        if out.send(fetched).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Sends one fetch. Returns `None` after a failure that is worth another attempt.
+pub async fn fetch(leader: &mut Leader, position: i64, bytes_max: i32) -> anyhow::Result<Option<Fetched>> {
+    let partition = leader.partition;
+    if leader.reach().await.is_err() {
+        return leader.metadata.dialer.check().map(|()| None);
+    }
+    let request = request(leader, position, bytes_max);
+    let Ok(answer) = leader.call(FETCH_VERSION, &request, CALL_TIMEOUT).await else { return Ok(None) };
+    let data = answer.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
+    let (code, data) = match data {
+        Some(data) if answer.error_code == 0 => (data.error_code, Some(data)),
+        _ => (answer.error_code, None),
+    };
+    match errors::reaction(code) {
+        Reaction::Done => {}
+        Reaction::AskMetadata => {
+            let _ = leader.refresh_metadata::<()>().await;
+            return Ok(None);
+        }
+        Reaction::Retry => {
+            sleep(PAUSE).await;
+            return Ok(None);
+        }
+        Reaction::OutOfRange => return Err(OutOfRange { partition, offset: position }.into()),
+        Reaction::Final => anyhow::bail!("cannot read partition {partition}: {}", errors::code_name(code)),
+    }
+    let Some(data) = data else { return Ok(None) };
+    let bytes = data.records.unwrap_or_default();
+    let (records, next) = read(bytes, position, data.aborted_transactions.unwrap_or_default())
+        .map_err(|error| error.context(format!("cannot read the records of partition {partition}")))?;
+    let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
+    Ok(Some(Fetched { partition, records, next, last_stable, high_watermark }))
+}
+
+fn index(partition: usize) -> i32 {
+    i32::try_from(partition).expect("Kafka counts partitions in an i32")
+}
+
+fn name(metadata: &Metadata) -> TopicName {
+    TopicName(StrBytes::from_string(metadata.topic.to_string()))
+}
+
+fn request(leader: &Leader, position: i64, bytes_max: i32) -> FetchRequest {
+    let partition = FetchPartition::default()
+        .with_partition(index(leader.partition))
+        .with_current_leader_epoch(leader.epoch())
+        .with_fetch_offset(position)
+        .with_partition_max_bytes(bytes_max);
+    let topic = FetchTopic::default().with_topic(name(&leader.metadata)).with_partitions(vec![partition]);
+    FetchRequest::default()
+        .with_max_wait_ms(i32::try_from(WAIT_MAX.as_millis()).expect("half a second"))
+        .with_min_bytes(1)
+        .with_max_bytes(bytes_max)
+        .with_isolation_level(READ_COMMITTED)
+        .with_session_id(0)
+        .with_session_epoch(-1)
+        .with_topics(vec![topic])
+}
+
+/// Returns the records at or after `position`, and the next offset to fetch, which follows the last whole batch. A
+/// batch may begin before `position`, and may hold no records any more. If the last batch is cut off, the next fetch
+/// returns it again. Records of aborted transactions are left out.
+pub(super) fn read(
+    bytes: Bytes,
+    position: i64,
+    mut aborted: Vec<AbortedTransaction>,
+) -> anyhow::Result<(Vec<ReceivedRecord>, i64)> {
+    let mut found = Vec::new();
+    let mut next = position;
+    if bytes.is_empty() {
+        return Ok((found, next));
+    }
+    aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
+    let mut skipped_producers = HashSet::new();
+    for (batch, bytes) in ValidBatches::from_leader(bytes)?.each() {
+        next = next.max(batch.header.end_offset().0);
+        while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset < batch.header.end_offset().0) {
+            skipped_producers.insert(begun.producer_id.0);
+        }
+        if batch.header.is_control() {
+            skipped_producers.remove(&batch.header.producer_id.0);
+            continue;
+        }
+        if skipped_producers.contains(&batch.header.producer_id.0) {
+            continue;
+        }
+        let owned = |part: Option<&[u8]>| part.map(Bytes::copy_from_slice);
+        for record in &Records::open(&bytes, BATCH_BYTES_MAX)? {
+            let record = record?;
+            if record.offset.0 >= position {
+                found.push(ReceivedRecord {
+                    offset: record.offset.0,
+                    timestamp_ms: record.timestamp_ms,
+                    is_append_time: batch.header.timestamp_type() == TimestampType::LogAppendTime,
+                    key: owned(record.key),
+                    value: owned(record.value),
+                    headers: record
+                        .raw_headers()
+                        .map(|(key, value)| (Bytes::copy_from_slice(key), owned(value)))
+                        .collect(),
+                    delivery_count: None,
+                });
+            }
+        }
+    }
+    Ok((found, next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_ids::{Offset, ProducerEpoch, ProducerId};
+    use highwater_records::builder::BatchBuilder;
+
+    fn batch(base: i64, values: &[&str]) -> Vec<u8> {
+        let mut builder = BatchBuilder::new().base_offset(Offset(base));
+        for value in values {
+            builder.append(1_000, None, Some(value.as_bytes()), &[]);
+        }
+        builder.build().unwrap().to_vec()
+    }
+
+    #[test]
+    fn records_before_the_position_and_half_a_batch_at_the_end_are_left_out() {
+        let mut bytes = batch(10, &["a", "b", "c"]);
+        let second = batch(13, &["d"]);
+        bytes.extend(&second[..second.len() - 1]);
+        let (found, next) = read(Bytes::from(bytes), 11, Vec::new()).unwrap();
+        let offsets: Vec<i64> = found.iter().map(|record| record.offset).collect();
+        assert_eq!((offsets, next), (vec![11, 12], 13));
+        assert_eq!(read(Bytes::new(), 5, Vec::new()).unwrap().1, 5);
+    }
+
+    #[test]
+    fn aborted_records_are_left_out_up_to_their_marker() {
+        let of = |producer, offset| {
+            BatchBuilder::new()
+                .base_offset(Offset(offset))
+                .producer(ProducerId(producer), ProducerEpoch(0), 0)
+                .transactional()
+        };
+        let batches =
+            [of(7, 0), of(7, 1).control(), of(7, 2), of(8, 3), of(7, 4).control(), of(7, 5)].map(|mut builder| {
+                builder.append(1_000, None, None, &[]);
+                builder.build().unwrap().to_vec()
+            });
+        let aborted = AbortedTransaction::default().with_producer_id(7.into()).with_first_offset(2);
+        let (found, _) = read(Bytes::from(batches.concat()), 0, vec![aborted]).unwrap();
+        assert_eq!(found.iter().map(|record| record.offset).collect::<Vec<_>>(), [0, 3, 5]);
+    }
+
+    #[test]
+    fn damaged_batches_are_an_error() {
+        let mut bytes = batch(0, &["a"]);
+        *bytes.last_mut().unwrap() ^= 1;
+        assert!(read(Bytes::from(bytes), 0, Vec::new()).is_err());
+    }
+}

@@ -1,0 +1,88 @@
+//! Opens connections to brokers with the client settings: TLS first, then the login.
+
+use anyhow::anyhow;
+use highwater_security::client_settings::ClientSettings;
+use highwater_security::sasl::client::{LoginError, log_in};
+use highwater_wire::client::{ClientError, Connection};
+use parking_lot::Mutex;
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const CLIENT_ID: &str = "highwater-cli";
+/// Brokers delay their answer to a failed login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Refusals are final only after this time, because a new user reaches some brokers a moment later than others.
+const REFUSALS_GRACE: Duration = Duration::from_secs(1);
+const REFUSAL_PAUSE: Duration = Duration::from_millis(400);
+
+pub struct Dialer {
+    settings: ClientSettings,
+    failures: Mutex<Failures>,
+}
+
+#[derive(Default)]
+struct Failures {
+    last: Option<String>,
+    refused_since: Option<Instant>,
+    final_refusal: Option<String>,
+}
+
+impl Dialer {
+    pub fn new(settings: ClientSettings) -> Dialer {
+        Dialer { settings, failures: Mutex::default() }
+    }
+
+    /// Returns a connection. If its login expires, also returns the time by which to replace the connection.
+    pub async fn open(&self, address: &str, timeout: Duration) -> Result<(Connection, Option<Instant>), LoginError> {
+        let opened = self.connect(address, timeout).await;
+        match &opened {
+            Ok(_) => self.failures.lock().refused_since = None,
+            Err(error) if is_refusal(error) => {
+                self.note_refusal(error);
+                sleep(REFUSAL_PAUSE).await;
+            }
+            Err(error) => self.note_failure(error),
+        }
+        opened
+    }
+
+    pub fn note_failure(&self, error: &dyn std::error::Error) {
+        self.failures.lock().last = Some(error.to_string());
+    }
+
+    /// Returns the last failure and advice, as further lines of an error.
+    pub fn explanation(&self) -> String {
+        let last = self.failures.lock().last.clone();
+        last.map(|last| format!("\n  {last}\n{}", self.settings.advice())).unwrap_or_default()
+    }
+
+    /// Fails once retries are pointless, because the login or the certificates keep being refused.
+    pub fn check(&self) -> anyhow::Result<()> {
+        let refusal = self.failures.lock().final_refusal.clone();
+        refusal.map_or(Ok(()), |refusal| Err(anyhow!("{refusal}\n{}", self.settings.advice())))
+    }
+
+    async fn connect(&self, address: &str, timeout: Duration) -> Result<(Connection, Option<Instant>), LoginError> {
+        let mut connection = Connection::open_with(&self.settings.kafka_connector, address, CLIENT_ID, timeout).await?;
+        let Some(login) = &self.settings.login else { return Ok((connection, None)) };
+        let session = log_in(&mut connection, login, LOGIN_TIMEOUT).await?;
+        Ok((connection, session.and_then(|session| Instant::now().checked_add(session / 2))))
+    }
+
+    fn note_refusal(&self, error: &LoginError) {
+        self.note_failure(error);
+        let mut failures = self.failures.lock();
+        if failures.refused_since.get_or_insert_with(Instant::now).elapsed() >= REFUSALS_GRACE {
+            failures.final_refusal = Some(error.to_string());
+        }
+    }
+}
+
+fn is_refusal(error: &LoginError) -> bool {
+    match error {
+        LoginError::Connection(ClientError::Connect { source, .. }) => source.kind() == io::ErrorKind::InvalidData,
+        LoginError::Connection(_) => false,
+        _ => true,
+    }
+}

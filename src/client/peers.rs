@@ -1,0 +1,111 @@
+//! Connections to other nodes' cluster ports.
+
+use highwater_metadata::raft::types::{MESSAGE_BYTES_MAX, RaftNodeId};
+use highwater_platform::tls::connector::Connector;
+use highwater_platform::tls::grpc;
+use highwater_proto::cluster::cluster_client::ClusterClient;
+use highwater_proto::cluster::{DescribeAnswer, DescribeRequest};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io;
+use std::time::Duration;
+use tonic::Status;
+use tonic::transport::{Channel, Endpoint};
+
+/// Time for a name look-up and a TCP handshake.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Time for a whole Describe call.
+pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Bytes of one call or answer: the largest encoded value, and the fields around it.
+pub const CALL_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (1 << 10);
+/// Pooled connections. Above this number the pool is emptied.
+const POOLED_MAX: usize = 64;
+
+/// Creates a client that connects at its first use. It resolves the name anew at each connect, because a container's
+/// address changes. Must be called on the runtime that is to drive the connection.
+pub fn client(connector: &Connector, address: &str) -> Result<ClusterClient<Channel>, Status> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|e| Status::invalid_argument(format!("'{address}' is not a host:port address: {e}")))?
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(Duration::from_secs(1))
+        .keep_alive_timeout(Duration::from_secs(4))
+        .keep_alive_while_idle(true);
+    let client = ClusterClient::new(grpc::channel(endpoint, connector, CONNECT_TIMEOUT));
+    Ok(client.max_decoding_message_size(CALL_BYTES_MAX).max_encoding_message_size(CALL_BYTES_MAX))
+}
+
+/// Asks a node for its identity, over a separate connection.
+pub async fn describe(connector: &Connector, address: &str, cluster_id: String) -> Result<DescribeAnswer, Status> {
+    let mut client = client(connector, address)?;
+    let call = async move { client.describe(DescribeRequest { cluster_id }).await };
+    match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
+        Ok(answer) => answer.map(tonic::Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {DESCRIBE_TIMEOUT:?}"))),
+    }
+}
+
+/// Tells whether the answer comes from this node with this data folder.
+pub fn is_from(answer: &DescribeAnswer, id: RaftNodeId) -> bool {
+    answer.node_id == id.node.0 && answer.directory_id == id.directory.to_string()
+}
+
+/// Tells whether the request certainly never reached the peer, because no connection could be made.
+pub fn never_sent(status: &Status) -> bool {
+    let mut source = status.source();
+    while let Some(error) = source {
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
+        source = error.source();
+    }
+    false
+}
+
+/// Tells whether the peer's host has responded that no process listens on the port.
+pub fn is_connection_refused(status: &Status) -> bool {
+    let causes = std::iter::successors(status.source(), |&error| error.source());
+    let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
+    failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Connections kept by address. A connection that failed is dropped, so that the next one resolves the name anew.
+#[derive(Default)]
+pub struct Pool {
+    clients: Mutex<BTreeMap<String, ClusterClient<Channel>>>,
+}
+
+impl Pool {
+    pub fn get(&self, connector: &Connector, address: &str) -> Result<ClusterClient<Channel>, Status> {
+        let mut clients = self.clients.lock();
+        if let Some(pooled) = clients.get(address) {
+            return Ok(pooled.clone());
+        }
+        if clients.len() >= POOLED_MAX {
+            clients.clear();
+        }
+        let fresh = client(connector, address)?;
+        clients.insert(address.to_string(), fresh.clone());
+        Ok(fresh)
+    }
+
+    pub fn forget(&self, address: &str) {
+        self.clients.lock().remove(address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refused_connection_is_known_to_have_sent_nothing() {
+        // The port was bound and released, so nothing listens there now.
+        let listener = highwater_platform::network::listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        drop(listener);
+        let status = describe(&Connector::default(), &address, String::new()).await.unwrap_err();
+        assert!(never_sent(&status), "{status:?}");
+        assert!(!never_sent(&Status::unavailable("broken pipe")));
+    }
+}

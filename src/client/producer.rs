@@ -1,0 +1,396 @@
+//! An idempotent producer. Each partition has a task with one batch in flight, which it retries until it is written
+//! once.
+
+use super::errors::{self, Reaction};
+use super::leader::Leader;
+use super::metadata::Metadata;
+use bytes::Bytes;
+use futures::future::try_join_all;
+use highwater_platform::clock;
+use highwater_records::batch::sequence_after;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::compression::Compression;
+use highwater_records::error::RecordError;
+use highwater_records::partitioner::partition_of;
+use highwater_wire::error_code::ErrorCode;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+const PRODUCE_VERSION: i16 = 9;
+const INIT_VERSION: i16 = 4;
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(20);
+/// Limits of one batch.
+const BATCH_RECORDS_MAX: usize = 1_000;
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// Records that wait for one partition. Beyond this a sender waits.
+const QUEUED_MAX: usize = 4_096;
+/// Bytes that wait for all partitions together.
+const QUEUED_BYTES_MAX: u32 = 64 << 20;
+/// Brokers refuse larger batches by default. A copied record may have fitted only because it was compressed.
+const UNCOMPRESSED_BYTES_MAX: usize = 1 << 20;
+
+/// The state in which the broker acks a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Acks {
+    /// Do not wait for the broker's answer
+    #[value(name = "0")]
+    None,
+    /// The leader has the record
+    #[value(name = "1")]
+    Leader,
+    /// All in-sync replicas have the record; retries do not write it twice
+    #[value(name = "all", alias = "-1")]
+    All,
+}
+
+impl Acks {
+    pub fn code(self) -> i16 {
+        match self {
+            Acks::None => 0,
+            Acks::Leader => 1,
+            Acks::All => -1,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct RecordToSend {
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// `None`: the time at which the record is sent.
+    pub timestamp_ms: Option<i64>,
+    /// `None`: the key chooses the partition.
+    pub partition: Option<usize>,
+}
+
+impl RecordToSend {
+    pub fn new(key: Option<Bytes>, value: Bytes) -> RecordToSend {
+        RecordToSend { key, value: Some(value), ..RecordToSend::default() }
+    }
+
+    /// Returns the size of a batch with only this record. A topic's `max.message.bytes` limits that size.
+    pub fn batch_bytes(&self) -> Result<usize, RecordError> {
+        Ok(batch(std::slice::from_ref(self), None, clock::wall_ms())?.len())
+    }
+
+    fn size(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
+        [self.key.as_ref(), self.value.as_ref()].into_iter().chain(headers).flatten().map(|bytes| bytes.len() + 1).sum()
+    }
+}
+
+/// A record that waits for its partition, with its share of [`QUEUED_BYTES_MAX`].
+pub struct Queued {
+    record: RecordToSend,
+    _share: Option<OwnedSemaphorePermit>,
+}
+
+impl From<RecordToSend> for Queued {
+    fn from(record: RecordToSend) -> Queued {
+        Queued { record, _share: None }
+    }
+}
+
+/// Reports that some records of a partition were acked; with acks=0, that they were sent.
+#[derive(Clone, Copy, Debug)]
+pub struct Acked {
+    pub partition: usize,
+    pub records: u64,
+    pub at: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub acks: Acks,
+    /// How long a partition's task waits for more records once it has one.
+    pub linger: Duration,
+    /// Time limit for one batch; `None` for no limit.
+    pub deadline: Option<Duration>,
+}
+
+/// Stamped into batches so that the broker recognizes a retry (KIP-98); −1 in each field means none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ProducerIdentity {
+    id: i64,
+    epoch: i16,
+}
+
+pub struct Producer {
+    queues: Vec<mpsc::Sender<Queued>>,
+    queue_bytes: Arc<Semaphore>,
+    tasks: Vec<JoinHandle<anyhow::Result<u64>>>,
+    /// Counts records without a key. They go to the partitions in turn, some at a time, so that batches form.
+    turn: usize,
+}
+
+impl Producer {
+    /// Starts the producer; the metadata must already know the topic. `acked` gets a message for every batch.
+    pub async fn start(
+        metadata: &Metadata,
+        partitions: usize,
+        options: Options,
+        acked: mpsc::Sender<Acked>,
+    ) -> anyhow::Result<Producer> {
+        let identity = match options.acks {
+            Acks::All => Some(identity(metadata, options.deadline).await?),
+            Acks::None | Acks::Leader => None,
+        };
+        let (queues, tasks) = (0..partitions)
+            .map(|partition| {
+                let (sender, inbox) = mpsc::channel(QUEUED_MAX);
+                let writer = PartitionWriter {
+                    leader: Leader::new(metadata.clone(), partition),
+                    options: options.clone(),
+                    identity,
+                    sequence: 0,
+                    acked: acked.clone(),
+                };
+                (sender, tokio::spawn(writer.run(inbox)))
+            })
+            .unzip();
+        Ok(Producer { queues, queue_bytes: Arc::new(Semaphore::new(QUEUED_BYTES_MAX as usize)), tasks, turn: 0 })
+    }
+
+    /// Returns the queue of one partition, for callers that choose the partition themselves.
+    pub fn queue(&self, partition: usize) -> mpsc::Sender<Queued> {
+        self.queues[partition].clone()
+    }
+
+    /// Queues a record for its own partition, which must exist, or else for the one that Kafka's default partitioner
+    /// would choose. Waits while the queues are full. Returns false if the partition's task has given up;
+    /// [`finish`](Self::finish) then returns the reason.
+    pub async fn send(&mut self, record: RecordToSend) -> bool {
+        const IN_A_ROW: usize = 16;
+        let partition = match (record.partition, &record.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partition_of(key, self.queues.len()),
+            (None, None) => {
+                self.turn += 1;
+                self.turn / IN_A_ROW % self.queues.len()
+            }
+        };
+        let size = u32::try_from(record.size()).unwrap_or(u32::MAX).min(QUEUED_BYTES_MAX);
+        let _share = self.queue_bytes.clone().acquire_many_owned(size).await.ok();
+        self.queues[partition].send(Queued { record, _share }).await.is_ok()
+    }
+
+    /// Waits until all queued records are written, and returns their number. Fails as soon as one partition's task
+    /// does.
+    pub async fn finish(self) -> anyhow::Result<u64> {
+        drop(self.queues);
+        let tasks = self.tasks.into_iter().map(|task| async { task.await? });
+        Ok(try_join_all(tasks).await?.into_iter().sum())
+    }
+}
+
+/// Gets a producer id, which any broker can give.
+async fn identity(metadata: &Metadata, deadline: Option<Duration>) -> anyhow::Result<ProducerIdentity> {
+    let began = clock::now();
+    let mut turn = 0;
+    loop {
+        let view = metadata.view();
+        let brokers: Vec<&String> = view.brokers.values().collect();
+        let failure = match brokers.get(turn % brokers.len().max(1)) {
+            None => "the metadata names no broker".to_string(),
+            Some(address) => match init(metadata, address).await {
+                Ok((code, identity)) => match errors::reaction(code) {
+                    Reaction::Done => return Ok(identity),
+                    Reaction::Retry | Reaction::AskMetadata => errors::code_name(code),
+                    Reaction::Final | Reaction::OutOfRange => {
+                        anyhow::bail!("cannot get a producer id: {}", errors::code_name(code))
+                    }
+                },
+                Err(error) => error,
+            },
+        };
+        if deadline.is_some_and(|deadline| began.elapsed() > deadline) {
+            anyhow::bail!("cannot get a producer id within {:?}: {failure}", began.elapsed());
+        }
+        turn += 1;
+        metadata.dialer.check()?;
+        metadata.refresh(view.version).await;
+        sleep(PAUSE).await;
+    }
+}
+
+async fn init(metadata: &Metadata, address: &str) -> Result<(i16, ProducerIdentity), String> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_transaction_timeout_ms(60_000)
+        .with_producer_id(ProducerId(-1))
+        .with_producer_epoch(-1);
+    let called = async {
+        let (mut connection, _) = metadata.dialer.open(address, CALL_TIMEOUT).await?;
+        anyhow::Ok(connection.call(INIT_VERSION, &request, CALL_TIMEOUT).await?)
+    };
+    let answer = called.await.map_err(|error| error.to_string())?;
+    Ok((answer.error_code, ProducerIdentity { id: answer.producer_id.0, epoch: answer.producer_epoch }))
+}
+
+/// Writes one partition's batches, in order.
+///
+/// Invariant: `sequence` is the first sequence number of the next batch. A batch keeps its bytes, and so its sequence
+/// numbers, through all retries.
+struct PartitionWriter {
+    leader: Leader,
+    options: Options,
+    identity: Option<ProducerIdentity>,
+    sequence: i32,
+    acked: mpsc::Sender<Acked>,
+}
+
+impl PartitionWriter {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Queued>) -> anyhow::Result<u64> {
+        let mut written = 0;
+        // The record that did not fit into the last batch.
+        let mut left_over = None;
+        loop {
+            let first = if left_over.is_some() { left_over.take() } else { inbox.recv().await };
+            let Some(Queued { record: first, .. }) = first else { break };
+            if !self.options.linger.is_zero() {
+                sleep(self.options.linger).await;
+            }
+            let mut bytes = first.size();
+            let mut records = vec![first];
+            while records.len() < BATCH_RECORDS_MAX && bytes < BATCH_BYTES_MAX {
+                let Ok(next) = inbox.try_recv() else { break };
+                bytes += next.record.size();
+                if bytes > BATCH_BYTES_MAX {
+                    left_over = Some(next);
+                } else {
+                    records.push(next.record);
+                }
+            }
+            let count = u64::try_from(records.len()).expect("a batch is small");
+            self.write(&records).await?;
+            written += count;
+            let acked = Acked { partition: self.leader.partition, records: count, at: clock::now() };
+            // The receiver may be gone already.
+            let _ = self.acked.send(acked).await;
+        }
+        Ok(written)
+    }
+
+    /// Writes the records as one batch, or as smaller ones if the topic's `max.message.bytes` demands that.
+    async fn write(&mut self, mut records: &[RecordToSend]) -> anyhow::Result<()> {
+        let mut count = records.len();
+        while !records.is_empty() {
+            let (first, rest) = records.split_at(count.min(records.len()));
+            if self.write_batch(first).await? {
+                records = rest;
+            } else {
+                count = first.len() / 2;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the batch is too large, and has several records.
+    async fn write_batch(&mut self, records: &[RecordToSend]) -> anyhow::Result<bool> {
+        let batch = batch(records, self.identity.map(|identity| (identity, self.sequence)), clock::wall_ms())?;
+        let request = self.request(batch);
+        let began = clock::now();
+        loop {
+            self.leader.metadata.dialer.check()?;
+            let outcome = self.attempt(&request).await;
+            let failure = match outcome {
+                None => "no answer from the leader".to_string(),
+                Some(code) if code == ErrorCode::MessageTooLarge.code() && records.len() > 1 => return Ok(false),
+                Some(code) => match errors::reaction(code) {
+                    Reaction::Done => {
+                        let count = i32::try_from(records.len()).expect("a batch is small");
+                        self.sequence = sequence_after(self.sequence, count);
+                        return Ok(true);
+                    }
+                    Reaction::AskMetadata => {
+                        let _ = self.leader.refresh_metadata::<()>().await;
+                        errors::code_name(code)
+                    }
+                    Reaction::Retry => {
+                        sleep(PAUSE).await;
+                        errors::code_name(code)
+                    }
+                    Reaction::Final | Reaction::OutOfRange => {
+                        anyhow::bail!(
+                            "cannot write to partition {}: {}",
+                            self.leader.partition,
+                            errors::code_name(code)
+                        )
+                    }
+                },
+            };
+            if self.options.deadline.is_some_and(|deadline| began.elapsed() > deadline) {
+                anyhow::bail!(
+                    "cannot write to partition {} within {:?}: {failure}",
+                    self.leader.partition,
+                    began.elapsed()
+                );
+            }
+        }
+    }
+
+    /// Sends the request once. Returns the error code of the answer.
+    async fn attempt(&mut self, request: &ProduceRequest) -> Option<i16> {
+        if self.options.acks == Acks::None {
+            self.leader.send(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
+            return Some(0);
+        }
+        let answer = self.leader.call(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
+        Some(answer.responses.first()?.partition_responses.first()?.error_code)
+    }
+
+    fn request(&self, batch: Bytes) -> ProduceRequest {
+        let partition = i32::try_from(self.leader.partition).expect("Kafka counts partitions in an i32");
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
+        let name = TopicName(StrBytes::from_string(self.leader.metadata.topic.to_string()));
+        ProduceRequest::default()
+            .with_acks(self.options.acks.code())
+            .with_timeout_ms(i32::try_from(CALL_TIMEOUT.as_millis()).expect("some seconds"))
+            .with_topic_data(vec![TopicProduceData::default().with_name(name).with_partition_data(vec![data])])
+    }
+}
+
+/// Builds one batch, stamped with the producer's identity and the batch's first sequence number.
+fn batch(records: &[RecordToSend], stamp: Option<(ProducerIdentity, i32)>, now_ms: i64) -> Result<Bytes, RecordError> {
+    let mut builder = BatchBuilder::new();
+    if let Some((identity, sequence)) = stamp {
+        builder = builder.producer(
+            highwater_ids::ProducerId(identity.id),
+            highwater_ids::ProducerEpoch(identity.epoch),
+            sequence,
+        );
+    }
+    for (delta, RecordToSend { key, value, headers, timestamp_ms, .. }) in (0..).zip(records) {
+        let headers = headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
+        builder.append_raw(delta, timestamp_ms.unwrap_or(now_ms), key.as_deref(), value.as_deref(), headers);
+    }
+    if builder.size() > UNCOMPRESSED_BYTES_MAX {
+        builder = builder.compression(Compression::Gzip);
+    }
+    builder.build()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_records::validate::ValidBatches;
+
+    #[test]
+    fn a_stamped_batch_is_valid_and_carries_identity_and_sequence() {
+        let record = |value: &'static str| RecordToSend::new(None, Bytes::from_static(value.as_bytes()));
+        let identity = ProducerIdentity { id: 4_711, epoch: 3 };
+        let bytes = batch(&[record("a"), record("b")], Some((identity, 17)), 1_000).unwrap();
+        let checked = ValidBatches::from_client(bytes).unwrap();
+        let header = checked.batches[0].header;
+        assert_eq!((header.producer_id.0, header.producer_epoch.0, header.base_sequence), (4_711, 3, 17));
+        assert_eq!(header.record_count, 2);
+    }
+}

@@ -1,0 +1,51 @@
+//! Communication between nodes: forming and joining a cluster, broker sessions, requests forwarded to the controller.
+//!
+//! ```text
+//! an empty node ─→ formation ─→ decision ─┬→ joining ─→ Join ────────→ service ─→ admission (on the controller)
+//!                                         └→ initialize the quorum, or wait
+//! each broker ───→ session ───→ Register, then a heartbeat stream ─→ service ─→ sessions ─→ controller::liveness
+//!                                                                      └→ agreement: the same metadata everywhere?
+//! any room ──────→ channel ─→ split ─→ Submit (or directly, on the controller itself) ─→ service ─→ controller
+//!                     └─→ confirmation ─→ AwaitApplied, at all brokers, after a change of users, tokens, ACLs or quotas
+//! any node ──────→ states ───→ PartitionStates and DiskSpace, at the broker that hosts the replicas
+//! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
+//! a coordinator ─→ share_loads ─→ LoadShares, at the leaders whose share partitions have work without a fetch
+//! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
+//! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
+//! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
+//! ```
+//!
+//! `server` opens the cluster port and starts the tasks behind it. `peers` connects to the ports of other nodes.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod admission;
+mod agreement;
+mod bucket_peers;
+pub mod channel;
+pub mod confirmation;
+mod disk_space;
+pub mod formation;
+mod handicaps;
+mod handover;
+mod health_facts;
+pub mod isolation;
+pub mod joining;
+mod log_ends;
+mod membership;
+pub mod node;
+pub mod refill;
+pub mod server;
+mod service;
+pub mod session;
+mod sessions;
+pub mod share_loads;
+mod split;
+pub mod states;
+mod upgrade_gate;
+mod wait_logger;
+
+#[cfg(test)]
+mod story_tests;
+#[cfg(test)]
+mod testing;

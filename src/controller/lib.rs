@@ -1,0 +1,68 @@
+//! Makes the decisions that one node must make for the whole cluster: where replicas go, which brokers are alive, which
+//! replica leads.
+//!
+//! The room acts only while this node is the controller. Most files decide and do nothing else: they take the image and
+//! facts that only the controller has, such as heartbeats, and return commands. `controller.rs` proposes the commands.
+//!
+//! A request, from any node:
+//!
+//! ```text
+//! Intent ─→ Controller::handle ─→ topics ─→ assignments ─→ placement ─┐
+//!                              ─→ moves, configs, groups, isr_change ─┴→ Plan ─→ Quorum::propose
+//!    ─→ committed and applied ─→ Plan::resolve: one result for each item ─→ IntentAnswer
+//! ChangeVoters ─→ voters ─→ Quorum::change_voters
+//! ```
+//!
+//! A failover of a broker:
+//!
+//! ```text
+//! connection lost ─→ liveness ─→ Effect::Dial ─→ refused ─→ Effect::Fence ─┐
+//! session expired ─→ liveness ─────────────────────────────→ Effect::Fence ─┴→ Controller::fence ─→ FenceBrokers
+//!    ─→ metadata/image/apply/transition: the new leaders
+//! ```
+//!
+//! Elections afterwards:
+//!
+//! ```text
+//! image updates ─→ elector ─┬→ election: the preferred replica is in sync again ────────┬→ ElectLeaders
+//!                           └→ unclean: no replica with all records is alive, if allowed ┘
+//!                                └→ replica_states: asks brokers how long their logs are
+//! ```
+//!
+//! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes.
+//!
+//! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
+//! checkpoints of tiered storage, and deletes its garbage.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod access;
+mod assignments;
+pub mod balance;
+pub mod bucket;
+mod client_metrics;
+pub mod configs;
+#[allow(clippy::module_inception, reason = "the room's main noun")]
+pub mod controller;
+pub mod election;
+mod elector;
+pub mod error;
+pub mod fitness;
+mod groups;
+pub mod isr_change;
+pub mod liveness;
+mod mirrors;
+pub mod moves;
+pub mod placement;
+pub mod plan;
+pub mod producer_ids;
+pub mod releases;
+pub mod replica_count;
+pub mod replica_states;
+mod tiers;
+pub mod topics;
+pub mod unclean;
+mod voters;
+
+#[cfg(test)]
+mod testing;

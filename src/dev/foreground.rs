@@ -1,0 +1,94 @@
+//! The work of a foreground `highwater dev` between start and stop: it watches over the nodes, which are its children.
+
+use super::process;
+use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder};
+use highwater_cli::output;
+use highwater_platform::disk;
+use std::collections::BTreeMap;
+use std::io;
+use std::process::Child;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::interval;
+
+/// How often the foreground checks for ended children and notes.
+const SUPERVISE_EVERY: Duration = Duration::from_millis(100);
+
+/// Waits for Ctrl-C, SIGTERM, or the end of the terminal.
+pub struct StopSignals {
+    signals: [tokio::signal::unix::Signal; 3],
+}
+
+impl StopSignals {
+    pub fn new() -> io::Result<StopSignals> {
+        let signals =
+            [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
+        Ok(StopSignals { signals })
+    }
+
+    pub async fn next(&mut self) {
+        let [interrupt, terminate, hangup] = &mut self.signals;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    }
+}
+
+/// The child processes of the foreground. They must be waited for, or they stay as zombies.
+#[derive(Default)]
+pub struct Children {
+    by_node: BTreeMap<u16, Child>,
+}
+
+impl Children {
+    pub fn add(&mut self, node: u16, child: Child) {
+        // If a child is replaced here, it has ended: it was found not to run.
+        self.by_node.insert(node, child);
+    }
+
+    /// Returns the nodes that have ended since the last call, with their exit status.
+    fn ended(&mut self) -> Vec<(u16, String)> {
+        let ended: Vec<(u16, String)> = self
+            .by_node
+            .iter_mut()
+            .filter_map(|(node, child)| Some((*node, child.try_wait().ok()??.to_string())))
+            .collect();
+        for (node, _) in &ended {
+            self.by_node.remove(node);
+        }
+        ended
+    }
+}
+
+/// Reports nodes that end, and starts those that notes ask for. Returns when a note asks to stop.
+pub async fn supervise(folder: &Folder, file: &ClusterFile, children: &mut Children, dir: &str) -> anyhow::Result<()> {
+    let mut ticks = interval(SUPERVISE_EVERY);
+    loop {
+        ticks.tick().await;
+        let ended = children.ended();
+        if disk::exists(&folder.stop_wanted()) {
+            return Ok(());
+        }
+        for (node, how) in ended {
+            output::note(&format!(
+                "{} node {node} ended ({how}); start it again: highwater dev start {node}{dir}",
+                output::time_of_day()
+            ));
+        }
+        for node in folder.latest(file).ids() {
+            let note = folder.start_wanted(node);
+            if !disk::exists(&note) {
+                continue;
+            }
+            if process::find(folder, node)?.is_none() {
+                let again = if disk::exists(&folder.log(node)) { " again" } else { "" };
+                children.add(node, process::spawn(folder, node, Some(std::process::id()))?);
+                output::note(&format!("{} node {node} starts{again}", output::time_of_day()));
+            }
+            // Remove the note after the start, because the command that wrote it waits for its removal.
+            folder::clear(&note)?;
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Stops the nodes of a dev cluster.
+
+use super::process::{self, NodeProcess, RunState};
+use highwater_cli::dev_cluster::folder::{ClusterFile, Folder};
+use rustix::process::Signal;
+use std::future::Future;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Time for a clean stop of all nodes.
+const STOP_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Sends SIGTERM to all running nodes, and SIGKILL to those that still run at the deadline or when `hurry` resolves.
+/// Returns the number of nodes that ran.
+pub async fn stop_nodes(
+    folder: &Folder,
+    file: &ClusterFile,
+    tell: impl Fn(&str),
+    hurry: impl Future<Output = ()>,
+) -> anyhow::Result<usize> {
+    let mut running: Vec<(u16, NodeProcess)> = Vec::new();
+    for node in file.ids() {
+        if let Some(found) = process::find(folder, node)? {
+            running.push((node, found));
+        }
+    }
+    for (_, found) in &running {
+        found.signal(Signal::TERM)?;
+        if found.state() == RunState::Paused {
+            found.signal(Signal::CONT)?;
+        }
+    }
+    let count = running.len();
+    let until = Instant::now() + STOP_DEADLINE;
+    let all_gone = async {
+        while Instant::now() < until {
+            let mut left = Vec::new();
+            for (node, found) in running.drain(..) {
+                if found.gone(Duration::ZERO).await {
+                    tell(&format!("node {node} stopped"));
+                } else {
+                    left.push((node, found));
+                }
+            }
+            running = left;
+            if running.is_empty() {
+                return;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        () = all_gone => {}
+        () = hurry => {}
+    }
+    for node in file.ids() {
+        if let Some(found) = process::find(folder, node)? {
+            tell(&format!("node {node} did not stop, so it is killed"));
+            found.signal(Signal::KILL)?;
+            anyhow::ensure!(
+                found.gone(Duration::from_secs(5)).await,
+                "node {node} (pid {}) did not end after SIGKILL; its disk may hang",
+                found.pid.as_raw_nonzero()
+            );
+        }
+    }
+    Ok(count)
+}

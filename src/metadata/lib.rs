@@ -1,0 +1,43 @@
+//! The metadata that every broker agrees on: commands in a Raft log, and the image that they lead to.
+//!
+//! ```text
+//! proposed    intent ─→ controller/ ─→ command ─→ quorum: Quorum::propose
+//! committed   raft/: durable on a majority of the voters
+//! applied     raft/state_machine ─→ image/apply: the next image, and events ─→ the answer to the proposer
+//! published   publisher ─→ update ─→ replica/reconcile, group/topic_changes, controller/elector, admin/events
+//! ```
+//!
+//! If the controller fails, `raft/failover` elects another one, and `quorum` tells this node who leads. If a broker
+//! fails, the controller proposes `FenceBrokers`, and `image/apply/transition` chooses the new leaders.
+//!
+//! `voters` has the rules for changing the voters of the Raft group. `config_view` and `config_edit` describe and
+//! change configs, for the Kafka APIs and the admin API alike.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+pub mod access;
+pub mod balance;
+pub mod bucket_change;
+pub mod command;
+pub mod config_edit;
+pub mod config_view;
+pub mod encoding;
+pub mod event;
+pub mod group_change;
+pub mod group_partition;
+pub mod handicap;
+pub mod history;
+pub mod image;
+pub mod intent;
+pub mod internal_topic;
+pub mod leadership_proof;
+pub mod mirror_change;
+mod publisher;
+pub mod quorum;
+pub mod raft;
+pub mod share_state;
+pub mod streams_group;
+pub mod tier_change;
+pub mod topic_names;
+pub mod update;
+pub mod voters;

@@ -1,0 +1,18 @@
+//! The `highwater` program: parses the command line, and runs a node or a command.
+//!
+//! ```text
+//! main ─→ command ─┬→ serve ─→ log_output, readiness, highwater_broker
+//!                  ├→ config: checks, converts and writes the files of nodes
+//!                  ├→ man, completions
+//!                  └→ highwater_cli, or a program of its own: bench, dev, kafka_tools, kubernetes, top
+//! ```
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+pub mod command;
+pub mod completions;
+pub mod config;
+pub mod log_output;
+pub mod man;
+pub mod readiness;
+pub mod serve;

@@ -1,0 +1,67 @@
+//! The copies of a partition: leader and follower roles, the ISR, the high watermark, fetching.
+//!
+//! ```text
+//! produce ─→ partition/append: the records are in the log, and the reply waits in partition/state/parked
+//!              ├→ partition/flush: the leader's disk has them ─────────────────────────────────────────┐
+//!              └→ followers: fetch/fetcher ─→ partition/follow ─→ partition/flush ─→ next fetch        │
+//!                                                                       └→ the leader: partition/read ─┤
+//! acknowledgement: Partition::perform ←─ PartitionState::apply_effects ←─ leader.rs: high watermark ←──┘
+//!
+//! metadata image ─→ reconcile.rs ─┬→ partition/roles: lead, follow, new configs ─→ fetch/fetchers, listeners
+//!                                 ├→ reconcile/opening: open the logs of new partitions
+//!                                 └→ reconcile/folders: remove the folders of others, or set them aside
+//! ```
+//!
+//! | folder or file | job |
+//! |---|---|
+//! | `partition/` | one partition: its state behind a lock, and a file for each kind of event |
+//! | `produce/` | the checks of a client's records, by the rules of their topic |
+//! | `leader/` | the leader's decisions on the high watermark, the ISR and the pace of producers; pure |
+//! | `fetch/` | the followers' fetches over the network |
+//! | `reconcile/` | follows the metadata image |
+//! | `local_partitions`, `registry` | all partitions of this node; `context` is the state that they share |
+//! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
+//! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
+//! | `canary/` | this broker's test of itself, and whether it is fit to lead |
+//! | `tiering/` | uploads, retention and compaction of tiered partitions |
+//! | `deletion` | deletes records on request, and waits for the replicas |
+//! | `replay` | reads a whole internal partition for its coordinator |
+//! | `peers`, `batcher` | requests of transactions and share groups to the replica listeners of other brokers |
+//! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
+//! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+pub mod batcher;
+pub mod canary;
+mod compaction;
+pub mod config;
+mod contact;
+mod context;
+pub mod deletion;
+pub mod error;
+mod fetch;
+mod folder_moves;
+mod folder_watch;
+pub mod gauges;
+#[cfg(test)]
+mod golden;
+mod integrity;
+mod leader;
+pub mod local_partitions;
+pub mod partition;
+pub mod peers;
+pub mod produce;
+mod proposals;
+mod reconcile;
+pub mod registry;
+pub mod replay;
+pub mod request;
+pub mod status;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod throttle;
+mod tiering;
+mod truncation;
+mod upkeep;
+pub mod watcher;

@@ -1,0 +1,43 @@
+//! The records of share groups (KIP-932), on the leader of each partition. Members belong to `group/share/`.
+//!
+//! ```text
+//! ShareFetch ─→ manager ─→ fetch ─→ partition ─→ read_ahead: batches from the log ─→ machine: lock their records
+//! an acknowledgement ─→ partition ─→ machine ─→ driver ─→ state_client ─→ the group's coordinator ─→ confirmed
+//! ```
+//!
+//! A *share partition* is one group's progress in one partition.
+//!
+//! | file | job |
+//! |---|---|
+//! | `machine`, `runs`, `stored` | the state of each unfinished record, and its stored form; pure |
+//! | `acknowledgements` | checks the ranges that a client sent; pure |
+//! | `sessions` | share sessions and their epochs; pure |
+//! | `partition` | a machine behind a lock, with its waiting fetches and its lease |
+//! | `fetch` | the part of one fetch that concerns one share partition |
+//! | `read_ahead`, `window` | batches in memory, and the offsets in them that have a record to deliver |
+//! | `driver` | the task of a share partition: loads and stores the state, expires locks, hands out dead letters |
+//! | `dead_letters/` | appends dead records to the dead-letter topic of their group |
+//! | `state_client` | ReadShareGroupState and WriteShareGroupState |
+//! | `manager` | all share partitions and sessions of this broker |
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+pub mod acknowledgements;
+pub mod dead_letters;
+mod driver;
+pub mod error;
+pub mod fetch;
+#[cfg(test)]
+mod golden;
+mod machine;
+pub mod manager;
+#[cfg(test)]
+mod model;
+pub mod partition;
+mod read_ahead;
+mod runs;
+pub mod sessions;
+mod state_client;
+mod stored;
+pub mod types;
+mod window;

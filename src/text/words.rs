@@ -1,0 +1,52 @@
+//! Words lists and counts for sentences.
+
+use std::fmt::Display;
+
+/// The most items that a sentence names.
+const NAMED_MAX: usize = 5;
+
+/// Returns "a", "a and b", or "a, b, c, d, e and 7 more".
+pub fn listed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    let mut items = items.into_iter();
+    let mut words: Vec<String> = items.by_ref().take(NAMED_MAX).map(|item| item.to_string()).collect();
+    words.extend(Some(items.count()).filter(|more| *more > 0).map(|more| format!("{more} more")));
+    match words.split_last() {
+        Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => words.concat(),
+    }
+}
+
+/// Returns "node 1" or "nodes 1 and 2".
+pub fn named<T: Display>(noun: &str, items: &[T]) -> String {
+    format!("{noun}{} {}", if items.len() == 1 { "" } else { "s" }, listed(items))
+}
+
+/// Returns "1 partition" or "2 partitions".
+pub fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Returns a duration in the largest unit of which it has two or more.
+pub fn duration(ms: u64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes"), (1_000, "seconds")];
+    let (size, unit) = units.into_iter().find(|(size, _)| ms >= 2 * size).unwrap_or((1, "ms"));
+    format!("{} {unit}", ms / size)
+}
+
+pub fn size(bytes: u64) -> String {
+    if bytes >= 1 << 30 {
+        format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30))
+    } else {
+        format!("{} MiB", bytes >> 20)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_are_cut() {
+        assert_eq!([listed([1]), listed([1, 2]), listed(1..=12)], ["1", "1 and 2", "1, 2, 3, 4, 5 and 7 more"]);
+    }
+}

@@ -1,0 +1,31 @@
+//! The `Traffic` service: the figures behind the console and `highwater top`.
+//!
+//! ```text
+//! every second   sampler ─→ counters ─┬→ history: the node's totals of the last hour
+//!                                     ├→ rates: of topics and clients
+//!                                     └→ lags: the trend of each group that the node coordinates
+//! every election recorder ─→ elections
+//! all the time   backup: copies the history and the elections of two other nodes, so they outlive a node
+//!
+//! a call ─→ service ─→ cache ─→ fan_out ─→ local: the report of each node ─→ topics, clients, lags: merged and paged
+//! ```
+//!
+//! A node without traffic stores no samples and sends none. Partitions are visited only while somebody asks.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod backup;
+mod cache;
+mod clients;
+mod counters;
+mod elections;
+mod fan_out;
+mod history;
+mod lags;
+mod local;
+mod rates;
+mod recorder;
+mod sampler;
+pub mod service;
+mod thinning;
+mod topics;

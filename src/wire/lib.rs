@@ -1,0 +1,28 @@
+//! The Kafka protocol on the wire: frames, checked decoding, error codes, and a small client. Also the words for failed
+//! gRPC calls.
+//!
+//! ```text
+//! request    socket ─→ frame: length, then that many bytes ─→ codec: header ─→ guard: are all lengths true?
+//!               ─→ codec: the typed request ─→ kafka/dispatch
+//! response   kafka/connection ←─ codec: one buffer with length, header and body
+//! ```
+//!
+//! `client` sends requests to other brokers. Their responses pass `frame`, `codec` and `guard` in the same way.
+//! `compaction` has the tagged fields by which brokers agree on deletions, `markers` those of transactions, and
+//! `mirror_origin` that of a link's reversal.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+pub mod client;
+pub mod codec;
+pub mod compaction;
+pub mod dead_letters;
+pub mod embedded;
+pub mod error_code;
+pub mod frame;
+pub mod grpc_error;
+pub mod guard;
+pub mod markers;
+pub mod mirror_origin;
+pub mod share;
+pub mod streams;
