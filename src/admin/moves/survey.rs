@@ -6,7 +6,7 @@ use highwater_controller::replica_states::ReplicaStates;
 use highwater_doctor::examiner::Examiner;
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_metadata::image::topics::Partition;
+use highwater_metadata::image::topics::{Partition, in_sync_to_complete};
 use highwater_proto::admin::{BrokerReplicas, MovePlan, ReplicaMove};
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,6 +111,6 @@ fn awaited_brokers(partition: &Partition, target: &[BrokerId], min_isr: usize) -
     let is_new = |broker: &BrokerId| !partition.original().contains(broker);
     let in_sync_before = partition.isr.iter().filter(|broker| !is_new(broker)).count();
     let in_sync_after = target.iter().filter(|broker| is_new(broker) || partition.isr.contains(broker)).count();
-    let is_short = in_sync_after < target.len().min(in_sync_before).max(min_isr);
+    let is_short = in_sync_after < in_sync_to_complete(target.len(), in_sync_before, min_isr);
     target.iter().copied().filter(|broker| is_new(broker) || (is_short && !partition.isr.contains(broker))).collect()
 }

@@ -84,6 +84,12 @@ impl Partition {
     }
 }
 
+/// Returns how many replicas of a move's target must be in sync before the move completes: as many as of the original
+/// replicas, or all of the target's, and at least the minimum ISR.
+pub fn in_sync_to_complete(target_replicas: usize, originals_in_sync: usize, min_isr: usize) -> usize {
+    target_replicas.min(originals_in_sync).max(min_isr)
+}
+
 /// During a move a partition is on more brokers than it ever asked for, and the new copies are empty. So the target's
 /// size counts, and if the move adds copies, no more than there were before.
 pub fn counted_replicas(replicas: &[BrokerId], reassignment: Option<&Reassignment>) -> usize {

@@ -8,7 +8,7 @@
 use super::transition::{Decision, ReplicaSet, elect, replica_set_of};
 use crate::command::MetadataError;
 use crate::image::Image;
-use crate::image::topics::{Partition, Reassignment};
+use crate::image::topics::{Partition, Reassignment, in_sync_to_complete};
 use highwater_ids::*;
 use std::collections::BTreeSet;
 
@@ -74,7 +74,7 @@ pub fn complete(old: &Partition, next: Decision, image: &Image, min_isr: impl Fn
     let target: Vec<BrokerId> = set.replicas.iter().copied().filter(|b| !reassignment.removing.contains(b)).collect();
     let isr: Vec<BrokerId> = next.isr.iter().copied().filter(|b| target.contains(b)).collect();
     let in_sync_before = next.isr.iter().filter(|b| reassignment.original.contains(b)).count();
-    let enough = isr.len() >= target.len().min(in_sync_before) && isr.len() >= min_isr(target.len());
+    let enough = isr.len() >= in_sync_to_complete(target.len(), in_sync_before, min_isr(target.len()));
     if !enough || !reassignment.adding.iter().all(|b| isr.contains(b)) {
         return next;
     }
