@@ -1,13 +1,13 @@
 //! The `Users` and `Acls` services.
 
 use highwater_admin_api::access::acl_message::{self, CHANGES_MAX};
-use highwater_admin_context::{errors, intents};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::parts::AdminParts;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 use highwater_metadata::access::principal::Principal;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::Intent;
 use highwater_proto::admin::acls_server::Acls;
 use highwater_proto::admin::users_server::Users;
 use highwater_proto::admin::{
@@ -15,6 +15,7 @@ use highwater_proto::admin::{
     ListAclsRequest, ListUsersRequest, ListUsersResponse, ScramKeys, User,
 };
 use highwater_security::acl::filter::AclFilter;
+use highwater_security::acl::settings::AclSettings;
 use highwater_security::acl::validation::validate;
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
@@ -25,16 +26,13 @@ use tonic::{Request, Response, Status};
 const NO_CREDENTIALS: [(ScramMechanism, Option<ScramCredential>); 2] =
     [(ScramMechanism::Sha256, None), (ScramMechanism::Sha512, None)];
 
-#[derive(Clone)]
 pub struct AccessService {
-    pub quorum: Quorum,
-    pub controller: Arc<dyn ControllerChannel>,
-    pub enforces_acls: bool,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Users for AccessService {
-    async fn list(&self, _: Request<ListUsersRequest>) -> Result<Response<ListUsersResponse>, Status> {
-        let image = self.quorum.image();
+    async fn list(&self, _: Request<ListUsersRequest>) -> Reply<ListUsersResponse> {
+        let image = self.parts.image();
         let users = image.access.users.iter().map(|(name, credentials)| User {
             name: name.clone(),
             mechanisms: credentials.keys().map(|scram| Mechanism::Scram(*scram).name().to_string()).collect(),
@@ -42,7 +40,7 @@ impl Users for AccessService {
         Ok(Response::new(ListUsersResponse { users: users.collect() }))
     }
 
-    async fn create(&self, request: Request<CreateUserRequest>) -> Result<Response<CreateUserResponse>, Status> {
+    async fn create(&self, request: Request<CreateUserRequest>) -> Reply<CreateUserResponse> {
         let CreateUserRequest { name, keys: given, replace } = request.into_inner();
         keys::check_user_name(&name).map_err(invalid)?;
         if given.is_empty() {
@@ -58,8 +56,7 @@ impl Users for AccessService {
             keys::check(mechanism, &credential).map_err(invalid)?;
             credentials.insert(mechanism, Some(credential));
         }
-        intents::catch_up(&*self.controller, &self.quorum).await?;
-        let replaced = self.quorum.image().access.users.contains_key(&name);
+        let replaced = self.parts.current_image().await?.access.users.contains_key(&name);
         if replaced && !replace {
             return Err(Status::already_exists(format!(
                 "user '{name}' exists; to change its password, give --replace"
@@ -69,10 +66,9 @@ impl Users for AccessService {
         Ok(Response::new(CreateUserResponse { replaced }))
     }
 
-    async fn delete(&self, request: Request<DeleteUserRequest>) -> Result<Response<DeleteUserResponse>, Status> {
+    async fn delete(&self, request: Request<DeleteUserRequest>) -> Reply<DeleteUserResponse> {
         let user = request.into_inner().name;
-        intents::catch_up(&*self.controller, &self.quorum).await?;
-        let image = self.quorum.image();
+        let image = self.parts.current_image().await?;
         if !image.access.users.contains_key(&user) {
             return Err(Status::not_found(format!("user '{user:.300}' does not exist")));
         }
@@ -84,8 +80,8 @@ impl Users for AccessService {
 }
 
 impl Acls for AccessService {
-    async fn list(&self, request: Request<ListAclsRequest>) -> Result<Response<AclsResponse>, Status> {
-        let mut acls = AclFilter::default().select(&self.quorum.image().access);
+    async fn list(&self, request: Request<ListAclsRequest>) -> Reply<AclsResponse> {
+        let mut acls = AclFilter::default().select(&self.parts.image().access);
         if let Some(principal) = &request.get_ref().principal {
             let wanted = [acl_message::principal(principal).map_err(invalid)?, Principal::user("*")];
             acls.retain(|acl| wanted.contains(&acl.entry.principal));
@@ -93,7 +89,7 @@ impl Acls for AccessService {
         Ok(self.answer(&acls))
     }
 
-    async fn add(&self, request: Request<ChangeAclsRequest>) -> Result<Response<AclsResponse>, Status> {
+    async fn add(&self, request: Request<ChangeAclsRequest>) -> Reply<AclsResponse> {
         let acls = decode(request.get_ref())?;
         acls.iter().try_for_each(validate).map_err(invalid)?;
         let new: Vec<Acl> = acls.iter().filter(|acl| !self.exists(acl)).cloned().collect();
@@ -102,9 +98,9 @@ impl Acls for AccessService {
         Ok(self.answer(&new))
     }
 
-    async fn remove(&self, request: Request<ChangeAclsRequest>) -> Result<Response<AclsResponse>, Status> {
+    async fn remove(&self, request: Request<ChangeAclsRequest>) -> Reply<AclsResponse> {
         let acls = decode(request.get_ref())?;
-        intents::catch_up(&*self.controller, &self.quorum).await?;
+        self.parts.current_image().await?;
         let existing: Vec<Acl> = acls.iter().filter(|acl| self.exists(acl)).cloned().collect();
         if existing.is_empty() {
             return Err(Status::not_found("there is no such ACL; `highwater acl list` prints those that exist"));
@@ -121,9 +117,9 @@ impl AccessService {
         user: String,
         credentials: Vec<(ScramMechanism, Option<ScramCredential>)>,
     ) -> Result<(), Status> {
-        let (principal, existed) = (Principal::user(&user), self.quorum.image().access.users.contains_key(&user));
+        let (principal, existed) = (Principal::user(&user), self.parts.image().access.users.contains_key(&user));
         let token_removals = || {
-            let image = self.quorum.image();
+            let image = self.parts.image();
             let tokens = image.access.tokens.values();
             let tokens = tokens.filter(|token| existed && (token.owner == principal || token.requester == principal));
             Vec::from_iter(tokens.map(|token| AccessChange::RemoveToken { id: token.id.clone() }))
@@ -135,10 +131,7 @@ impl AccessService {
     }
 
     async fn submit(&self, changes: Vec<AccessChange>) -> Result<(), Status> {
-        let IntentAnswer::Results(results) = intents::submit(&*self.controller, Intent::ChangeAccess(changes)).await?
-        else {
-            return Err(errors::of_mismatch());
-        };
+        let results = self.parts.submit_items(Intent::ChangeAccess(changes)).await?;
         let Some(error) = results.iter().find_map(|result| result.as_ref().err()) else { return Ok(()) };
         let status = errors::of_intent(error);
         Err(match results.iter().flatten().count() {
@@ -148,12 +141,12 @@ impl AccessService {
     }
 
     fn exists(&self, acl: &Acl) -> bool {
-        self.quorum.image().access.acls.get(&acl.pattern).is_some_and(|entries| entries.contains(&acl.entry))
+        self.parts.image().access.acls.get(&acl.pattern).is_some_and(|entries| entries.contains(&acl.entry))
     }
 
     fn answer(&self, acls: &[Acl]) -> Response<AclsResponse> {
         let acls = acls.iter().map(acl_message::encode).collect();
-        Response::new(AclsResponse { acls, enforced: self.enforces_acls })
+        Response::new(AclsResponse { acls, enforced: AclSettings::of(&self.parts.config).is_some() })
     }
 }
 

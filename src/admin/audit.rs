@@ -1,21 +1,20 @@
 //! The `Audit` service: each node searches its own files, and the node that was asked merges their entries.
 
 use super::gate::methods;
-use futures::future::join_all;
-use highwater_admin_context::nodes::{BRIEF_WAIT, Nodes};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::nodes::{BRIEF_WAIT, CallTerms};
 use highwater_admin_context::parts::AdminParts;
-use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
 use highwater_ids::BrokerId;
 use highwater_platform::{clock, threads};
-use highwater_proto::admin::audit_client::AuditClient;
 use highwater_proto::admin::audit_server::Audit;
 use highwater_proto::admin::{AuditEntry, ListAuditRequest, ListAuditResponse};
+use highwater_proto::rpc;
 use highwater_security::audit::reader;
 use prost::Message;
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -31,24 +30,29 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 const SEARCHES_MAX: usize = 2;
 
 pub struct AuditService {
-    file: Option<PathBuf>,
-    nodes: Nodes,
+    parts: Arc<AdminParts>,
     searches: Arc<Semaphore>,
 }
 
 impl Audit for AuditService {
-    async fn list(&self, request: Request<ListAuditRequest>) -> Result<Response<ListAuditResponse>, Status> {
+    async fn list(&self, request: Request<ListAuditRequest>) -> Reply<ListAuditResponse> {
         let request = request.into_inner();
         match request.only_node {
-            Some(node) if node == self.nodes.me.0 => return self.search_here(request).await.map(Response::new),
-            Some(_) => return Err(self.nodes.misdirected()),
+            Some(node) if node == self.parts.me().0 => return self.search_here(request).await.map(Response::new),
+            Some(_) => return Err(self.parts.nodes.misdirected()),
             None => {}
         }
-        let nodes = self.nodes.all();
-        let searches: Vec<_> = nodes.iter().map(|node| self.search_at(*node, request.clone())).collect();
+        let for_node = |node: BrokerId| (node, ListAuditRequest { only_node: Some(node.0), ..request.clone() });
+        let requests = self.parts.nodes.all().into_iter().map(for_node);
+        let here = |request| async {
+            let late = |_| Status::deadline_exceeded("the search took too long");
+            tokio::time::timeout(BRIEF_WAIT, self.search_here(request)).await.map_err(late)?
+        };
         let mut merged = ListAuditResponse::default();
-        for (node, found) in nodes.iter().zip(join_all(searches).await) {
-            let found = found.unwrap_or_else(|| ListAuditResponse { silent_nodes: vec![node.0], ..Default::default() });
+        let terms = CallTerms::wait(BRIEF_WAIT).skip_fenced();
+        for (node, found) in self.parts.nodes.ask_all(requests, rpc::audit::LIST, terms, here).await {
+            let found =
+                found.unwrap_or_else(|_| ListAuditResponse { silent_nodes: vec![node.0], ..Default::default() });
             merged.entries.extend(found.entries);
             merged.silent_nodes.extend(found.silent_nodes);
             merged.disabled_nodes.extend(found.disabled_nodes);
@@ -66,27 +70,13 @@ impl Audit for AuditService {
 }
 
 impl AuditService {
-    pub fn new(parts: &AdminParts, nodes: Nodes) -> AuditService {
-        AuditService { file: parts.audit_file.clone(), nodes, searches: Arc::new(Semaphore::new(SEARCHES_MAX)) }
-    }
-
-    async fn search_at(&self, node: BrokerId, request: ListAuditRequest) -> Option<ListAuditResponse> {
-        if node == self.nodes.me {
-            return tokio::time::timeout(BRIEF_WAIT, self.search_here(request)).await.ok()?.ok();
-        }
-        if self.nodes.is_fenced(node) {
-            return None;
-        }
-        let request = ListAuditRequest { only_node: Some(node.0), ..request };
-        let call = |channel| async move {
-            AuditClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).list(request).await
-        };
-        self.nodes.call(node, BRIEF_WAIT, call).await.ok()
+    pub fn new(parts: Arc<AdminParts>) -> AuditService {
+        AuditService { parts, searches: Arc::new(Semaphore::new(SEARCHES_MAX)) }
     }
 
     async fn search_here(&self, request: ListAuditRequest) -> Result<ListAuditResponse, Status> {
-        let (me, deadline) = (self.nodes.me.0, clock::now() + SEARCH_TIME);
-        let Some(file) = self.file.clone() else {
+        let (me, deadline) = (self.parts.me().0, clock::now() + SEARCH_TIME);
+        let Some(file) = self.parts.audit_file.clone() else {
             return Ok(ListAuditResponse { disabled_nodes: vec![me], ..Default::default() });
         };
         let turn = self.searches.clone().acquire_owned().await;
@@ -94,7 +84,7 @@ impl AuditService {
             let _turn = turn;
             search(&file, me, &request, deadline)
         });
-        searching.await.map_err(|_| Status::unavailable("the node is stopping"))?
+        searching.await.map_err(|_| errors::stopping())?
     }
 }
 

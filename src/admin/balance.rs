@@ -1,14 +1,14 @@
 //! The `Balance` service. The controller answers every call, because the balancer runs there.
 
-use highwater_admin_context::{errors, intents};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::parts::AdminParts;
 use highwater_config::balance::PINNED;
 use highwater_ids::BrokerId;
 use highwater_metadata::balance::{
     BalanceMove, BalanceReport, BalanceRequest, BrokerBalance, LISTED_MOVES_MAX, LoadReport,
 };
 use highwater_metadata::command::{ConfigChange, ConfigResource, MetadataError};
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError};
 use highwater_proto::admin::balance_server::Balance;
 use highwater_proto::admin::{
     self as proto, ApplyBalanceRequest, ApplyBalanceResponse, DescribeBalanceRequest, DescribeBalanceResponse,
@@ -19,17 +19,12 @@ use tonic::{Request, Response, Status};
 
 const DEFAULT_LIMIT: u32 = 100;
 
-#[derive(Clone)]
 pub struct BalanceService {
-    pub quorum: Quorum,
-    pub controller: Arc<dyn ControllerChannel>,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Balance for BalanceService {
-    async fn describe(
-        &self,
-        request: Request<DescribeBalanceRequest>,
-    ) -> Result<Response<DescribeBalanceResponse>, Status> {
+    async fn describe(&self, request: Request<DescribeBalanceRequest>) -> Reply<DescribeBalanceResponse> {
         let DescribeBalanceRequest { plan, limit } = request.into_inner();
         let limit = if limit == 0 { DEFAULT_LIMIT } else { limit.min(LISTED_MOVES_MAX) };
         let BalanceReport { enabled, applying, activity, plan } =
@@ -50,31 +45,23 @@ impl Balance for BalanceService {
         }))
     }
 
-    async fn apply(&self, _request: Request<ApplyBalanceRequest>) -> Result<Response<ApplyBalanceResponse>, Status> {
+    async fn apply(&self, _request: Request<ApplyBalanceRequest>) -> Reply<ApplyBalanceResponse> {
         let plan = self.submit(BalanceRequest::Apply).await?.plan.unwrap_or_default();
         Ok(Response::new(ApplyBalanceResponse { moves: count(plan.moves), bytes: bytes(plan.bytes) }))
     }
 
-    async fn set_enabled(
-        &self,
-        request: Request<SetBalancerEnabledRequest>,
-    ) -> Result<Response<SetBalancerEnabledResponse>, Status> {
+    async fn set_enabled(&self, request: Request<SetBalancerEnabledRequest>) -> Reply<SetBalancerEnabledResponse> {
         self.submit(BalanceRequest::SetEnabled(request.into_inner().enabled)).await?;
         Ok(Response::new(SetBalancerEnabledResponse {}))
     }
 
-    async fn set_pinned(
-        &self,
-        request: Request<SetTopicPinnedRequest>,
-    ) -> Result<Response<SetTopicPinnedResponse>, Status> {
+    async fn set_pinned(&self, request: Request<SetTopicPinnedRequest>) -> Reply<SetTopicPinnedResponse> {
         let SetTopicPinnedRequest { topic, pinned } = request.into_inner();
         self.check_controller_release()?;
         let set = [(PINNED.to_string(), pinned.then(|| "true".to_string()))].into();
         let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.clone()), set }];
         let intent = Intent::SetConfigs { changes, validate_only: false };
-        let IntentAnswer::Results(results) = intents::submit(&*self.controller, intent).await? else {
-            return Err(errors::of_mismatch());
-        };
+        let results = self.parts.submit_items(intent).await?;
         match results.into_iter().find_map(Result::err) {
             None => Ok(Response::new(SetTopicPinnedResponse {})),
             Some(IntentError::Metadata(MetadataError::UnknownTopic)) => Err(errors::no_topic(&topic)),
@@ -86,7 +73,7 @@ impl Balance for BalanceService {
 impl BalanceService {
     async fn submit(&self, request: BalanceRequest) -> Result<BalanceReport, Status> {
         self.check_controller_release()?;
-        match intents::submit(&*self.controller, Intent::Balance(request)).await? {
+        match self.parts.submit(Intent::Balance(request)).await? {
             IntentAnswer::Balance(report) => Ok(*report),
             _ => Err(errors::of_mismatch()),
         }
@@ -94,8 +81,8 @@ impl BalanceService {
 
     /// An older controller could only say that it cannot decode the intent.
     fn check_controller_release(&self) -> Result<(), Status> {
-        let (image, leader) = (self.quorum.image(), self.quorum.leadership().borrow().leader);
-        let other = leader.filter(|leader| *leader != self.quorum.me());
+        let (image, leader) = (self.parts.image(), self.parts.quorum.leadership().borrow().leader);
+        let other = leader.filter(|leader| *leader != self.parts.quorum.me());
         match other.and_then(|leader| image.brokers.get(&leader.node)).map(|broker| &broker.registration) {
             Some(old) if !old.knows_balance() => Err(Status::failed_precondition(format!(
                 "the controller, node {}, runs release {}, which has no balancer; upgrade all nodes first",

@@ -1,14 +1,14 @@
 //! The `Brokers` service: drains brokers and removes them from the cluster.
 
 use super::can_stop::StopCheck;
-use highwater_admin_context::{errors, intents, log_folders};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::log_folders;
+use highwater_admin_context::parts::AdminParts;
 use highwater_ids::BrokerId;
-use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::{Intent, IntentAnswer, IntentError};
 use highwater_platform::process;
 use highwater_proto::admin::brokers_server::Brokers;
 use highwater_proto::admin::{
@@ -22,40 +22,32 @@ use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
 pub struct BrokersService {
-    pub node: BrokerId,
-    pub folders: FolderSet,
-    pub quorum: Quorum,
-    pub controller: Arc<dyn ControllerChannel>,
+    pub parts: Arc<AdminParts>,
     pub stop_check: StopCheck,
 }
 
 impl Brokers for BrokersService {
-    async fn list(&self, _request: Request<ListBrokersRequest>) -> Result<Response<ListBrokersResponse>, Status> {
-        let mut brokers = summaries(&self.quorum.image());
+    async fn list(&self, _request: Request<ListBrokersRequest>) -> Reply<ListBrokersResponse> {
+        let mut brokers = summaries(&self.parts.image());
         // Without a quorum no broker is fenced or unfenced, so the image does not tell which of them run.
-        if self.quorum.stale_ms().is_some() {
+        if self.parts.quorum.stale_ms().is_some() {
             brokers.iter_mut().for_each(|broker| broker.set_liveness(Liveness::Unspecified));
         }
         Ok(Response::new(ListBrokersResponse { brokers }))
     }
 
-    async fn list_log_folders(
-        &self,
-        _request: Request<ListLogFoldersRequest>,
-    ) -> Result<Response<ListLogFoldersResponse>, Status> {
-        Ok(Response::new(ListLogFoldersResponse { node: self.node.0, folders: log_folders::describe(&self.folders) }))
+    async fn list_log_folders(&self, _request: Request<ListLogFoldersRequest>) -> Reply<ListLogFoldersResponse> {
+        let folders = log_folders::describe(self.parts.local_partitions.folders());
+        Ok(Response::new(ListLogFoldersResponse { node: self.parts.me().0, folders }))
     }
 
-    async fn set_draining(
-        &self,
-        request: Request<SetDrainingRequest>,
-    ) -> Result<Response<SetDrainingResponse>, Status> {
+    async fn set_draining(&self, request: Request<SetDrainingRequest>) -> Reply<SetDrainingResponse> {
         let SetDrainingRequest { broker, draining } = request.into_inner();
         let refusals = self.submit(Intent::SetDraining { broker: BrokerId(broker), draining }).await?;
         refusals.first().map_or(Ok(Response::new(SetDrainingResponse {})), |error| Err(errors::of_intent(error)))
     }
 
-    async fn move_away(&self, request: Request<MoveAwayRequest>) -> Result<Response<MoveAwayResponse>, Status> {
+    async fn move_away(&self, request: Request<MoveAwayRequest>) -> Reply<MoveAwayResponse> {
         let broker = BrokerId(request.into_inner().broker);
         let refusals = self.submit(Intent::MoveAway { broker }).await?;
         // A partition that changed meanwhile is skipped. Its move begins when the client sends the request again.
@@ -65,36 +57,33 @@ impl Brokers for BrokersService {
         refused.map_or(Ok(Response::new(MoveAwayResponse {})), |error| Err(errors::of_intent(error)))
     }
 
-    async fn unregister(
-        &self,
-        request: Request<UnregisterBrokerRequest>,
-    ) -> Result<Response<UnregisterBrokerResponse>, Status> {
+    async fn unregister(&self, request: Request<UnregisterBrokerRequest>) -> Reply<UnregisterBrokerResponse> {
         let UnregisterBrokerRequest { broker, force } = request.into_inner();
         let refusals = self.submit(Intent::UnregisterBroker { broker: BrokerId(broker), force }).await?;
         refusals.first().map_or(Ok(Response::new(UnregisterBrokerResponse {})), |error| Err(errors::of_intent(error)))
     }
 
-    async fn can_stop(&self, request: Request<CanStopRequest>) -> Result<Response<CanStopResponse>, Status> {
+    async fn can_stop(&self, request: Request<CanStopRequest>) -> Reply<CanStopResponse> {
         let CanStopRequest { node, allow_downtime } = request.into_inner();
         self.stop_check.decide().await?.response(node, allow_downtime).map(Response::new)
     }
 
-    async fn stop(&self, request: Request<StopBrokerRequest>) -> Result<Response<StopBrokerResponse>, Status> {
+    async fn stop(&self, request: Request<StopBrokerRequest>) -> Reply<StopBrokerResponse> {
         let broker = BrokerId(request.into_inner().broker);
-        if broker != self.node {
-            return Err(Status::not_found(format!("this is node {}; send the call to broker {broker}", self.node)));
+        if broker != self.parts.me() {
+            return Err(Status::not_found(format!(
+                "this is node {}; send the call to broker {broker}",
+                self.parts.me()
+            )));
         }
         let verdict = self.stop_check.decide().await?.response(broker.0, false)?;
-        let image = self.quorum.image();
+        let image = self.parts.image();
         if !image.is_draining(broker) || image.partitions_on(broker).next().is_some() {
             return Err(Status::failed_precondition(format!(
                 "broker {broker} is not drained and empty; `highwater broker remove {broker}` empties it"
             )));
         }
-        if !verdict.can_stop {
-            let reasons = verdict.reasons.join("; ");
-            return Err(Status::failed_precondition(format!("broker {broker} cannot stop: {reasons}")));
-        }
+        require_can_stop(broker.0, &verdict)?;
         logging::info!("an operator removes this broker, which is empty; the node stops");
         process::request_stop();
         Ok(Response::new(StopBrokerResponse {}))
@@ -104,16 +93,19 @@ impl Brokers for BrokersService {
 impl BrokersService {
     /// Submits an intent and returns the refusals.
     async fn submit(&self, intent: Intent) -> Result<Vec<IntentError>, Status> {
-        match intents::submit(&*self.controller, intent).await? {
+        match self.parts.submit(intent).await? {
             IntentAnswer::Done => Ok(Vec::new()),
             IntentAnswer::Results(results) => Ok(results.into_iter().filter_map(Result::err).collect()),
-            IntentAnswer::Topics(_)
-            | IntentAnswer::Isr(_)
-            | IntentAnswer::ProducerIds { .. }
-            | IntentAnswer::Quorum(_)
-            | IntentAnswer::Voters(_)
-            | IntentAnswer::Balance(_)
-            | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
+            _ => Err(errors::of_mismatch()),
+        }
+    }
+}
+
+pub(super) fn require_can_stop(broker: i32, verdict: &CanStopResponse) -> Result<(), Status> {
+    match verdict.can_stop {
+        true => Ok(()),
+        false => {
+            Err(Status::failed_precondition(format!("broker {broker} cannot stop: {}", verdict.reasons.join("; "))))
         }
     }
 }

@@ -3,11 +3,12 @@
 use crate::quorum::describe;
 use highwater_admin_api::can_stop::decision::{LedPartition, StopDecision};
 use highwater_admin_api::can_stop::roll_call;
+use highwater_admin_context::errors;
+use highwater_admin_context::parts::AdminParts;
 use highwater_doctor::examiner::Examiner;
 use highwater_ids::RaftIndex;
 use highwater_metadata::image::Image;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::{Intent, IntentAnswer};
 use highwater_platform::threads;
 use highwater_proto::admin::{DescribeQuorumResponse, FindProblemsResponse};
 use std::sync::Arc;
@@ -23,8 +24,7 @@ type Outcome = Result<Arc<StopDecision>, Status>;
 /// Cheap to clone; all clones share their work.
 #[derive(Clone)]
 pub struct StopCheck {
-    quorum: Quorum,
-    controller: Arc<dyn ControllerChannel>,
+    parts: Arc<AdminParts>,
     examiner: Arc<Examiner>,
     /// The newest outcome, with the time at which its roll call began. Callers queue here and share the next outcome,
     /// because the probe is open to everybody, and each decision visits all partitions.
@@ -32,13 +32,13 @@ pub struct StopCheck {
 }
 
 impl StopCheck {
-    pub fn new(quorum: Quorum, controller: Arc<dyn ControllerChannel>, examiner: Arc<Examiner>) -> StopCheck {
-        StopCheck { quorum, controller, examiner, newest: Arc::default() }
+    pub fn new(parts: Arc<AdminParts>, examiner: Arc<Examiner>) -> StopCheck {
+        StopCheck { parts, examiner, newest: Arc::default() }
     }
 
     /// Returns a decision from facts that are newer than this call. UNAVAILABLE if the node cannot get such facts.
     pub async fn decide(&self) -> Outcome {
-        if let Some(hint) = self.quorum.disconnection_hint() {
+        if let Some(hint) = self.parts.quorum.disconnection_hint() {
             return Err(Status::unavailable(hint));
         }
         let asked = Instant::now();
@@ -53,17 +53,16 @@ impl StopCheck {
     }
 
     async fn gather(&self) -> Outcome {
-        let health =
-            self.examiner.examine_anew(false).await.ok_or_else(|| Status::unavailable("the node is stopping"))?;
+        let health = self.examiner.examine_anew(false).await.ok_or_else(errors::stopping)?;
         let report = roll_call::take(|| self.report()).await?;
-        if !self.quorum.await_applied(RaftIndex(report.committed_index), STEP_TIMEOUT).await {
+        if !self.parts.quorum.await_applied(RaftIndex(report.committed_index), STEP_TIMEOUT).await {
             return Err(Status::unavailable("this node's metadata is behind the controller's"));
         }
-        Ok(Arc::new(threads::blocking(|| decision(&report, &self.quorum.image(), health))))
+        Ok(Arc::new(threads::blocking(|| decision(&report, &self.parts.image(), health))))
     }
 
     async fn report(&self) -> Option<DescribeQuorumResponse> {
-        match self.controller.submit(Intent::DescribeQuorum, STEP_TIMEOUT).await {
+        match self.parts.controller.submit(Intent::DescribeQuorum, STEP_TIMEOUT).await {
             Ok(IntentAnswer::Quorum(report)) => Some(describe(&report)),
             _ => None,
         }

@@ -2,11 +2,12 @@
 
 use super::brokers::liveness;
 use super::partition_map;
+use highwater_admin_context::errors::Reply;
+use highwater_admin_context::parts::AdminParts;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::Endpoint;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
-use highwater_metadata::quorum::Quorum;
 use highwater_metadata::quorum::status::QuorumStatus;
 use highwater_platform::address::host_and_port;
 use highwater_platform::threads;
@@ -15,36 +16,27 @@ use highwater_proto::admin::{
     DescribeClusterRequest, DescribeClusterResponse, Listener, Node, PartitionCounts, QuorumMember,
 };
 use highwater_proto::admin::{ListPartitionsRequest, ListPartitionsResponse};
-use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
-use tonic::{Request, Response, Status};
+use std::sync::Arc;
+use tonic::{Request, Response};
 
-#[derive(Clone)]
 pub struct ClusterService {
-    pub node: BrokerId,
-    pub quorum: Quorum,
-    pub local_partitions: LocalPartitions,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Cluster for ClusterService {
-    async fn describe(
-        &self,
-        request: Request<DescribeClusterRequest>,
-    ) -> Result<Response<DescribeClusterResponse>, Status> {
-        let image = self.quorum.image();
-        let damaged = i32::try_from(self.local_partitions.gauges().damaged()).unwrap_or(i32::MAX);
+    async fn describe(&self, request: Request<DescribeClusterRequest>) -> Reply<DescribeClusterResponse> {
+        let image = self.parts.image();
+        let damaged = i32::try_from(self.parts.local_partitions.gauges().damaged()).unwrap_or(i32::MAX);
         // Live pages call both methods several times a second, and each call visits all partitions.
-        let mut answer = threads::blocking(|| describe(self.node, &image, &self.quorum.status(), damaged));
+        let mut answer = threads::blocking(|| describe(self.parts.me(), &image, &self.parts.quorum.status(), damaged));
         answer.image_hash = request.into_inner().image_hash.then(|| image.hash());
-        answer.stale_ms = self.quorum.stale_ms();
+        answer.stale_ms = self.parts.quorum.stale_ms();
         Ok(Response::new(answer))
     }
 
-    async fn list_partitions(
-        &self,
-        request: Request<ListPartitionsRequest>,
-    ) -> Result<Response<ListPartitionsResponse>, Status> {
-        let (image, limit) = (self.quorum.image(), request.into_inner().limit);
+    async fn list_partitions(&self, request: Request<ListPartitionsRequest>) -> Reply<ListPartitionsResponse> {
+        let (image, limit) = (self.parts.image(), request.into_inner().limit);
         Ok(Response::new(threads::blocking(|| partition_map::list(&image, limit))))
     }
 }

@@ -1,69 +1,54 @@
 //! The `Configs` service. It describes and checks configs with the same functions as Kafka's requests.
 
 use highwater_admin_api::role::{CallerRole, Role};
-use highwater_admin_context::nodes::{self, Nodes};
-use highwater_admin_context::parts::{AdminParts, LocalGroups};
-use highwater_admin_context::{errors, intents};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::nodes::CallTerms;
+use highwater_admin_context::parts::AdminParts;
 use highwater_config::definition::Kind;
 use highwater_config::dynamic::PER_BROKER;
-use highwater_config::node::NodeConfig;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
 use highwater_metadata::config_view::{self, DescribedConfig, Source};
 use highwater_metadata::image::Image;
-use highwater_metadata::intent::{ControllerChannel, Intent};
-use highwater_metadata::quorum::Quorum;
-use highwater_proto::admin::configs_client::ConfigsClient;
+use highwater_metadata::intent::Intent;
 use highwater_proto::admin::configs_server::Configs;
 use highwater_proto::admin::{
     AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse,
 };
+use highwater_proto::rpc;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 mod losses;
 
-const FORWARD_WAIT: Duration = Duration::from_secs(3);
+const BROKER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(3));
 
 pub struct ConfigsService {
-    config: Arc<NodeConfig>,
-    quorum: Quorum,
-    controller: Arc<dyn ControllerChannel>,
-    nodes: Nodes,
-    groups: LocalGroups,
-}
-
-impl ConfigsService {
-    pub fn new(parts: &AdminParts, nodes: Nodes) -> ConfigsService {
-        let (config, quorum, controller) = (parts.config.clone(), parts.quorum.clone(), parts.controller.clone());
-        ConfigsService { config, quorum, controller, nodes, groups: parts.groups.clone() }
-    }
+    pub parts: Arc<AdminParts>,
 }
 
 impl Configs for ConfigsService {
-    async fn list(&self, request: Request<ListConfigsRequest>) -> Result<Response<ListConfigsResponse>, Status> {
+    async fn list(&self, request: Request<ListConfigsRequest>) -> Reply<ListConfigsResponse> {
         let (role, request) = (CallerRole::of(&request), request.into_inner());
         if request.topic.is_none() && request.group.is_none() {
             role.require(Role::Operator, "listing the configs of brokers")?;
         }
-        let image = self.quorum.image();
+        let image = self.parts.image();
         let resource = resource(&image, request.topic.clone(), request.group.clone(), request.broker)?;
-        if let Some(described) = config_view::of_resource(&image, &self.config, &resource) {
+        if let Some(described) = config_view::of_resource(&image, &self.parts.config, &resource) {
             return Ok(Response::new(ListConfigsResponse { configs: entries(&described) }));
         }
         // Only the broker itself knows its file.
         let Some(broker) = request.broker.map(BrokerId).filter(|_| !request.forwarded) else {
-            return Err(self.nodes.misdirected());
+            return Err(self.parts.nodes.misdirected());
         };
         let request = ListConfigsRequest { forwarded: true, ..request };
-        let call = |channel| async move { ConfigsClient::new(channel).list(request).await };
-        let response = self.nodes.call(broker, FORWARD_WAIT, call).await;
-        response.map(Response::new).map_err(|status| nodes::failure_of(broker, &status))
+        Ok(Response::new(self.parts.nodes.call(broker, rpc::configs::LIST, request, BROKER_CALL).await?))
     }
 
-    async fn alter(&self, request: Request<AlterConfigsRequest>) -> Result<Response<AlterConfigsResponse>, Status> {
+    async fn alter(&self, request: Request<AlterConfigsRequest>) -> Reply<AlterConfigsResponse> {
         let role = CallerRole::of(&request);
         let AlterConfigsRequest { topic, group, broker, set, unset, validate_only } = request.into_inner();
         let sets = set.iter().map(|(name, value)| ConfigEdit { name, operation: Operation::Set, value: Some(value) });
@@ -73,13 +58,13 @@ impl Configs for ConfigsService {
         if let Some(edit) = edits.iter().find(|edit| PER_BROKER.contains(&edit.name)) {
             role.require(Role::Admin, &format!("changing {}", edit.name))?;
         }
-        let image = self.quorum.image();
+        let image = self.parts.image();
         let resource = resource(&image, topic.clone(), group, broker)?;
-        let change = config_edit::change(&image, &self.config.kafka, self.config.node_id, resource, &edits)
+        let change = config_edit::change(&image, &self.parts.config.kafka, self.parts.me(), resource, &edits)
             .map_err(|error| errors::of_intent(&error))?;
-        intents::submit_one(&*self.controller, Intent::SetConfigs { changes: vec![change], validate_only }).await?;
+        self.parts.submit_one(Intent::SetConfigs { changes: vec![change], validate_only }).await?;
         let losses = match topic.filter(|_| validate_only) {
-            Some(topic) => losses::of_unset(&image, &self.config, self.groups.get(), &topic, &unset).await,
+            Some(topic) => losses::of_unset(&image, &self.parts.config, self.parts.groups.get(), &topic, &unset).await,
             None => Vec::new(),
         };
         Ok(Response::new(AlterConfigsResponse { losses }))

@@ -3,18 +3,18 @@
 pub mod bundle;
 
 use crate::metrics::Metrics;
-use highwater_admin_context::nodes;
-use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
+use highwater_admin_context::errors::{Reply, stopping};
+use highwater_admin_context::nodes::CallTerms;
 use highwater_config::node::NodeConfig;
 use highwater_doctor::examiner::Examiner;
 use highwater_ids::BrokerId;
 use highwater_platform::threads;
-use highwater_proto::admin::doctor_client::DoctorClient;
 use highwater_proto::admin::doctor_server::Doctor;
 use highwater_proto::admin::{
     DescribeNodeRequest, FindProblemsRequest, FindProblemsResponse, ListBundleFilesRequest, ListBundleFilesResponse,
     NodeFacts,
 };
+use highwater_proto::rpc;
 use highwater_telemetry::recent_log;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status};
 
 /// How long a bundle waits for a part that needs the disks, and for another node.
 const PART_WAIT: Duration = Duration::from_secs(3);
-const FORWARD_WAIT: Duration = Duration::from_secs(8);
+const NODE_CALL: CallTerms = CallTerms::wait(Duration::from_secs(8));
 
 pub struct DoctorService {
     pub config: Arc<NodeConfig>,
@@ -53,22 +53,16 @@ impl DoctorService {
 }
 
 impl Doctor for DoctorService {
-    async fn find_problems(
-        &self,
-        request: Request<FindProblemsRequest>,
-    ) -> Result<Response<FindProblemsResponse>, Status> {
+    async fn find_problems(&self, request: Request<FindProblemsRequest>) -> Reply<FindProblemsResponse> {
         self.examiner.examine(request.into_inner().thorough).await.map(Response::new).ok_or_else(stopping)
     }
 
-    async fn describe_node(&self, request: Request<DescribeNodeRequest>) -> Result<Response<NodeFacts>, Status> {
+    async fn describe_node(&self, request: Request<DescribeNodeRequest>) -> Reply<NodeFacts> {
         let facts = self.examiner.gatherer.local.clone().facts(request.into_inner().thorough).await;
         facts.map(Response::new).ok_or_else(stopping)
     }
 
-    async fn list_bundle_files(
-        &self,
-        request: Request<ListBundleFilesRequest>,
-    ) -> Result<Response<ListBundleFilesResponse>, Status> {
+    async fn list_bundle_files(&self, request: Request<ListBundleFilesRequest>) -> Reply<ListBundleFilesResponse> {
         let (request, nodes) = (request.into_inner(), &self.examiner.gatherer.nodes);
         let node = request.node.map_or(nodes.me, BrokerId);
         if node == nodes.me {
@@ -78,14 +72,7 @@ impl Doctor for DoctorService {
             return Err(nodes.misdirected());
         }
         // A fenced broker is asked too. If it runs, its log says why it is fenced.
-        let call = |channel| async move {
-            let mut client = DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-            client.list_bundle_files(ListBundleFilesRequest { forwarded: true, ..request }).await
-        };
-        nodes.call(node, FORWARD_WAIT, call).await.map(Response::new).map_err(|status| nodes::failure_of(node, &status))
+        let request = ListBundleFilesRequest { forwarded: true, ..request };
+        Ok(Response::new(nodes.call(node, rpc::doctor::LIST_BUNDLE_FILES, request, NODE_CALL).await?))
     }
-}
-
-fn stopping() -> Status {
-    Status::unavailable("the node is stopping")
 }

@@ -6,7 +6,7 @@
 use super::gate::service::Recheck;
 use futures::stream;
 use futures::{Stream, StreamExt};
-use highwater_admin_context::errors;
+use highwater_admin_context::errors::{self, Reply};
 use highwater_ids::RaftIndex;
 use highwater_metadata::event::{Event, IndexedEvent};
 use highwater_metadata::quorum::Quorum;
@@ -45,7 +45,7 @@ impl EventsService {
 impl Events for EventsService {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<WatchRequest>) -> Reply<Self::WatchStream> {
         let recheck = request.extensions().get::<Recheck>().cloned();
         let from = request.into_inner().from_index.map(RaftIndex);
         let place = self.places.clone().try_acquire_owned().map_err(|_| {

@@ -12,7 +12,7 @@ use self::top::TopTraffic;
 use super::brokers::liveness;
 use super::counts::{ByReason, Counts, Totals};
 use highwater_admin_context::local_tier::LocalTier;
-use highwater_admin_context::parts::{AdminParts, LocalGroups, LocalShares, LocalTransactions, TransactionParts};
+use highwater_admin_context::parts::{AdminParts, TransactionParts};
 use highwater_doctor::examiner::Examiner;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::counts::Gauges;
@@ -20,16 +20,13 @@ use highwater_group::lag::Lags;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
-use highwater_metadata::quorum::Quorum;
 use highwater_metadata::quorum::status::QuorumStatus;
 use highwater_metadata::voters::rules::is_reachable;
-use highwater_mirror::sync::copier::Copier;
 use highwater_platform::process::{self, Usage};
 use highwater_platform::{clock, threads};
 use highwater_proto::admin::{FindProblemsResponse, Liveness};
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_security::sasl;
-use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::metrics as names;
 use highwater_telemetry::metrics::Metric;
 use highwater_telemetry::metrics_page::Page;
@@ -38,16 +35,9 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 pub struct Metrics {
-    node: BrokerId,
-    quorum: Quorum,
-    tls: Arc<NodeTls>,
-    local_partitions: LocalPartitions,
+    parts: Arc<AdminParts>,
     counts: Counts,
     examiner: Arc<Examiner>,
-    groups: LocalGroups,
-    mirror_copier: Copier,
-    shares: LocalShares,
-    transactions: LocalTransactions,
     /// The most lines for the lag of partitions, and for the lag of groups.
     lag_lines_max: usize,
     top: TopTraffic,
@@ -57,19 +47,12 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub fn new(parts: &AdminParts, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
+    pub fn new(parts: &Arc<AdminParts>, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
         let lag_lines_max = usize::try_from(parts.config.kafka.int("highwater.group.lag.metrics.max")).unwrap_or(0);
         Metrics {
-            node: parts.config.node_id,
-            quorum: parts.quorum.clone(),
-            tls: parts.tls.clone(),
-            local_partitions: parts.local_partitions.clone(),
+            parts: parts.clone(),
             counts,
             examiner,
-            groups: parts.groups.clone(),
-            mirror_copier: parts.mirror_copier.clone(),
-            shares: parts.shares.clone(),
-            transactions: parts.transactions.clone(),
             lag_lines_max,
             top: TopTraffic::new(&parts.config.kafka),
             tier: LocalTier::new(parts),
@@ -86,38 +69,38 @@ impl Metrics {
     }
 
     fn render(&self, examination: &FindProblemsResponse) -> String {
-        let (page, image) = (Page::default(), self.quorum.image());
+        let (page, image) = (Page::default(), self.parts.image());
         let in_cluster = ClusterTotals::of(&image);
-        write_node(&page, &self.local_partitions);
-        if let Some(remote) = self.local_partitions.remote() {
+        write_node(&page, &self.parts.local_partitions);
+        if let Some(remote) = self.parts.local_partitions.remote() {
             tiering::write(&page, remote);
         }
         page.set(&names::ACL_DENIALS, highwater_security::acl::denials::total());
-        self.tls.write_metrics(&page);
-        health::write(&page, examination, &self.local_partitions);
+        self.parts.tls.write_metrics(&page);
+        health::write(&page, examination, &self.parts.local_partitions);
         // Without a quorum the image is old. A missing line is better than a wrong one.
-        if self.quorum.stale_ms().is_none() {
+        if self.parts.quorum.stale_ms().is_none() {
             in_cluster.write(&page);
         }
         let (moving, left) = self.moves_led(&image, in_cluster.moving);
         page.set(&names::PARTITIONS_MOVING, moving);
         page.set(&names::MOVES_LEFT_RECORDS, left);
         requests::write(&page);
-        replicas::write(&page, &self.local_partitions, self.top.topics_max);
+        replicas::write(&page, &self.parts.local_partitions, self.top.topics_max);
         self.top.write(&page, &image);
         self.tier.write_metrics(&page);
         write_logins(&page);
         write_totals(&page, &self.counts.totals());
-        let lags = self.groups.get().map(Coordinator::lags).unwrap_or_default();
+        let lags = self.parts.groups.get().map(Coordinator::lags).unwrap_or_default();
         write_lags(&page, &lags, self.lag_lines_max, clock::wall_ms());
-        write_groups(&page, &self.groups.get().map(Coordinator::gauges).unwrap_or_default());
-        queues::write(&page, self.shares.get(), &image, self.lag_lines_max);
-        write_transactions(&page, self.transactions.get());
-        mirrors::write(&page, &self.mirror_copier, &image);
+        write_groups(&page, &self.parts.groups.get().map(Coordinator::gauges).unwrap_or_default());
+        queues::write(&page, self.parts.shares.get(), &image, self.lag_lines_max);
+        write_transactions(&page, self.parts.transactions.get());
+        mirrors::write(&page, &self.parts.mirror_copier, &image);
         highwater_quota::counts::write(&page);
         image.access.note_usage();
         highwater_telemetry::limits::write(&page);
-        write_quorum(&page, &self.quorum.status(), self.quorum.stale_ms());
+        write_quorum(&page, &self.parts.quorum.status(), self.parts.quorum.stale_ms());
         match process::usage() {
             Ok(usage) => write_process(&page, usage),
             // This kernel does not tell. A missing line is better than a wrong one.
@@ -134,11 +117,13 @@ impl Metrics {
         }
         for topic in image.topics.values() {
             for (number, partition) in (0..).zip(topic.partitions.iter()) {
-                if partition.reassignment.is_none() || partition.leader != Some(self.node) {
+                if partition.reassignment.is_none() || partition.leader != Some(self.parts.me()) {
                     continue;
                 }
                 moving += 1;
-                let Some(replica) = self.local_partitions.get(TopicPartition::new(topic.id, number)) else { continue };
+                let Some(replica) = self.parts.local_partitions.get(TopicPartition::new(topic.id, number)) else {
+                    continue;
+                };
                 let status = replica.status();
                 left =
                     left.saturating_add(records_left(partition, &status.followers, status.local_start, status.log_end));

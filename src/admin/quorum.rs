@@ -1,8 +1,9 @@
 //! The `Quorum` service: shows and changes the voters of the metadata quorum.
 
-use highwater_admin_context::errors;
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::parts::AdminParts;
 use highwater_ids::*;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::intent::{Intent, IntentAnswer};
 use highwater_metadata::voters;
 use highwater_metadata::voters::report::{MemberReport, QuorumReport};
 use highwater_metadata::voters::request::{VoterChange, VoterOutcome};
@@ -18,42 +19,39 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const CHANGE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 pub struct QuorumService {
-    pub controller: Arc<dyn ControllerChannel>,
+    pub parts: Arc<AdminParts>,
 }
 
 impl QuorumService {
-    async fn change(&self, change: VoterChange, timeout: Duration) -> Result<Response<VotersResponse>, Status> {
-        let result = voters::change(&*self.controller, change, timeout).await;
+    async fn change(&self, change: VoterChange, timeout: Duration) -> Reply<VotersResponse> {
+        let result = voters::change(&*self.parts.controller, change, timeout).await;
         let outcome = result.map_err(|error| errors::of_submit(&error))?.map_err(|error| errors::of_voter(&error))?;
         Ok(Response::new(answer(outcome)))
     }
 }
 
 impl Quorum for QuorumService {
-    async fn describe(
-        &self,
-        _request: Request<DescribeQuorumRequest>,
-    ) -> Result<Response<DescribeQuorumResponse>, Status> {
-        let asked = self.controller.submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await;
+    async fn describe(&self, _request: Request<DescribeQuorumRequest>) -> Reply<DescribeQuorumResponse> {
+        let asked = self.parts.controller.submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await;
         match asked.map_err(|error| errors::of_submit(&error))? {
             IntentAnswer::Quorum(report) => Ok(Response::new(describe(&report))),
             _ => Err(errors::of_mismatch()),
         }
     }
 
-    async fn add(&self, request: Request<AddVoterRequest>) -> Result<Response<VotersResponse>, Status> {
+    async fn add(&self, request: Request<AddVoterRequest>) -> Reply<VotersResponse> {
         let AddVoterRequest { node, directory_id, timeout_ms } = request.into_inner();
         let change = VoterChange::Add { node: BrokerId(node), directory: directory(&directory_id)? };
         self.change(change, timeout(timeout_ms)).await
     }
 
-    async fn remove(&self, request: Request<RemoveVoterRequest>) -> Result<Response<VotersResponse>, Status> {
+    async fn remove(&self, request: Request<RemoveVoterRequest>) -> Reply<VotersResponse> {
         let RemoveVoterRequest { node, directory_id, force } = request.into_inner();
         let change = VoterChange::Remove { node: BrokerId(node), directory: directory(&directory_id)?, force };
         self.change(change, CHANGE_TIMEOUT).await
     }
 
-    async fn replace_lost(&self, request: Request<ReplaceLostRequest>) -> Result<Response<VotersResponse>, Status> {
+    async fn replace_lost(&self, request: Request<ReplaceLostRequest>) -> Reply<VotersResponse> {
         let ReplaceLostRequest { node, force, timeout_ms } = request.into_inner();
         self.change(VoterChange::ReplaceLost { node: BrokerId(node), force }, timeout(timeout_ms)).await
     }

@@ -1,30 +1,29 @@
 //! The `Quotas` service. It checks entities and values with the same functions as Kafka's requests.
 
-use highwater_admin_context::{errors, intents};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::parts::AdminParts;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::access::quota::EntityName;
-use highwater_metadata::intent::{ControllerChannel, Intent};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::Intent;
 use highwater_proto::admin::quotas_server::Quotas;
 use highwater_proto::admin::{
     AlterQuotasRequest, AlterQuotasResponse, ListQuotasRequest, ListQuotasResponse, Quota, QuotaEntity,
 };
 use highwater_quota::entity::{self, CLIENT_ID, IP, InvalidQuota, USER};
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 pub struct QuotasService {
-    pub quorum: Quorum,
-    pub controller: Arc<dyn ControllerChannel>,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Quotas for QuotasService {
-    async fn list(&self, _request: Request<ListQuotasRequest>) -> Result<Response<ListQuotasResponse>, Status> {
+    async fn list(&self, _request: Request<ListQuotasRequest>) -> Reply<ListQuotasResponse> {
         let name = |name: &Option<EntityName>| match name.as_ref()? {
             EntityName::Default => Some(String::new()),
             EntityName::Named(name) => Some(name.clone()),
         };
-        let image = self.quorum.image();
+        let image = self.parts.image();
         let quotas = image.access.quotas.iter().map(|(entity, values)| Quota {
             entity: Some(QuotaEntity {
                 user: name(&entity.user),
@@ -36,9 +35,9 @@ impl Quotas for QuotasService {
         Ok(Response::new(ListQuotasResponse { quotas: quotas.collect() }))
     }
 
-    async fn alter(&self, request: Request<AlterQuotasRequest>) -> Result<Response<AlterQuotasResponse>, Status> {
+    async fn alter(&self, request: Request<AlterQuotasRequest>) -> Reply<AlterQuotasResponse> {
         let change = change(request.into_inner()).map_err(errors::of_quota)?;
-        intents::submit_one(&*self.controller, Intent::ChangeAccess(vec![change])).await?;
+        self.parts.submit_one(Intent::ChangeAccess(vec![change])).await?;
         Ok(Response::new(AlterQuotasResponse {}))
     }
 }

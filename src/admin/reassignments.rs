@@ -1,14 +1,14 @@
 //! The `Reassignments` service: begins, cancels and lists moves of partitions, with their progress.
 
-use futures::future::join_all;
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::nodes::join_each;
+use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::refused_items::RefusedItems;
-use highwater_admin_context::{errors, intents};
-use highwater_controller::replica_states::{ReplicaState, ReplicaStates};
+use highwater_controller::replica_states::ReplicaState;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, ReassignmentWish};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::{Intent, ReassignmentWish};
 use highwater_proto::admin::reassignments_server::Reassignments;
 use highwater_proto::admin::{
     self as proto, AlterReassignmentsRequest, AlterReassignmentsResponse, ListReassignmentsRequest,
@@ -21,26 +21,20 @@ use tonic::{Request, Response, Status};
 /// Changes in one request.
 const CHANGES_MAX: usize = 50_000;
 
-#[derive(Clone)]
 pub struct ReassignmentsService {
-    pub quorum: Quorum,
-    pub controller: Arc<dyn ControllerChannel>,
-    pub replicas: Arc<dyn ReplicaStates>,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Reassignments for ReassignmentsService {
-    async fn alter(
-        &self,
-        request: Request<AlterReassignmentsRequest>,
-    ) -> Result<Response<AlterReassignmentsResponse>, Status> {
+    async fn alter(&self, request: Request<AlterReassignmentsRequest>) -> Reply<AlterReassignmentsResponse> {
         let changes = request.into_inner().changes;
         if changes.len() > CHANGES_MAX {
             return Err(Status::invalid_argument(format!("at most {CHANGES_MAX} changes may be asked for at a time")));
         }
-        let image = self.quorum.image();
+        let image = self.parts.image();
         let mut wishes = Vec::with_capacity(changes.len());
         for change in &changes {
-            let topic = image.topic_by_name(&change.topic).ok_or_else(|| errors::no_topic(&change.topic))?;
+            let topic = errors::find_topic(&image, &change.topic)?;
             let replicas: Vec<BrokerId> = change.replicas.iter().copied().map(BrokerId).collect();
             wishes.push(ReassignmentWish {
                 partition: TopicPartition::new(topic.id, change.partition),
@@ -48,9 +42,7 @@ impl Reassignments for ReassignmentsService {
             });
         }
         let intent = Intent::AlterReassignments { wishes, keep_replication_factor: false };
-        let IntentAnswer::Results(results) = intents::submit(&*self.controller, intent).await? else {
-            return Err(errors::of_mismatch());
-        };
+        let results = self.parts.submit_items(intent).await?;
         let refused = RefusedItems(results.iter().filter(|result| result.is_err()).count());
         let results = changes.into_iter().zip(results).map(|(change, result)| ReassignmentResult {
             topic: change.topic,
@@ -60,11 +52,8 @@ impl Reassignments for ReassignmentsService {
         Ok(refused.with(AlterReassignmentsResponse { results: results.collect() }))
     }
 
-    async fn list(
-        &self,
-        request: Request<ListReassignmentsRequest>,
-    ) -> Result<Response<ListReassignmentsResponse>, Status> {
-        let image = self.quorum.image();
+    async fn list(&self, request: Request<ListReassignmentsRequest>) -> Reply<ListReassignmentsResponse> {
+        let image = self.parts.image();
         let moving = moving(&image, &request.into_inner());
         let told = self.ask(&moving).await;
         let reassignments = moving.iter().map(|(name, id, partition)| row(name, *id, partition, &told)).collect();
@@ -106,13 +95,9 @@ impl ReassignmentsService {
                 by_broker.entry(*broker).or_default().push(*id);
             }
         }
-        let mut asked = Vec::new();
-        for (broker, ids) in by_broker {
-            let replicas = self.replicas.clone();
-            asked.push(async move { (broker, replicas.ask(broker, ids).await) });
-        }
+        let asked = by_broker.into_iter().map(|(broker, ids)| (broker, self.parts.replicas.ask(broker, ids)));
         let mut told = StatesByReplica::new();
-        for (broker, states) in join_all(asked).await {
+        for (broker, states) in join_each(asked).await {
             told.extend(states.unwrap_or_default().into_iter().map(|state| ((broker, state.partition), state)));
         }
         told

@@ -16,7 +16,6 @@ use super::gate::protection::Protection;
 use super::gate::service::Gate;
 use super::gate::visitor::Visitor;
 use super::groups::GroupsService;
-use super::groups::queues::Queues;
 use super::in_sync::Probes;
 use super::metrics::Metrics;
 use super::mirrors::service::MirrorsService;
@@ -27,40 +26,17 @@ use super::reassignments::ReassignmentsService;
 use super::records::service::RecordsService;
 use super::router::{AdminRouter, Page, Routes};
 use super::topics::TopicsService;
-use super::topics::purge::Purger;
 use super::transactions::TransactionsService;
 use futures::StreamExt;
 use highwater_admin_context::log_folders;
-use highwater_admin_context::nodes::Nodes;
 use highwater_admin_context::parts::AdminParts;
 use highwater_backup::service::TierService;
 use highwater_config::node::ListenerConfig;
 use highwater_doctor::examiner::Examiner;
 use highwater_platform::network;
+use highwater_platform::stop::stopped;
 use highwater_platform::tls::grpc;
-use highwater_proto::DESCRIPTORS;
-use highwater_proto::admin::acls_server::AclsServer;
-use highwater_proto::admin::audit_server::AuditServer;
-use highwater_proto::admin::balance_server::BalanceServer;
-use highwater_proto::admin::brokers_server::BrokersServer;
-use highwater_proto::admin::client_metrics_server::ClientMetricsServer;
-use highwater_proto::admin::cluster_server::ClusterServer;
-use highwater_proto::admin::configs_server::ConfigsServer;
-use highwater_proto::admin::doctor_server::DoctorServer;
-use highwater_proto::admin::events_server::EventsServer;
-use highwater_proto::admin::groups_server::GroupsServer;
-use highwater_proto::admin::mirrors_server::MirrorsServer;
-use highwater_proto::admin::moves_server::MovesServer;
-use highwater_proto::admin::quorum_server::QuorumServer;
-use highwater_proto::admin::quotas_server::QuotasServer;
-use highwater_proto::admin::reassignments_server::ReassignmentsServer;
-use highwater_proto::admin::records_server::RecordsServer;
-use highwater_proto::admin::tier_server::TierServer;
-use highwater_proto::admin::topics_server::TopicsServer;
-use highwater_proto::admin::traffic_server::TrafficServer;
-use highwater_proto::admin::transactions_server::TransactionsServer;
-use highwater_proto::admin::users_server::UsersServer;
-use highwater_security::acl::settings::AclSettings;
+use highwater_proto::{DESCRIPTORS, admin as api};
 use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::health::HealthState;
 use highwater_traffic::service::TrafficService;
@@ -103,7 +79,7 @@ impl AdminPort {
         tls: &Arc<NodeTls>,
         protection: Protection,
         website: Option<Website>,
-        stop: watch::Receiver<bool>,
+        mut stop: watch::Receiver<bool>,
         ready: watch::Receiver<HealthState>,
     ) -> io::Result<(AdminPort, SocketAddr, JoinHandle<()>)> {
         let socket = network::listen(&listener.bind).await.map_err(|error| {
@@ -130,13 +106,14 @@ impl AdminPort {
             }
         });
         let task = tokio::spawn(async move {
+            let mut shutdown = stop.clone();
             let serving = Server::builder()
                 .accept_http1(true)
                 .http2_keepalive_interval(Some(Duration::from_secs(20)))
                 .max_concurrent_streams(calls_max)
-                .serve_with_incoming_shutdown(service, incoming, stopped(stop.clone()));
+                .serve_with_incoming_shutdown(service, incoming, stopped(&mut shutdown));
             let deadline = async {
-                stopped(stop).await;
+                stopped(&mut stop).await;
                 tokio::time::sleep(GRACE).await;
             };
             tokio::select! {
@@ -152,106 +129,56 @@ impl AdminPort {
     /// Starts the services. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics`
     /// are counted from this call on.
     pub async fn serve(self, parts: AdminParts) -> io::Result<()> {
-        let router = services(parts, self.stop, self.ready).await?;
+        let router = services(Arc::new(parts), self.stop, self.ready).await?;
         self.router.get_or_init(|| router);
         Ok(())
     }
 }
 
 async fn services(
-    parts: AdminParts,
+    parts: Arc<AdminParts>,
     stop: watch::Receiver<bool>,
     ready: watch::Receiver<HealthState>,
 ) -> io::Result<AdminRouter> {
-    let (node, connector) = (parts.config.node_id, parts.tls.admin_connector());
     let (reporter, health) = tonic_health::server::health_reporter();
     let broken = |error: tonic_reflection::server::Error| io::Error::other(format!("descriptors: {error}"));
     let folders = parts.local_partitions.folders().clone();
-    let nodes = Nodes::new(&parts);
-    let examiner = Examiner::start(&parts, nodes.clone(), ready.clone(), stop.clone());
-    let stop_check = StopCheck::new(parts.quorum.clone(), parts.controller.clone(), examiner.clone());
-    let brokers = BrokersService {
-        stop_check: stop_check.clone(),
-        node,
-        folders: folders.clone(),
-        quorum: parts.quorum.clone(),
-        controller: parts.controller.clone(),
-    };
-    let reassignments = ReassignmentsService {
-        quorum: parts.quorum.clone(),
-        controller: parts.controller.clone(),
-        replicas: parts.replicas.clone(),
-    };
-    let balance = BalanceService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
-    let access = AccessService {
-        quorum: parts.quorum.clone(),
-        controller: parts.controller.clone(),
-        enforces_acls: AclSettings::of(&parts.config).is_some(),
-    };
-    let records = RecordsService::new(&parts);
-    let traffic = TrafficService::start(&parts, stop.clone());
+    let shared = || parts.clone();
+    let examiner = Examiner::start(&parts, ready.clone(), stop.clone());
+    let stop_check = StopCheck::new(shared(), examiner.clone());
     let counts = Counts::default();
     tokio::spawn(counts::follow(parts.quorum.clone(), counts.clone(), stop.clone()));
     let metrics = Arc::new(Metrics::new(&parts, counts, examiner.clone()));
+    let brokers = BrokersService { parts: shared(), stop_check: stop_check.clone() };
     let doctor = DoctorService { config: parts.config.clone(), metrics: metrics.clone(), examiner: examiner.clone() };
-    let (audit, purger) = (AuditService::new(&parts, nodes.clone()), Purger::new(&parts, nodes.clone()));
-    let client_metrics = ClientMetricsService::new(&parts, nodes.clone());
-    let queues = Queues { config: parts.config.clone(), nodes: nodes.clone(), shares: parts.shares.clone() };
-    let tier = TierService::new(&parts, nodes.clone());
-    let moves = MovesService::new(&parts, nodes.clone(), brokers.clone(), tier.clone(), examiner.clone());
-    let configs = ConfigsService::new(&parts, nodes.clone());
-    let quotas = QuotasService { quorum: parts.quorum.clone(), controller: parts.controller.clone() };
-    let groups = GroupsService {
-        node,
-        quorum: parts.quorum.clone(),
-        groups: parts.groups.clone(),
-        connector: connector.clone(),
-        queues,
-    };
-    let transactions = TransactionsService {
-        node,
-        quorum: parts.quorum.clone(),
-        transactions: parts.transactions.clone(),
-        connector: connector.clone(),
-    };
-    let mirrors = MirrorsService::new(&parts, nodes, groups.clone(), transactions.clone());
+    let tier = TierService::new(shared());
+    let moves = MovesService::new(shared(), brokers.clone(), tier.clone(), examiner.clone());
+    let routes = Routes::new()
+        .with(api::cluster_server::ClusterServer::new(ClusterService { parts: shared() }))
+        .with(api::quorum_server::QuorumServer::new(QuorumService { parts: shared() }))
+        .with(api::topics_server::TopicsServer::new(TopicsService { parts: shared() }))
+        .with(api::configs_server::ConfigsServer::new(ConfigsService { parts: shared() }))
+        .with(api::quotas_server::QuotasServer::new(QuotasService { parts: shared() }))
+        .with(api::doctor_server::DoctorServer::new(doctor))
+        .with(api::audit_server::AuditServer::new(AuditService::new(shared())))
+        .with(api::brokers_server::BrokersServer::new(brokers))
+        .with(api::client_metrics_server::ClientMetricsServer::new(ClientMetricsService { parts: shared() }))
+        .with(api::balance_server::BalanceServer::new(BalanceService { parts: shared() }))
+        .with(api::mirrors_server::MirrorsServer::new(MirrorsService::new(shared())))
+        .with(api::moves_server::MovesServer::new(moves))
+        .with(api::reassignments_server::ReassignmentsServer::new(ReassignmentsService { parts: shared() }))
+        .with(api::groups_server::GroupsServer::new(GroupsService { parts: shared() }))
+        .with(api::records_server::RecordsServer::new(RecordsService::new(shared())))
+        .with(api::tier_server::TierServer::new(tier))
+        .with(api::traffic_server::TrafficServer::new(TrafficService::start(&parts, stop.clone())))
+        .with(api::transactions_server::TransactionsServer::new(TransactionsService { parts: shared() }))
+        .with(api::events_server::EventsServer::new(EventsService::new(parts.quorum.clone(), stop)))
+        .with(api::users_server::UsersServer::new(AccessService { parts: shared() }))
+        .with(api::acls_server::AclsServer::new(AccessService { parts: shared() }));
     let metrics: Page = Arc::new(move || {
         let metrics = metrics.clone();
         Box::pin(async move { Ok(metrics.page().await) })
     });
-    let routes = Routes::new()
-        .with(ClusterServer::new(ClusterService {
-            node,
-            quorum: parts.quorum.clone(),
-            local_partitions: parts.local_partitions.clone(),
-        }))
-        .with(QuorumServer::new(QuorumService { controller: parts.controller.clone() }))
-        .with(TopicsServer::new(TopicsService {
-            node,
-            purger,
-            quorum: parts.quorum.clone(),
-            local_partitions: parts.local_partitions,
-            controller: parts.controller,
-            connector,
-        }))
-        .with(ConfigsServer::new(configs))
-        .with(QuotasServer::new(quotas))
-        .with(DoctorServer::new(doctor))
-        .with(AuditServer::new(audit))
-        .with(BrokersServer::new(brokers))
-        .with(ClientMetricsServer::new(client_metrics))
-        .with(BalanceServer::new(balance))
-        .with(MirrorsServer::new(mirrors))
-        .with(MovesServer::new(moves))
-        .with(ReassignmentsServer::new(reassignments))
-        .with(GroupsServer::new(groups))
-        .with(RecordsServer::new(records))
-        .with(TierServer::new(tier))
-        .with(TrafficServer::new(traffic))
-        .with(TransactionsServer::new(transactions))
-        .with(EventsServer::new(EventsService::new(parts.quorum.clone(), stop.clone())))
-        .with(UsersServer::new(access.clone()))
-        .with(AclsServer::new(access));
     let names = routes.names();
     let router = routes
         .with(health.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
@@ -262,7 +189,7 @@ async fn services(
     // A new health service says SERVING, so correct that before the first call reaches it.
     reporter.set_service_status("", ServingStatus::NotServing).await;
     tokio::spawn(follow_readiness(reporter, names, ready));
-    let quorum = parts.quorum;
+    let quorum = parts.quorum.clone();
     Ok(router
         .with_examiner(examiner)
         .with_disk_troubles(move || log_folders::troubles(&folders))
@@ -276,11 +203,6 @@ fn reflection(services: &[&'static str]) -> tonic_reflection::server::Builder<'s
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .with_service_name("grpc.health.v1.Health");
     services.iter().fold(builder, |builder, name| builder.with_service_name(*name))
-}
-
-async fn stopped(mut stop: watch::Receiver<bool>) {
-    // An error means that the sender is gone, which is a stop too.
-    let _ = stop.wait_for(|stop| *stop).await;
 }
 
 /// Reports readiness to the health service. When the sender is gone, the last status stays.

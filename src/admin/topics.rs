@@ -1,54 +1,41 @@
 //! The `Topics` service.
 
-use futures::future::join_all;
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::nodes::CallTerms;
+use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::refused_items::RefusedItems;
 use highwater_admin_context::topic_views::{number, remote_bytes, summary};
-use highwater_admin_context::{errors, intents, peers};
 use highwater_group::topic::is_internal;
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::intent::{
-    ControllerChannel, Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome,
-};
-use highwater_metadata::quorum::Quorum;
-use highwater_platform::tls::connector::Connector;
-use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_metadata::intent::{Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome};
 use highwater_proto::admin::topics_server::Topics;
 use highwater_proto::admin::{
     self as proto, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicRequest, CreateTopicResponse,
     DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, DescribeTopicResponse, ElectLeadersRequest,
     ElectLeadersResponse, ListTopicsRequest, ListTopicsResponse, PartitionOffsets,
 };
-use highwater_replica::local_partitions::LocalPartitions;
+use highwater_proto::rpc;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 mod elections;
-pub(super) mod purge;
+mod purge;
 
 /// How long the other nodes may take to report their offsets.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Size limit of one answer, for server and client: a description of some 50,000 partitions.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
 
-#[derive(Clone)]
 pub struct TopicsService {
-    pub node: BrokerId,
-    pub quorum: Quorum,
-    pub connector: Connector,
-    pub local_partitions: LocalPartitions,
-    pub controller: Arc<dyn ControllerChannel>,
-    pub purger: purge::Purger,
+    pub parts: Arc<AdminParts>,
 }
 
 impl Topics for TopicsService {
-    async fn list(&self, request: Request<ListTopicsRequest>) -> Result<Response<ListTopicsResponse>, Status> {
+    async fn list(&self, request: Request<ListTopicsRequest>) -> Reply<ListTopicsResponse> {
         let include_internal = request.into_inner().include_internal;
-        let image = self.quorum.image();
+        let image = self.parts.image();
         let mut topics: Vec<_> = image
             .topics
             .values()
@@ -59,24 +46,16 @@ impl Topics for TopicsService {
         Ok(Response::new(ListTopicsResponse { topics }))
     }
 
-    async fn describe(
-        &self,
-        request: Request<DescribeTopicRequest>,
-    ) -> Result<Response<DescribeTopicResponse>, Status> {
+    async fn describe(&self, request: Request<DescribeTopicRequest>) -> Reply<DescribeTopicResponse> {
         let DescribeTopicRequest { name, local_only } = request.into_inner();
-        let image = self.quorum.image();
-        let topic = image.topic_by_name(&name).ok_or_else(|| errors::no_topic(&name))?;
-        let mut answer = describe(topic, &image);
-        for partition in &mut answer.partitions {
-            partition.offsets = self.local_offsets(TopicPartition::new(topic.id, partition.partition));
-        }
+        let mut answer = self.describe_here(&name)?;
         if !local_only {
-            self.ask_leaders(&image, &mut answer).await;
+            self.ask_leaders(&mut answer).await;
         }
         Ok(Response::new(answer))
     }
 
-    async fn create(&self, request: Request<CreateTopicRequest>) -> Result<Response<CreateTopicResponse>, Status> {
+    async fn create(&self, request: Request<CreateTopicRequest>) -> Reply<CreateTopicResponse> {
         let request = request.into_inner();
         let intent = Intent::CreateTopics {
             topics: vec![TopicIntent {
@@ -97,18 +76,14 @@ impl Topics for TopicsService {
         }))
     }
 
-    async fn delete(&self, request: Request<DeleteTopicRequest>) -> Result<Response<DeleteTopicResponse>, Status> {
+    async fn delete(&self, request: Request<DeleteTopicRequest>) -> Reply<DeleteTopicResponse> {
         let name = request.into_inner().name;
-        let id = self.quorum.image().topic_by_name(&name).map(|topic| topic.id);
-        let id = id.ok_or_else(|| errors::no_topic(&name))?;
+        let id = errors::find_topic(&self.parts.image(), &name)?.id;
         self.outcome(Intent::DeleteTopics { topics: vec![id] }).await?;
         Ok(Response::new(DeleteTopicResponse { id: id.to_string() }))
     }
 
-    async fn create_partitions(
-        &self,
-        request: Request<CreatePartitionsRequest>,
-    ) -> Result<Response<CreatePartitionsResponse>, Status> {
+    async fn create_partitions(&self, request: Request<CreatePartitionsRequest>) -> Reply<CreatePartitionsResponse> {
         let CreatePartitionsRequest { topic, count, validate_only } = request.into_inner();
         let intent = Intent::CreatePartitions {
             topics: vec![PartitionsIntent { topic, count, assignments: None }],
@@ -118,20 +93,14 @@ impl Topics for TopicsService {
         Ok(Response::new(CreatePartitionsResponse {}))
     }
 
-    async fn purge(
-        &self,
-        request: Request<proto::PurgeTopicRequest>,
-    ) -> Result<Response<proto::PurgeTopicResponse>, Status> {
-        let results = self.purger.purge(request.into_inner()).await?;
+    async fn purge(&self, request: Request<proto::PurgeTopicRequest>) -> Reply<proto::PurgeTopicResponse> {
+        let results = purge::purge(&self.parts, request.into_inner()).await?;
         let refused = RefusedItems(results.iter().filter(|result| result.refused.is_some()).count());
         Ok(refused.with(proto::PurgeTopicResponse { results }))
     }
 
-    async fn elect_leaders(
-        &self,
-        request: Request<ElectLeadersRequest>,
-    ) -> Result<Response<ElectLeadersResponse>, Status> {
-        let answer = elections::elect(&self.quorum, &*self.controller, request.into_inner()).await?;
+    async fn elect_leaders(&self, request: Request<ElectLeadersRequest>) -> Reply<ElectLeadersResponse> {
+        let answer = elections::elect(&self.parts, request.into_inner()).await?;
         Ok(RefusedItems(answer.results.iter().filter(|result| result.refused.is_some()).count()).with(answer))
     }
 }
@@ -148,7 +117,7 @@ fn at_least_one(name: &str, value: Option<i32>) -> Result<i32, Status> {
 impl TopicsService {
     /// Submits an intent for one item. Returns `None` if the answer is a plain success.
     async fn outcome(&self, intent: Intent) -> Result<Option<TopicOutcome>, Status> {
-        match intents::submit(&*self.controller, intent).await? {
+        match self.parts.submit(intent).await? {
             IntentAnswer::Done => Ok(None),
             IntentAnswer::Topics(mut items) => match items.pop() {
                 Some(item) => item.map(Some).map_err(|error| errors::of_intent(&error)),
@@ -158,19 +127,25 @@ impl TopicsService {
                 Some(item) => item.map(|()| None).map_err(|error| errors::of_intent(&error)),
                 None => Err(errors::of_mismatch()),
             },
-            IntentAnswer::Isr(_)
-            | IntentAnswer::ProducerIds { .. }
-            | IntentAnswer::Quorum(_)
-            | IntentAnswer::Voters(_)
-            | IntentAnswer::Balance(_)
-            | IntentAnswer::Barrier(_) => Err(errors::of_mismatch()),
+            _ => Err(errors::of_mismatch()),
         }
     }
 
+    /// Describes a topic with the offsets of this node's replicas.
+    fn describe_here(&self, name: &str) -> Result<DescribeTopicResponse, Status> {
+        let image = self.parts.image();
+        let topic = errors::find_topic(&image, name)?;
+        let mut answer = describe(topic, &image);
+        for partition in &mut answer.partitions {
+            partition.offsets = self.local_offsets(TopicPartition::new(topic.id, partition.partition));
+        }
+        Ok(answer)
+    }
+
     fn local_offsets(&self, id: TopicPartition) -> Option<PartitionOffsets> {
-        let status = self.local_partitions.get(id)?.status();
+        let status = self.parts.local_partitions.get(id)?.status();
         Some(PartitionOffsets {
-            told_by: self.node.0,
+            told_by: self.parts.me().0,
             told_by_leader: status.is_leader,
             log_start: status.log_start.0,
             high_watermark: status.high_watermark.0,
@@ -181,14 +156,12 @@ impl TopicsService {
     }
 
     /// Asks all leaders on other nodes at the same time. Where one does not answer, the offsets known here stay.
-    async fn ask_leaders(&self, image: &Image, answer: &mut DescribeTopicResponse) {
-        let wanted = leaders_to_ask(answer);
-        let asked = wanted.into_iter().filter_map(|leader| {
-            Some(ask(peers::channel(&self.connector, image, BrokerId(leader))?, answer.name.clone()))
-        });
-        for told in join_all(asked).await.into_iter().flatten() {
-            merge(answer, told);
-        }
+    async fn ask_leaders(&self, answer: &mut DescribeTopicResponse) {
+        let request = DescribeTopicRequest { name: answer.name.clone(), local_only: true };
+        let requests = leaders_to_ask(answer).into_iter().map(|leader| (BrokerId(leader), request.clone()));
+        let here = |_| async { self.describe_here(&request.name) };
+        let responses = self.parts.nodes.ask_all(requests, rpc::topics::DESCRIBE, LEADER_CALL, here).await;
+        responses.into_iter().flat_map(|(_, told)| told).for_each(|told| merge(answer, told));
     }
 }
 
@@ -202,15 +175,6 @@ fn leaders_to_ask(answer: &DescribeTopicResponse) -> Vec<i32> {
     leaders.sort_unstable();
     leaders.dedup();
     leaders
-}
-
-async fn ask(channel: Channel, name: String) -> Option<DescribeTopicResponse> {
-    let asked = async {
-        let mut client = TopicsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let request = DescribeTopicRequest { name, local_only: true };
-        client.describe(request).await.ok().map(Response::into_inner)
-    };
-    tokio::time::timeout(ASK_TIMEOUT, asked).await.ok().flatten()
 }
 
 /// Replaces offsets by those that a leader reported. If the topic was deleted and created again meanwhile, nothing is

@@ -1,22 +1,18 @@
 //! The `Transactions` service. Any broker can ask all coordinators, but only a partition's leader knows the
 //! transactions that are open in its log.
 
-use futures::future::join_all;
-use highwater_admin_context::errors;
-use highwater_admin_context::parts::{LocalTransactions, TransactionParts};
-use highwater_admin_context::peers::{self, forwarded};
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::nodes::FORWARDED;
+use highwater_admin_context::parts::{AdminParts, TransactionParts};
 use highwater_admin_context::transaction_views;
 use highwater_ids::{BrokerId, Offset, RaftIndex};
-use highwater_metadata::image::Image;
-use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
-use highwater_platform::tls::connector::Connector;
-use highwater_proto::admin::transactions_client::TransactionsClient;
 use highwater_proto::admin::transactions_server::Transactions;
 use highwater_proto::admin::*;
+use highwater_proto::rpc;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 const SILENCE: &str = "the broker did not answer in time; retry";
@@ -25,70 +21,53 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub struct TransactionsService {
-    pub node: BrokerId,
-    pub quorum: Quorum,
-    pub connector: Connector,
-    pub transactions: LocalTransactions,
+    pub parts: Arc<AdminParts>,
 }
 
 impl TransactionsService {
     fn local(&self) -> Result<&TransactionParts, Status> {
-        self.transactions.get().ok_or_else(|| Status::unavailable(format!("broker {} is starting; retry", self.node)))
+        let starting = || Status::unavailable(format!("broker {} is starting; retry", self.parts.me()));
+        self.parts.transactions.get().ok_or_else(starting)
     }
 
     /// Returns a broker to answer in place of this node, if this one is only a controller or is starting.
-    fn substitute(&self, is_forwarded: bool) -> Result<Option<TransactionsClient<Channel>>, Status> {
-        if is_forwarded || self.transactions.get().is_some() {
+    fn substitute(&self, is_forwarded: bool) -> Result<Option<BrokerId>, Status> {
+        if is_forwarded || self.parts.transactions.get().is_some() {
             return Ok(None);
         }
-        let image = self.quorum.image();
-        let alive = image.brokers.iter().find(|(id, broker)| **id != self.node && !broker.fenced);
+        let image = self.parts.image();
+        let alive = image.brokers.iter().find(|(id, broker)| **id != self.parts.me() && !broker.fenced);
         let (broker, _) = alive.ok_or_else(|| Status::unavailable("no broker is alive; start one and retry"))?;
-        client(&self.connector, &image, *broker).map(Some)
+        Ok(Some(*broker))
     }
 
-    /// Searches the partitions that one broker leads.
-    async fn hanging_at(&self, broker: BrokerId, request: FindHangingRequest) -> Result<FindHangingResponse, Status> {
-        if broker != self.node {
-            let mut client = client(&self.connector, &self.quorum.image(), broker)?;
-            return Ok(forwarded(client.find_hanging(request), SILENCE).await?.into_inner());
-        }
-        if !self.quorum.await_applied(RaftIndex(request.image_index), CATCH_UP_WAIT).await {
+    /// Searches the partitions that this broker leads.
+    async fn hanging_here(&self, request: FindHangingRequest) -> Result<FindHangingResponse, Status> {
+        if !self.parts.quorum.await_applied(RaftIndex(request.image_index), CATCH_UP_WAIT).await {
             return Err(Status::unavailable("the broker's metadata is behind the controller's; retry"));
         }
         let report = self.local()?.hanging.find(Duration::from_millis(request.older_than_ms)).await;
-        Ok(transaction_views::report(&report.map_err(|error| errors::of_hanging(&error))?, broker))
+        Ok(transaction_views::report(&report.map_err(|error| errors::of_hanging(&error))?, self.parts.me()))
     }
 }
 
-fn client(connector: &Connector, image: &Image, broker: BrokerId) -> Result<TransactionsClient<Channel>, Status> {
-    let channel = peers::channel(connector, image, broker)
-        .ok_or_else(|| Status::unavailable(format!("the admin address of broker {broker} is not known; retry")))?;
-    Ok(TransactionsClient::new(channel).max_decoding_message_size(peers::MESSAGE_BYTES_MAX))
-}
-
 impl Transactions for TransactionsService {
-    async fn list(
-        &self,
-        request: Request<ListTransactionsRequest>,
-    ) -> Result<Response<ListTransactionsResponse>, Status> {
+    async fn list(&self, request: Request<ListTransactionsRequest>) -> Reply<ListTransactionsResponse> {
         let request = request.into_inner();
         let filter = transaction_views::Filter::of(&request)?;
-        if let Some(mut broker) = self.substitute(request.forwarded)? {
-            return forwarded(broker.list(ListTransactionsRequest { forwarded: true, ..request }), SILENCE).await;
+        if let Some(broker) = self.substitute(request.forwarded)? {
+            let request = ListTransactionsRequest { forwarded: true, ..request };
+            return self.parts.nodes.forward(broker, rpc::transactions::LIST, request, SILENCE).await;
         }
         let listing = self.local()?.coordinator.list_all().await;
         Ok(Response::new(transaction_views::list(&listing, &filter, clock::wall_ms())))
     }
 
-    async fn describe(
-        &self,
-        request: Request<DescribeTransactionRequest>,
-    ) -> Result<Response<DescribeTransactionResponse>, Status> {
+    async fn describe(&self, request: Request<DescribeTransactionRequest>) -> Reply<DescribeTransactionResponse> {
         let request = request.into_inner();
-        if let Some(mut broker) = self.substitute(request.forwarded)? {
-            return forwarded(broker.describe(DescribeTransactionRequest { forwarded: true, ..request }), SILENCE)
-                .await;
+        if let Some(broker) = self.substitute(request.forwarded)? {
+            let request = DescribeTransactionRequest { forwarded: true, ..request };
+            return self.parts.nodes.forward(broker, rpc::transactions::DESCRIBE, request, SILENCE).await;
         }
         let id = &request.transactional_id;
         let found = self.local()?.coordinator.describe_anywhere(id).await;
@@ -98,24 +77,23 @@ impl Transactions for TransactionsService {
         )))
     }
 
-    async fn find_hanging(
-        &self,
-        request: Request<FindHangingRequest>,
-    ) -> Result<Response<FindHangingResponse>, Status> {
+    async fn find_hanging(&self, request: Request<FindHangingRequest>) -> Reply<FindHangingResponse> {
         let request = request.into_inner();
         if request.local_only {
-            return self.hanging_at(self.node, request).await.map(Response::new);
+            return self.hanging_here(request).await.map(Response::new);
         }
-        let (image, mut response) = (self.quorum.image(), FindHangingResponse::default());
+        let (image, mut response) = (self.parts.image(), FindHangingResponse::default());
         let request = FindHangingRequest { local_only: true, image_index: image.index.0, ..request };
         let mut leaders = BTreeSet::new();
         for partition in image.topics.values().flat_map(|topic| topic.partitions.iter()) {
             leaders.extend(partition.leader);
             response.partitions_without_leader += u32::from(partition.leader.is_none());
         }
-        let answers = join_all(leaders.iter().map(|leader| self.hanging_at(*leader, request))).await;
-        for (leader, answer) in leaders.into_iter().zip(answers) {
-            match answer {
+        let requests = leaders.into_iter().map(|leader| (leader, request));
+        let here = |request| self.hanging_here(request);
+        let answers = self.parts.nodes.ask_all(requests, rpc::transactions::FIND_HANGING, FORWARDED, here).await;
+        for (leader, answer) in answers {
+            match answer.map_err(|error| error.forwarded(SILENCE)) {
                 Ok(found) => {
                     response.transactions.extend(found.transactions);
                     response.failures.extend(found.failures);
@@ -129,17 +107,14 @@ impl Transactions for TransactionsService {
         Ok(Response::new(response))
     }
 
-    async fn abort(
-        &self,
-        request: Request<AbortTransactionRequest>,
-    ) -> Result<Response<AbortTransactionResponse>, Status> {
-        let (request, image) = (request.into_inner(), self.quorum.image());
+    async fn abort(&self, request: Request<AbortTransactionRequest>) -> Reply<AbortTransactionResponse> {
+        let (request, image) = (request.into_inner(), self.parts.image());
         let name = format!("{}-{}", request.topic, request.partition);
         let unknown = || Status::not_found(format!("there is no partition {name}"));
         let topic = image.topic_by_name(&request.topic).ok_or_else(unknown)?;
         let partition = usize::try_from(request.partition).ok().and_then(|number| topic.partitions.get(number));
         match partition.ok_or_else(unknown)?.leader {
-            Some(leader) if leader == self.node => {
+            Some(leader) if leader == self.parts.me() => {
                 let partition = highwater_ids::TopicPartition::new(topic.id, request.partition);
                 let aborted = self.local()?.hanging.abort(partition, Offset(request.start_offset)).await;
                 let aborted = transaction_views::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
@@ -148,7 +123,7 @@ impl Transactions for TransactionsService {
             Some(leader) if !request.forwarded => {
                 let silence = format!("the leader of {name} did not answer; check whether the transaction still hangs");
                 let request = AbortTransactionRequest { forwarded: true, ..request };
-                forwarded(client(&self.connector, &image, leader)?.abort(request), &silence).await
+                self.parts.nodes.forward(leader, rpc::transactions::ABORT, request, &silence).await
             }
             _ => Err(Status::unavailable(format!("{name} has no leader right now; retry"))),
         }

@@ -4,6 +4,8 @@ use highwater_group::error::GroupError;
 use highwater_log::error::AppendError;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::history::HistoryGone;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::{IntentError, SubmitError};
 use highwater_metadata::voters::request::VoterError;
 use highwater_mirror::cutover::CutoverError;
@@ -13,7 +15,11 @@ use highwater_replica::error::PartitionError;
 use highwater_replica::produce::checks::Refusal;
 use highwater_transaction::error::TransactionError;
 use highwater_transaction::hanging::HangingError;
-use tonic::{Code, Status};
+use std::sync::Arc;
+use tonic::{Code, Response, Status};
+
+/// The result of a method of a service.
+pub type Reply<T> = Result<Response<T>, Status>;
 
 /// Translates the failure of an intent as a whole. The codes tell "nothing happened" from "the outcome is unknown".
 pub fn of_submit(error: &SubmitError) -> Status {
@@ -176,6 +182,14 @@ pub fn of_cutover(error: CutoverError) -> Status {
 
 pub fn of_quota(error: InvalidQuota) -> Status {
     Status::invalid_argument(error.to_string())
+}
+
+pub fn stopping() -> Status {
+    Status::unavailable("the node is stopping")
+}
+
+pub fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<Topic>, Status> {
+    image.topic_by_name(name).ok_or_else(|| no_topic(name))
 }
 
 pub fn no_topic(name: &str) -> Status {

@@ -11,13 +11,12 @@
 
 pub mod errors;
 pub mod group_views;
-pub mod intents;
 pub mod local_tier;
 pub mod log_folders;
 pub mod nodes;
 pub mod parts;
-pub mod peers;
 pub mod progress;
+pub mod raw_codec;
 pub mod refused_items;
 pub mod stream_result;
 mod streams_views;

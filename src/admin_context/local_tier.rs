@@ -1,5 +1,6 @@
 //! This node's share of tiered storage: its requests, its problems, and the partitions that it leads.
 
+use crate::errors;
 use crate::parts::AdminParts;
 use crate::progress::refused;
 use highwater_controller::bucket::keeper::Keeper;
@@ -161,7 +162,7 @@ impl LocalTier {
     ) -> Result<TierNode, Status> {
         let own = self.clone();
         let partitions = threads::spawn_blocking(move || partitions(&own)).await;
-        let partitions = partitions.map_err(|_| Status::unavailable("the node is stopping"))?;
+        let partitions = partitions.map_err(|_| errors::stopping())?;
         let problem = self.problem().unwrap_or_default();
         let mut node = TierNode { node: self.node.0, problem, partitions, ..TierNode::default() };
         if let Some(keeper) = &self.keeper {

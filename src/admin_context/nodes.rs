@@ -1,126 +1,169 @@
 //! Calls the admin ports of the cluster's other nodes, also of those that are only controllers.
+//!
+//! ```text
+//! ask_all: many nodes at once ─→ ask ─┬→ this node: the caller's own function
+//!                                     └→ call ─→ channels: one for each node ─→ error: the failure, in words
+//! ```
+//!
+//! The generic functions only encode and decode. All methods share one gRPC client, which sends bytes.
 
-use crate::parts::{AdminAddressLookup, AdminParts};
+mod channels;
+mod error;
+
+pub use channels::AdminAddressLookup;
+pub use error::{CallError, Cause};
+
+use crate::raw_codec::RawCodec;
+use bytes::Bytes;
+use channels::Channels;
+use futures::future::{BoxFuture, join_all};
 use highwater_ids::BrokerId;
 use highwater_metadata::quorum::Quorum;
-use highwater_platform::address::host_and_port;
 use highwater_platform::tls::connector::Connector;
-use highwater_platform::tls::grpc;
-use highwater_wire::grpc_error;
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use highwater_proto::rpc::Rpc;
+use prost::Message;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Response, Status};
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::{Request, Response, Status};
 
 /// The wait for one node in a call that a person watches.
 pub const BRIEF_WAIT: Duration = Duration::from_millis(700);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// The terms of a call that is passed on to the broker in charge. The wait is longer than that broker's own waits.
+pub const FORWARDED: CallTerms = CallTerms::wait(Duration::from_secs(15)).any_release();
+/// Size limit of a response: a group or a topic with some 50,000 partitions.
+pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// Size limit of a response with a whole record, whose batch may have 64 MiB, or with the history of all nodes.
+pub const LARGE_RESPONSE_BYTES_MAX: usize = 65 << 20;
+
+/// The limits of a call to another node, and the nodes that it may go to.
+#[derive(Clone, Copy)]
+pub struct CallTerms {
+    wait: Duration,
+    bytes_max: usize,
+    any_release: bool,
+    skips_fenced: bool,
+}
+
+impl CallTerms {
+    pub const fn wait(wait: Duration) -> CallTerms {
+        CallTerms { wait, bytes_max: RESPONSE_BYTES_MAX, any_release: false, skips_fenced: false }
+    }
+
+    /// Also calls brokers before 0.3. Other calls to them fail with UNIMPLEMENTED, and do not reach their admin ports.
+    pub const fn any_release(self) -> CallTerms {
+        CallTerms { any_release: true, ..self }
+    }
+
+    /// Fails at once for a fenced broker, instead of waiting for it.
+    pub const fn skip_fenced(self) -> CallTerms {
+        CallTerms { skips_fenced: true, ..self }
+    }
+
+    pub const fn large_response(self) -> CallTerms {
+        CallTerms { bytes_max: LARGE_RESPONSE_BYTES_MAX, ..self }
+    }
+}
 
 /// Cheap to clone; all clones share their connections.
 #[derive(Clone)]
 pub struct Nodes {
     pub me: BrokerId,
-    quorum: Quorum,
-    connector: Connector,
-    admin_address_of: AdminAddressLookup,
-    /// One channel for each node, with the address that it was made for.
-    channels: Arc<Mutex<BTreeMap<BrokerId, (KnownAddress, Channel)>>>,
-}
-
-#[derive(Clone, PartialEq, Eq)]
-enum KnownAddress {
-    Admin(String),
-    Cluster(String),
+    channels: Arc<Channels>,
 }
 
 impl Nodes {
-    pub fn new(parts: &AdminParts) -> Nodes {
-        Nodes {
-            me: parts.config.node_id,
-            quorum: parts.quorum.clone(),
-            connector: parts.tls.admin_connector(),
-            admin_address_of: parts.admin_address_of.clone(),
-            channels: Arc::default(),
-        }
+    pub fn new(me: BrokerId, quorum: Quorum, connector: Connector, admin_address_of: AdminAddressLookup) -> Nodes {
+        Nodes { me, channels: Arc::new(Channels::new(quorum, connector, admin_address_of)) }
     }
 
     /// Returns the brokers, the members of the quorum, and this node.
     pub fn all(&self) -> BTreeSet<BrokerId> {
-        let members = self.quorum.status().members.into_iter().map(|member| member.node.node);
-        self.quorum.image().brokers.keys().copied().chain(members).chain([self.me]).collect()
+        self.channels.known_nodes().into_iter().chain([self.me]).collect()
     }
 
-    pub fn is_fenced(&self, node: BrokerId) -> bool {
-        self.quorum.image().brokers.get(&node).is_some_and(|broker| broker.fenced)
+    /// Asks the nodes at the same time, as [`Nodes::ask`] does. Returns the results in the order of the requests.
+    pub fn ask_all<
+        'a,
+        Q: Message + 'a,
+        R: Message + Default + 'a,
+        F: Future<Output = Result<R, Status>> + Send + 'a,
+    >(
+        &'a self,
+        requests: impl IntoIterator<Item = (BrokerId, Q)>,
+        rpc: &'a Rpc<Q, R>,
+        terms: CallTerms,
+        here: impl FnOnce(Q) -> F + Copy + Send + 'a,
+    ) -> BoxFuture<'a, Vec<(BrokerId, Result<R, CallError>)>> {
+        join_each(requests.into_iter().map(|(node, request)| (node, self.ask(node, rpc, request, terms, here))))
     }
 
-    /// Makes a call to another node. A node of an older release gives UNIMPLEMENTED.
-    pub async fn call<T, F>(&self, node: BrokerId, wait: Duration, call: impl FnOnce(Channel) -> F) -> Result<T, Status>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let calling = async {
-            let channel = self.channel(node).await?;
-            call(channel).await
-        };
-        let status = match tokio::time::timeout(wait, calling).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => status,
-            // The connection stays, because its handshake may only be slow.
-            Err(_) => return Err(Status::deadline_exceeded(format!("no response within {wait:?}"))),
-        };
-        Err(match status.code() {
-            Code::Unimplemented => Status::unimplemented("it runs an older release"),
-            // The first caller's credentials were accepted here, so this refusal must not be blamed on them.
-            Code::Unauthenticated | Code::PermissionDenied => {
-                Status::failed_precondition("it does not accept this node's certificate; check its tls.node_names")
+    /// Calls another node, or runs `here` if `node` is this one. The terms do not apply to `here`.
+    pub async fn ask<Q: Message, R: Message + Default, F: Future<Output = Result<R, Status>>>(
+        &self,
+        node: BrokerId,
+        rpc: &Rpc<Q, R>,
+        request: Q,
+        terms: CallTerms,
+        here: impl FnOnce(Q) -> F,
+    ) -> Result<R, CallError> {
+        match node == self.me {
+            true => here(request).await.map_err(|status| CallError { node, cause: Cause::Local(status) }),
+            false => self.call(node, rpc, request, terms).await,
+        }
+    }
+
+    /// Passes a call on to the broker in charge. If no response comes in time, the error has the text `silence`.
+    pub async fn forward<Q: Message, R: Message + Default>(
+        &self,
+        broker: BrokerId,
+        rpc: &Rpc<Q, R>,
+        request: Q,
+        silence: &str,
+    ) -> Result<Response<R>, Status> {
+        self.call(broker, rpc, request, FORWARDED).await.map(Response::new).map_err(|error| error.forwarded(silence))
+    }
+
+    /// Calls a method on the admin port of a node.
+    pub async fn call<Q: Message, R: Message + Default>(
+        &self,
+        node: BrokerId,
+        rpc: &Rpc<Q, R>,
+        request: Q,
+        terms: CallTerms,
+    ) -> Result<R, CallError> {
+        let response = self.call_encoded(node, rpc.path, request.encode_to_vec().into(), terms).await;
+        let undecodable = |error: prost::DecodeError| Cause::Failed(Status::internal(error.to_string()));
+        response.and_then(|bytes| R::decode(bytes).map_err(undecodable)).map_err(|cause| CallError { node, cause })
+    }
+
+    /// The box keeps tonic's types out of the callers' futures.
+    fn call_encoded(
+        &self,
+        node: BrokerId,
+        path: &'static str,
+        request: Bytes,
+        terms: CallTerms,
+    ) -> BoxFuture<'_, Result<Bytes, Cause>> {
+        let calling = async move {
+            if terms.skips_fenced && self.channels.is_fenced(node) {
+                return Err(Cause::Fenced);
             }
-            code => {
-                self.channels.lock().remove(&node);
-                Status::new(code, grpc_error::reason(&status))
-            }
-        })
-    }
-
-    async fn channel(&self, node: BrokerId) -> Result<Channel, Status> {
-        let known = self.address(node).ok_or_else(|| Status::not_found("the cluster has no such node"))?;
-        let kept = self.channels.lock().get(&node).filter(|(address, _)| *address == known).cloned();
-        if let Some((_, channel)) = kept {
-            return Ok(channel);
-        }
-        let address = match &known {
-            KnownAddress::Admin(address) => address.clone(),
-            KnownAddress::Cluster(address) => (self.admin_address_of)(address.clone()).await?,
+            let channel = self.channels.get(node, terms.any_release).await?;
+            let mut client = Grpc::new(channel).max_decoding_message_size(terms.bytes_max);
+            let response = match client.ready().await {
+                Ok(()) => client.unary(Request::new(request), PathAndQuery::from_static(path), RawCodec).await,
+                Err(error) => Err(Status::unknown(format!("Service was not ready: {error}"))),
+            };
+            // The node's address or this node's certificate may be mended before the next call.
+            response.map(Response::into_inner).map_err(Cause::Failed).inspect_err(|_| self.channels.close(node))
         };
-        if address.is_empty() {
-            return Err(Status::unimplemented(""));
-        }
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|_| Status::failed_precondition(format!("its admin address '{address}' is not host:port")))?;
-        let endpoint = endpoint.tcp_nodelay(true).http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
-        let channel = grpc::channel(endpoint.keep_alive_while_idle(true), &self.connector, CONNECT_TIMEOUT);
-        let all = self.all();
-        let mut channels = self.channels.lock();
-        channels.retain(|node, _| all.contains(node));
-        channels.insert(node, (known, channel.clone()));
-        Ok(channel)
-    }
-
-    fn address(&self, node: BrokerId) -> Option<KnownAddress> {
-        if let Some(broker) = self.quorum.image().brokers.get(&node) {
-            let (admin, cluster) = (&broker.registration.admin_endpoint, &broker.registration.cluster_endpoint);
-            // The admin port of an older release would refuse the new methods, and audit each attempt. Its cluster port
-            // shows whether it runs.
-            return Some(match broker.registration.release() >= Some((0, 3)) {
-                true => KnownAddress::Admin(host_and_port(&admin.host, admin.port)),
-                false => KnownAddress::Cluster(host_and_port(&cluster.host, cluster.port)),
-            });
-        }
-        let member = self.quorum.status().members.into_iter().find(|member| member.node.node == node)?;
-        Some(KnownAddress::Cluster(member.address))
+        // After a timeout the connection stays, because its handshake may only be slow.
+        Box::pin(
+            async move { tokio::time::timeout(terms.wait, calling).await.unwrap_or(Err(Cause::Silent(terms.wait))) },
+        )
     }
 
     /// Returns the refusal of a forwarded call that was meant for another node.
@@ -132,7 +175,36 @@ impl Nodes {
     }
 }
 
-/// Names the node in the failure of a call to it.
-pub fn failure_of(node: BrokerId, status: &Status) -> Status {
-    Status::new(status.code(), format!("cannot ask node {node}: {}", status.message()))
+/// Runs the futures at the same time. Returns each key with the output of its future, in their order.
+pub fn join_each<'a, K: Send + 'a, T: Send + 'a>(
+    futures: impl IntoIterator<Item = (K, impl Future<Output = T> + Send + 'a)>,
+) -> BoxFuture<'a, Vec<(K, T)>> {
+    let (keys, futures): (Vec<K>, Vec<_>) = futures.into_iter().unzip();
+    Box::pin(async move {
+        let mut outputs = Vec::from_iter(keys.iter().map(|_| None));
+        // With one type of future, `join_all` is compiled once for all callers.
+        let mut boxed: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (future, output) in futures.into_iter().zip(&mut outputs) {
+            boxed.push(Box::pin(async move { *output = Some(future.await) }));
+        }
+        join_boxed(boxed).await;
+        keys.into_iter().zip(outputs.into_iter().flatten()).collect()
+    })
+}
+
+fn join_boxed(futures: Vec<BoxFuture<'_, ()>>) -> BoxFuture<'_, Vec<()>> {
+    Box::pin(join_all(futures))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn outputs_keep_their_keys_although_the_first_future_waits_for_the_last() {
+        let (send, receive) = tokio::sync::oneshot::channel();
+        let first: BoxFuture<'_, bool> = Box::pin(async { receive.await.is_err() });
+        let last = Box::pin(async { send.send(()).is_ok() });
+        assert_eq!(join_each([("first", first), ("last", last)]).await, [("first", false), ("last", true)]);
+    }
 }

@@ -1,12 +1,15 @@
-//! The parts of the node that the admin port reads and changes.
+//! The parts of the node that the admin port reads and changes, and its requests to the controller.
 
+use crate::errors;
+use crate::nodes::Nodes;
 use highwater_client_metrics::collector::Collector;
 use highwater_config::node::NodeConfig;
 use highwater_controller::bucket::keeper::Keeper;
 use highwater_controller::replica_states::ReplicaStates;
 use highwater_group::coordinator::Coordinator;
 use highwater_ids::BrokerId;
-use highwater_metadata::intent::ControllerChannel;
+use highwater_metadata::image::Image;
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
 use highwater_metadata::quorum::Quorum;
 use highwater_mirror::sync::copier::Copier;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -16,11 +19,11 @@ use highwater_telemetry::health::HealthFactsSource;
 use highwater_transaction::hanging::Hanging;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tonic::Status;
-use tonic::codegen::BoxFuture;
 
-/// Asks the node at a cluster address for its admin address. The image has only those of brokers.
-pub type AdminAddressLookup = Arc<dyn Fn(String) -> BoxFuture<String, Status> + Send + Sync>;
+/// Time for an intent. It is shorter than the deadline of a call from the command line.
+const INTENT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Asks a node's cluster port for the encoded `NodeFacts`. The second argument asks for thorough ones.
 pub type HealthFactsLookup =
@@ -42,7 +45,7 @@ pub struct TransactionParts {
 
 /// The parts of the node that the admin services use.
 pub struct AdminParts {
-    pub admin_address_of: AdminAddressLookup,
+    pub nodes: Nodes,
     /// `None` if the node writes no audit log.
     pub audit_file: Option<PathBuf>,
     /// `None` if the node has no bucket.
@@ -60,4 +63,44 @@ pub struct AdminParts {
     pub replicas: Arc<dyn ReplicaStates>,
     pub tls: Arc<NodeTls>,
     pub config: Arc<NodeConfig>,
+}
+
+impl AdminParts {
+    pub fn me(&self) -> BrokerId {
+        self.config.node_id
+    }
+
+    pub fn image(&self) -> Arc<Image> {
+        self.quorum.image()
+    }
+
+    /// Waits until this node has all committed metadata, so that it sees a change that was just made through another node.
+    pub async fn current_image(&self) -> Result<Arc<Image>, Status> {
+        let IntentAnswer::Quorum(report) = self.submit(Intent::DescribeQuorum).await? else {
+            return Err(errors::of_mismatch());
+        };
+        match self.quorum.await_applied(report.committed, INTENT_TIMEOUT).await {
+            true => Ok(self.image()),
+            false => Err(Status::unavailable("this node's metadata is behind the controller's; retry")),
+        }
+    }
+
+    /// Submits an intent. Fails if the controller did not accept it as a whole. The answer may still refuse single items.
+    pub async fn submit(&self, intent: Intent) -> Result<IntentAnswer, Status> {
+        self.controller.submit(intent, INTENT_TIMEOUT).await.map_err(|error| errors::of_submit(&error))
+    }
+
+    /// Submits an intent, and returns the result of each of its items.
+    pub async fn submit_items(&self, intent: Intent) -> Result<Vec<Result<(), IntentError>>, Status> {
+        match self.submit(intent).await? {
+            IntentAnswer::Results(results) => Ok(results),
+            _ => Err(errors::of_mismatch()),
+        }
+    }
+
+    /// Submits an intent with one item. Fails if the controller refuses the item.
+    pub async fn submit_one(&self, intent: Intent) -> Result<(), Status> {
+        let result = self.submit_items(intent).await?.pop().ok_or_else(errors::of_mismatch)?;
+        result.map_err(|error| errors::of_intent(&error))
+    }
 }

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_long_list_is_cut_and_says_so() {
         let response = listed(vec![found(&"x".repeat(30_000), State::Empty, -1); 600], None);
-        assert!(response.encoded_len() < crate::peers::MESSAGE_BYTES_MAX);
+        assert!(response.encoded_len() < crate::nodes::RESPONSE_BYTES_MAX);
         assert_eq!(response.transactions.len() + response.unlisted as usize, 600);
     }
 }

@@ -2,7 +2,6 @@
 
 use super::cluster::TierCluster;
 use super::source::Source;
-use highwater_admin_context::intents;
 use highwater_admin_context::progress::refused;
 use highwater_controller::bucket::writer::contact;
 use highwater_ids::RaftIndex;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 pub async fn submit(cluster: &TierCluster, change: BucketChange) -> Result<(), Status> {
-    intents::submit_one(&*cluster.controller, Intent::ChangeBucket(change)).await
+    cluster.parts.submit_one(Intent::ChangeBucket(change)).await
 }
 
 /// Writes the checkpoint again under the next number, with this cluster as its owner. The former owner then
@@ -29,10 +28,10 @@ pub async fn for_restore(cluster: &TierCluster, source: &Source) -> Result<(), S
         None => probe::replace(bucket.store(), random::uuid()).await.map_err(refused)?,
     };
     submit(cluster, BucketChange::BeginRestore { store_id, writer }).await?;
-    let owner = cluster.quorum.image().cluster_id;
+    let owner = cluster.parts.image().cluster_id;
     let header = Header { owner, writer, index: RaftIndex(0), ..source.checkpoint.header };
     let supplement = Some(Supplement {
-        owner: contact(&cluster.quorum, bucket),
+        owner: contact(&cluster.parts.quorum, bucket),
         restored_from: Some(source.number),
         ..source.checkpoint.supplement.clone().unwrap_or_default()
     });

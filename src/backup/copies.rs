@@ -1,15 +1,16 @@
 //! This node's copies of tiered partitions, as sources for a repair and as the target of a download.
 
-use super::cluster::{DESCRIBE_WAIT, TierCluster, client};
+use super::cluster::{NODE_CALL, TierCluster};
 use highwater_admin_api::ranges;
 use highwater_admin_context::errors;
-use highwater_admin_context::nodes::failure_of;
+use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::progress::refused;
 use highwater_ids::{BrokerId, Offset, TopicPartition};
 use highwater_platform::threads;
 use highwater_proto::admin::{
     DescribeCopiesRequest, DescribeCopiesResponse, TierCopy, UploadCopyRequest, UploadedCopy,
 };
+use highwater_proto::rpc;
 use highwater_replica::partition::Partition;
 use highwater_tier::name;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use std::time::Duration;
 use tonic::Status;
 
 /// The upload of one segment may have to wait for the rate limit.
-const UPLOAD_WAIT: Duration = Duration::from_secs(3_600);
+const UPLOAD_CALL: CallTerms = CallTerms::wait(Duration::from_secs(3_600));
 
 pub async fn describe(cluster: &TierCluster, request: DescribeCopiesRequest) -> Result<DescribeCopiesResponse, Status> {
-    let image = cluster.quorum.image();
-    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+    let image = cluster.parts.image();
+    let topic = errors::find_topic(&image, &request.topic)?;
     let numbers = (0..).take(topic.partitions.len()).filter(|number| request.partition.is_none_or(|it| it == *number));
     let hosted = numbers.filter_map(|number| cluster.local.partition(TopicPartition::new(topic.id, number)));
     let partitions: Vec<Arc<Partition>> = hosted.collect();
@@ -59,13 +60,13 @@ pub async fn upload(cluster: &TierCluster, request: UploadCopyRequest) -> Result
 }
 
 pub fn hosted(cluster: &TierCluster, topic: &str, number: i32) -> Result<Arc<Partition>, Status> {
-    let id = cluster.quorum.image().topic_by_name(topic).ok_or_else(|| errors::no_topic(topic))?.id;
+    let id = errors::find_topic(&cluster.parts.image(), topic)?.id;
     let partition = cluster.local.partition(TopicPartition::new(id, number));
-    partition.ok_or_else(|| refused(format!("node {} has no open log of {topic}-{number}", cluster.nodes.me)))
+    partition.ok_or_else(|| refused(format!("node {} has no open log of {topic}-{number}", cluster.parts.me())))
 }
 
 pub async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-    threads::spawn_blocking(work).await.map_err(|_| Status::unavailable("the node is stopping"))
+    threads::spawn_blocking(work).await.map_err(|_| errors::stopping())
 }
 
 impl TierCluster {
@@ -74,20 +75,14 @@ impl TierCluster {
         node: BrokerId,
         request: DescribeCopiesRequest,
     ) -> Result<DescribeCopiesResponse, Status> {
-        if node == self.nodes.me {
-            return describe(self, request).await;
-        }
-        let call = |channel| async move { client(channel).describe_copies(request).await };
-        self.nodes.call(node, DESCRIBE_WAIT, call).await.map_err(|status| failure_of(node, &status))
+        let here = |request| describe(self, request);
+        Ok(self.parts.nodes.ask(node, rpc::tier::DESCRIBE_COPIES, request, NODE_CALL, here).await?)
     }
 
     pub async fn upload_copy(&self, node: BrokerId, request: UploadCopyRequest) -> Result<UploadedCopy, Status> {
-        let uploaded = if node == self.nodes.me {
-            upload(self, request).await
-        } else {
-            let call = |channel| async move { client(channel).upload_copy(request).await };
-            self.nodes.call(node, UPLOAD_WAIT, call).await
-        };
-        uploaded.map_err(|status| refused(format!("node {node} cannot upload its records: {}", status.message())))
+        let here = |request| upload(self, request);
+        let uploaded = self.parts.nodes.ask(node, rpc::tier::UPLOAD_COPY, request, UPLOAD_CALL, here).await;
+        uploaded
+            .map_err(|error| refused(format!("node {node} cannot upload its records: {}", error.reason().message())))
     }
 }

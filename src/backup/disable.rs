@@ -4,8 +4,8 @@
 //! last look and the switch.
 
 use super::cluster::TierCluster;
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
-use highwater_admin_context::{errors, intents};
 use highwater_config::topic_tiering::{DELETE_ON_DISABLE, DOWNLOAD, ENABLE};
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::command::{ConfigChange, ConfigResource};
@@ -26,9 +26,8 @@ pub async fn run(
 ) -> Result<DisableTierResponse, Status> {
     let (mut report, mut has_asked) = (DisableTierResponse::default(), false);
     loop {
-        intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-        let image = cluster.quorum.image();
-        let topic = image.topic_by_name(&name).ok_or_else(|| errors::no_topic(&name))?;
+        let image = cluster.parts.current_image().await?;
+        let topic = errors::find_topic(&image, &name)?;
         let is_downloading = image.configs.topic_value(&name, DOWNLOAD) == Some("true");
         if !image.configs.is_tiered(&name) {
             if is_downloading {
@@ -116,5 +115,5 @@ async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTie
 async fn configure(cluster: &TierCluster, topic: &str, values: &[(&str, Option<&str>)]) -> Result<(), Status> {
     let set = values.iter().map(|(name, value)| (name.to_string(), value.map(str::to_string))).collect();
     let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.to_string()), set }];
-    intents::submit_one(&*cluster.controller, Intent::SetConfigs { changes, validate_only: false }).await
+    cluster.parts.submit_one(Intent::SetConfigs { changes, validate_only: false }).await
 }

@@ -2,6 +2,7 @@
 //! their sizes in a listing. No record is downloaded.
 
 use futures::{FutureExt, StreamExt, stream};
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::inherited::Retention;
 use highwater_ids::{Offset, TopicId, TopicPartition};
@@ -66,7 +67,7 @@ pub async fn run(
     let (total, mut done, mut findings) = (work.len(), 0, Findings::default());
     let mut results = stream::iter(work).buffered(PARTITIONS_AT_ONCE);
     while let Some((topic, partition, found)) = results.next().await {
-        let found = found.ok_or_else(|| Status::unavailable("the node is stopping"))?.map_err(refused)?;
+        let found = found.ok_or_else(errors::stopping)?.map_err(refused)?;
         for (error, offsets) in found.errors {
             findings.note(&topic, partition, &error, offsets)?;
         }

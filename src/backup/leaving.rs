@@ -4,6 +4,7 @@
 use super::service::TierService;
 use futures::StreamExt;
 use highwater_admin_api::ranges::in_words;
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_proto::admin::tier_server::Tier;
 use highwater_proto::admin::*;
@@ -43,7 +44,7 @@ pub async fn check(
         }
         progress.send(MoveTopicResponse { segments, segments_total, plan: None }).await;
     }
-    Err(unchecked(Status::unavailable("the node is stopping")))
+    Err(unchecked(errors::stopping()))
 }
 
 fn doubtful_offsets(described: &DescribeTierResponse, moves: &[ReplicaMove]) -> Vec<TierRange> {

@@ -1,14 +1,15 @@
 //! Brings the group offsets of a checkpoint to their coordinators.
 
-use super::cluster::{TierCluster, client};
+use super::cluster::TierCluster;
 use futures::future::join_all;
-use highwater_admin_context::nodes::failure_of;
+use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_group::coordinator::Coordinator;
 use highwater_group::error::GroupError;
 use highwater_ids::BrokerId;
 use highwater_platform::clock;
 use highwater_proto::admin::*;
+use highwater_proto::rpc;
 use highwater_tier::checkpoint::contents::{PartitionOffset, TopicOffsets};
 use prost::Message;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,7 +21,7 @@ const OFFSETS_PER_COMMIT: usize = 200;
 /// Limits of one round of calls.
 const ROUND_COMMITS_MAX: usize = 1_000;
 const ROUND_BYTES: usize = 1 << 20;
-const CALL_WAIT: Duration = Duration::from_secs(30);
+const COORDINATOR_CALL: CallTerms = CallTerms::wait(Duration::from_secs(30));
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The restore fails if no commit succeeds for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
@@ -35,17 +36,17 @@ pub async fn restore(
     let (total, mut refusals, mut progressed_at) = (pending.len(), BTreeMap::new(), clock::now());
     while !pending.is_empty() {
         // A second command has completed the restore, and clients may have moved their offsets since.
-        if !cluster.quorum.image().tiers.bucket.is_restoring() {
+        if !cluster.parts.image().tiers.bucket.is_restoring() {
             break;
         }
         let (left, mut last_error) = (pending.len(), String::new());
         for (node, commits) in next_round(cluster, &mut pending) {
-            let response = send(cluster, node, RestoreOffsetsRequest { offsets: commits.clone() }).await;
-            let mut results = response
-                .inspect_err(|status| last_error = status.message().into())
-                .unwrap_or_default()
-                .results
-                .into_iter();
+            let request = RestoreOffsetsRequest { offsets: commits.clone() };
+            let here = |request| commit_here(cluster, request);
+            let response =
+                cluster.parts.nodes.ask(node, rpc::tier::RESTORE_OFFSETS, request, COORDINATOR_CALL, here).await;
+            let response = response.map_err(|error| last_error = Status::from(error).message().into());
+            let mut results = response.unwrap_or_default().results.into_iter();
             for commit in commits {
                 match results.next() {
                     Some(result) if result.error.is_empty() => {}
@@ -74,8 +75,9 @@ fn next_round(
     cluster: &TierCluster,
     pending: &mut VecDeque<RestoredOffsets>,
 ) -> BTreeMap<BrokerId, Vec<RestoredOffsets>> {
-    let image = cluster.quorum.image();
-    let any_broker = image.brokers.keys().copied().find(|broker| image.is_active(*broker)).unwrap_or(cluster.nodes.me);
+    let image = cluster.parts.image();
+    let any_broker =
+        image.brokers.keys().copied().find(|broker| image.is_active(*broker)).unwrap_or(cluster.parts.me());
     let (mut round, mut bytes) = (BTreeMap::<BrokerId, Vec<RestoredOffsets>>::new(), 0);
     for _ in 0..ROUND_COMMITS_MAX {
         let Some(commit) = pending.pop_front_if(|_| bytes < ROUND_BYTES) else { break };
@@ -85,23 +87,11 @@ fn next_round(
     round
 }
 
-async fn send(
-    cluster: &TierCluster,
-    node: BrokerId,
-    request: RestoreOffsetsRequest,
-) -> Result<RestoreOffsetsResponse, Status> {
-    if node == cluster.nodes.me {
-        return commit_here(cluster, request).await;
-    }
-    let call = |channel| async move { client(channel).restore_offsets(request).await };
-    cluster.nodes.call(node, CALL_WAIT, call).await.map_err(|status| failure_of(node, &status))
-}
-
 pub async fn commit_here(
     cluster: &TierCluster,
     request: RestoreOffsetsRequest,
 ) -> Result<RestoreOffsetsResponse, Status> {
-    let groups = cluster.groups.get().ok_or_else(|| Status::unavailable("this node is no running broker"))?;
+    let groups = cluster.parts.groups.get().ok_or_else(|| Status::unavailable("this node is no running broker"))?;
     if request.offsets.len() > ROUND_COMMITS_MAX {
         return Err(Status::invalid_argument(format!("a call has at most {ROUND_COMMITS_MAX} items")));
     }

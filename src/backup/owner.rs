@@ -64,7 +64,7 @@ pub async fn look(
         if newest > source.highest_number() {
             // A second restore into this cluster may have written it.
             let header = storage::newest_header(bucket, &listing).await.ok().flatten();
-            if header.is_some_and(|(_, header)| header.owner == cluster.quorum.image().cluster_id) {
+            if header.is_some_and(|(_, header)| header.owner == cluster.parts.image().cluster_id) {
                 return Ok(state);
             }
             return Ok(OwnerState::Running(format!("it has just written checkpoint {newest}")));

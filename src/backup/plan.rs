@@ -2,7 +2,7 @@
 
 use super::cluster::TierCluster;
 use super::inspection::{self, Findings};
-use futures::future::join_all;
+use highwater_admin_context::nodes::join_each;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::inherited::{self, ClusterConfigs, RETENTION_BYTES, RETENTION_MS};
 use highwater_ids::BrokerId;
@@ -38,7 +38,7 @@ impl Plan {
         let (new_files, silent) = broker_files(cluster).await?;
         let is_whole = request.topic.is_empty();
         let restored = if is_whole { contents.configs.clone() } else { ConfigsByResource::new() };
-        let new = ClusterConfigs::new(cluster.quorum.image().configs.clone(), &restored, &new_files);
+        let new = ClusterConfigs::new(cluster.parts.image().configs.clone(), &restored, &new_files);
 
         let mut warnings = pin_configs(&mut contents.topics, &old, &new, knows_files);
         if !silent.is_empty() {
@@ -87,11 +87,10 @@ impl Plan {
 
 /// Returns the configs in the files of this cluster's running brokers, and the brokers that did not tell theirs.
 async fn broker_files(cluster: &TierCluster) -> Result<(BTreeMap<BrokerId, SavedConfigs>, Vec<BrokerId>), Status> {
-    let (image, peers) = (cluster.quorum.image(), cluster.local.peers()?);
-    let brokers: Vec<BrokerId> = image.brokers.keys().copied().filter(|id| image.is_active(*id)).collect();
-    let calls: Vec<_> = brokers.iter().map(|id| peers.saved_configs(*id)).collect();
+    let (image, peers) = (cluster.parts.image(), cluster.local.peers()?);
+    let brokers = image.brokers.keys().copied().filter(|id| image.is_active(*id));
     let (mut files, mut silent) = (BTreeMap::new(), Vec::new());
-    for (id, told) in brokers.into_iter().zip(join_all(calls).await) {
+    for (id, told) in join_each(brokers.map(|id| (id, peers.saved_configs(id)))).await {
         let told = told.ok().flatten();
         silent.extend(told.is_none().then_some(id));
         files.insert(id, told.unwrap_or_default());

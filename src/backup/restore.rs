@@ -7,13 +7,12 @@ use super::plan::Plan;
 use super::source::Source;
 use super::{claim, offsets, serving, summary};
 use highwater_admin_context::progress::{Progress, refused};
-use highwater_admin_context::{errors, intents};
 use highwater_controller::bucket::restore::{self, RestoreRefusal};
 use highwater_controller::producer_ids;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
-use highwater_metadata::intent::{Intent, IntentAnswer};
+use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::clock;
 use highwater_proto::admin::{RestoreRequest, RestoreResponse, RestoreSummary};
@@ -50,7 +49,7 @@ pub async fn run(
         return Err(Status::invalid_argument("a new name needs the topic to restore"));
     }
     cluster.local.bucket()?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    cluster.parts.current_image().await?;
     for _ in 0..ATTEMPTS {
         let Some(prepared) = prepare(&cluster, &request, &progress).await? else { continue };
         if request.dry_run {
@@ -74,7 +73,7 @@ async fn prepare(
     progress: &Progress<RestoreResponse>,
 ) -> Result<Option<Prepared>, Status> {
     let bucket = cluster.local.bucket()?;
-    let source = Source::read(bucket, &cluster.quorum.image(), request.checkpoint).await?;
+    let source = Source::read(bucket, &cluster.parts.image(), request.checkpoint).await?;
     wait_for_first_look(cluster).await;
     let mut contents = source.checkpoint.contents.clone();
     if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
@@ -85,7 +84,7 @@ async fn prepare(
         return Ok(None);
     }
 
-    let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.quorum.image());
+    let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.parts.image());
     let allowed = check_cluster(&image, &source, &plan.contents, request)
         .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
         .and_then(|()| plan.check_damage(request));
@@ -134,22 +133,22 @@ fn replicas_max(request: &RestoreRequest) -> usize {
 /// Binds this cluster to the checkpoint, and takes the bucket unless the restore is read-only. Returns the number of
 /// the checkpoint that the cluster goes on from, or `None` if another writer or command was faster.
 async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest) -> Result<Option<u64>, Status> {
-    let image = cluster.quorum.image();
+    let image = cluster.parts.image();
     if request.read_only {
         if !image.tiers.bucket.is_read_only() {
             let writer = Uuid::from_u64_pair(1, source.number);
             claim::submit(cluster, BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer }).await?;
-            intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+            cluster.parts.current_image().await?;
         }
-        return Ok(cluster.quorum.image().tiers.bucket.read_only_checkpoint().filter(|begun| *begun == source.number));
+        return Ok(cluster.parts.image().tiers.bucket.read_only_checkpoint().filter(|begun| *begun == source.number));
     }
     if source.is_ours(&image) {
         return Ok(Some(source.number));
     }
     claim::for_restore(cluster, source).await?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    cluster.parts.current_image().await?;
     let claim = Source::newest(cluster.local.bucket()?).await?;
-    let is_claimed = claim.is_ours(&cluster.quorum.image()) && claim.checkpoint.contents == source.checkpoint.contents;
+    let is_claimed = claim.is_ours(&cluster.parts.image()) && claim.checkpoint.contents == source.checkpoint.contents;
     Ok(is_claimed.then_some(claim.number))
 }
 
@@ -163,16 +162,16 @@ async fn rebuild(
     let contents = &plan.contents;
     logging::info!(checkpoint, cluster = %contents.cluster, request.read_only, "restoring the cluster from the bucket");
     let move_ids = MirrorChange::MoveProducerIds { base: producer_ids::random_base(), retires_earlier: false };
-    intents::submit_one(&*cluster.controller, Intent::ChangeMirrors(vec![move_ids])).await?;
+    cluster.parts.submit_one(Intent::ChangeMirrors(vec![move_ids])).await?;
     // The ACLs come before the topics, so that no topic is ever open to everybody.
-    let access = restore::access(contents, &secrets, &cluster.quorum.image());
+    let access = restore::access(contents, &secrets, &cluster.parts.image());
     summary
         .warnings
         .extend(submit_all(cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, progress).await?);
     let set_configs = |changes| Intent::SetConfigs { changes, validate_only: false };
     let configs = restore::configs(contents, &secrets);
     summary.warnings.extend(submit_all(cluster, "configs", configs, set_configs, progress).await?);
-    let partitions = restore::partitions(contents, &cluster.quorum.image(), replicas_max(request)).map_err(refused)?;
+    let partitions = restore::partitions(contents, &cluster.parts.image(), replicas_max(request)).map_err(refused)?;
     let total = partitions.len();
     for (done, partitions) in partitions.into_iter().enumerate() {
         check_under_way(cluster)?;
@@ -189,7 +188,7 @@ async fn rebuild(
         false => BucketChange::FinishRestore { checkpoint },
     };
     claim::submit(cluster, finish).await?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    cluster.parts.current_image().await?;
     summary.not_served = serving::wait(cluster, "", summary.damaged_objects == 0, progress).await;
     summary.restored = true;
     Ok(summary)
@@ -197,7 +196,7 @@ async fn rebuild(
 
 /// Stops the slower of two commands, which would undo the changes that clients have made since the other one ended.
 fn check_under_way(cluster: &TierCluster) -> Result<(), Status> {
-    match cluster.quorum.image().tiers.bucket.is_restoring() {
+    match cluster.parts.image().tiers.bucket.is_restoring() {
         true => Ok(()),
         false => Err(Status::already_exists("another command has completed the restore")),
     }
@@ -216,7 +215,7 @@ async fn open_secrets(bucket: &Bucket, source: &Source, request: &RestoreRequest
 /// Waits until the controller has found the bucket to be another cluster's. It has checked all nodes' releases by then.
 async fn wait_for_first_look(cluster: &TierCluster) {
     let deadline = clock::now() + FIRST_LOOK_WAIT;
-    while cluster.quorum.image().tiers.bucket.ownership == Ownership::Unclaimed && clock::now() < deadline {
+    while cluster.parts.image().tiers.bucket.ownership == Ownership::Unclaimed && clock::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -232,10 +231,7 @@ async fn submit_all<T: Clone>(
     let (mut done, mut refusals) = (0, Vec::new());
     for chunk in changes.chunks(CHANGES_PER_INTENT) {
         check_under_way(cluster)?;
-        let IntentAnswer::Results(results) = intents::submit(&*cluster.controller, intent(chunk.to_vec())).await?
-        else {
-            return Err(errors::of_mismatch());
-        };
+        let results = cluster.parts.submit_items(intent(chunk.to_vec())).await?;
         refusals.extend(results.into_iter().filter_map(Result::err));
         done += chunk.len();
         progress.step(subject, done, changes.len()).await;

@@ -2,7 +2,7 @@
 
 use super::cluster::TierCluster;
 use super::{copies, disable, offsets, repair, restore, status, sync, takeover, topic_restore, verify};
-use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::errors::Reply;
 use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::progress::{self, ProgressStream};
 use highwater_proto::admin::tier_server::Tier;
@@ -21,8 +21,8 @@ pub struct TierService {
 }
 
 impl TierService {
-    pub fn new(parts: &AdminParts, nodes: Nodes) -> TierService {
-        TierService { cluster: TierCluster::new(parts, nodes), long_calls: Arc::new(Semaphore::new(LONG_CALLS_MAX)) }
+    pub fn new(parts: Arc<AdminParts>) -> TierService {
+        TierService { cluster: TierCluster::new(parts), long_calls: Arc::new(Semaphore::new(LONG_CALLS_MAX)) }
     }
 
     fn admit(&self) -> Result<(TierCluster, OwnedSemaphorePermit), Status> {
@@ -45,7 +45,7 @@ impl Tier for TierService {
     type DisableStream = ProgressStream<DisableTierResponse>;
     type RestoreStream = ProgressStream<RestoreResponse>;
 
-    async fn describe(&self, request: Request<DescribeTierRequest>) -> Result<Response<DescribeTierResponse>, Status> {
+    async fn describe(&self, request: Request<DescribeTierRequest>) -> Reply<DescribeTierResponse> {
         let DescribeTierRequest { topic, with_disks } = request.into_inner();
         let mut described = status::describe(&self.cluster, &topic).await?;
         if with_disks {
@@ -54,17 +54,17 @@ impl Tier for TierService {
         Ok(Response::new(described))
     }
 
-    async fn sync(&self, _request: Request<SyncTierRequest>) -> Result<Response<Self::SyncStream>, Status> {
+    async fn sync(&self, _request: Request<SyncTierRequest>) -> Reply<Self::SyncStream> {
         let (cluster, permit) = self.admit()?;
         Ok(progress::start(|progress| holding(permit, sync::run(cluster, progress))))
     }
 
-    async fn verify(&self, request: Request<VerifyTierRequest>) -> Result<Response<Self::VerifyStream>, Status> {
+    async fn verify(&self, request: Request<VerifyTierRequest>) -> Reply<Self::VerifyStream> {
         let (cluster, permit) = self.admit()?;
         Ok(progress::start(|progress| holding(permit, verify::run(cluster, request.into_inner(), progress))))
     }
 
-    async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<Self::RestoreStream>, Status> {
+    async fn restore(&self, request: Request<RestoreRequest>) -> Reply<Self::RestoreStream> {
         let (cluster, permit) = self.admit()?;
         let request = request.into_inner();
         if request.topic.is_empty() {
@@ -73,68 +73,53 @@ impl Tier for TierService {
         Ok(progress::start(|progress| holding(permit, topic_restore::run(cluster, request, progress))))
     }
 
-    async fn take_bucket(
-        &self,
-        request: Request<TakeBucketRequest>,
-    ) -> Result<Response<Self::TakeBucketStream>, Status> {
+    async fn take_bucket(&self, request: Request<TakeBucketRequest>) -> Reply<Self::TakeBucketStream> {
         let (cluster, permit) = self.admit()?;
         Ok(progress::start(|_| holding(permit, takeover::run(cluster, request.into_inner()))))
     }
 
-    async fn claim(&self, _request: Request<ClaimBucketRequest>) -> Result<Response<ClaimBucketResponse>, Status> {
+    async fn claim(&self, _request: Request<ClaimBucketRequest>) -> Reply<ClaimBucketResponse> {
         let (cluster, _permit) = self.admit()?;
         Ok(Response::new(ClaimBucketResponse { url: takeover::run(cluster, TakeBucketRequest::default()).await?.url }))
     }
 
-    async fn repair(&self, request: Request<RepairTierRequest>) -> Result<Response<Self::RepairStream>, Status> {
+    async fn repair(&self, request: Request<RepairTierRequest>) -> Reply<Self::RepairStream> {
         let (cluster, permit) = self.admit()?;
         Ok(progress::start(|progress| holding(permit, repair::all::run(cluster, request.into_inner(), progress))))
     }
 
-    async fn disable(&self, request: Request<DisableTierRequest>) -> Result<Response<Self::DisableStream>, Status> {
+    async fn disable(&self, request: Request<DisableTierRequest>) -> Reply<Self::DisableStream> {
         let (cluster, permit) = self.admit()?;
         Ok(progress::start(|progress| holding(permit, disable::run(cluster, request.into_inner(), progress))))
     }
 
-    async fn repair_partition(
-        &self,
-        request: Request<RepairPartitionRequest>,
-    ) -> Result<Response<RepairTierResponse>, Status> {
+    async fn repair_partition(&self, request: Request<RepairPartitionRequest>) -> Reply<RepairTierResponse> {
         let (cluster, _permit) = self.admit()?;
         repair::leader::run(cluster, request.into_inner()).await.map(Response::new)
     }
 
-    async fn describe_copies(
-        &self,
-        request: Request<DescribeCopiesRequest>,
-    ) -> Result<Response<DescribeCopiesResponse>, Status> {
+    async fn describe_copies(&self, request: Request<DescribeCopiesRequest>) -> Reply<DescribeCopiesResponse> {
         copies::describe(&self.cluster, request.into_inner()).await.map(Response::new)
     }
 
-    async fn upload_copy(&self, request: Request<UploadCopyRequest>) -> Result<Response<UploadedCopy>, Status> {
+    async fn upload_copy(&self, request: Request<UploadCopyRequest>) -> Reply<UploadedCopy> {
         let (cluster, _permit) = self.admit()?;
         copies::upload(&cluster, request.into_inner()).await.map(Response::new)
     }
 
-    async fn describe_node(&self, request: Request<DescribeTierRequest>) -> Result<Response<TierNode>, Status> {
+    async fn describe_node(&self, request: Request<DescribeTierRequest>) -> Reply<TierNode> {
         self.cluster.local.describe(request.into_inner().topic).await.map(Response::new)
     }
 
-    async fn upload(&self, request: Request<UploadRequest>) -> Result<Response<TierNode>, Status> {
+    async fn upload(&self, request: Request<UploadRequest>) -> Reply<TierNode> {
         self.cluster.local.upload(request.into_inner().targets).await.map(Response::new)
     }
 
-    async fn write_checkpoint(
-        &self,
-        _request: Request<WriteCheckpointRequest>,
-    ) -> Result<Response<TierCheckpoint>, Status> {
+    async fn write_checkpoint(&self, _request: Request<WriteCheckpointRequest>) -> Reply<TierCheckpoint> {
         self.cluster.local.write_checkpoint().await.map(Response::new)
     }
 
-    async fn restore_offsets(
-        &self,
-        request: Request<RestoreOffsetsRequest>,
-    ) -> Result<Response<RestoreOffsetsResponse>, Status> {
+    async fn restore_offsets(&self, request: Request<RestoreOffsetsRequest>) -> Reply<RestoreOffsetsResponse> {
         offsets::commit_here(&self.cluster, request.into_inner()).await.map(Response::new)
     }
 }

@@ -1,14 +1,15 @@
 //! Describes tiered storage in the whole cluster.
 
-use super::cluster::TierCluster;
-use futures::future::join_all;
+use super::cluster::{NODE_CALL, TierCluster};
 use highwater_admin_context::errors;
 use highwater_admin_context::local_tier::is_start;
+use highwater_admin_context::nodes::{CallError, join_each};
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::topics::Topic;
-use highwater_proto::admin::{DescribeCopiesRequest, DescribeTierResponse, TierDisk, TierNode, TierPartition};
+use highwater_proto::admin::*;
+use highwater_proto::rpc;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
@@ -19,7 +20,7 @@ pub fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Sta
         let names = image.topic_ids.keys().filter(|name| image.configs.is_tiered(name));
         return Ok(names.filter_map(|name| image.topic_by_name(name).cloned()).collect());
     }
-    let topic = image.topic_by_name(wanted).ok_or_else(|| errors::no_topic(wanted))?;
+    let topic = errors::find_topic(image, wanted)?;
     if !image.configs.is_tiered(wanted) {
         return Err(Status::failed_precondition(format!(
             "topic {wanted} is not tiered; set remote.storage.enable=true"
@@ -29,28 +30,22 @@ pub fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Sta
 }
 
 pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTierResponse, Status> {
-    let image = cluster.quorum.image();
+    let image = cluster.parts.image();
     let topics = tiered_topics(&image, topic)?;
     let bucket = cluster.local.bucket().ok();
     if bucket.is_none() && topics.is_empty() {
         return Ok(DescribeTierResponse { state: "off".into(), ..DescribeTierResponse::default() });
     }
-    let mut calls = Vec::new();
-    for node in cluster.nodes.all() {
-        calls.push(async move {
-            let described = match cluster.nodes.is_fenced(node) && node != cluster.nodes.me {
-                true => Err(Status::unavailable("the broker is fenced")),
-                false => cluster.describe_node(node, topic.to_string()).await,
-            };
-            described.unwrap_or_else(|status| TierNode {
-                node: node.0,
-                problem: status.message().into(),
-                is_silent: true,
-                ..TierNode::default()
-            })
-        });
-    }
-    let mut nodes = join_all(calls).await;
+    let request = DescribeTierRequest { topic: topic.to_string(), with_disks: false };
+    let requests = cluster.parts.nodes.all().into_iter().map(|node| (node, request.clone()));
+    let here = |request: DescribeTierRequest| cluster.local.describe(request.topic);
+    let described =
+        cluster.parts.nodes.ask_all(requests, rpc::tier::DESCRIBE_NODE, NODE_CALL.skip_fenced(), here).await;
+    let silent = |error: CallError| {
+        let (node, problem) = (error.node.0, Status::from(error).message().into());
+        TierNode { node, problem, is_silent: true, ..TierNode::default() }
+    };
+    let mut nodes = Vec::from_iter(described.into_iter().map(|(_, described)| described.unwrap_or_else(silent)));
     let led = nodes.iter_mut().flat_map(|node| std::mem::take(&mut node.partitions));
     let mut led: BTreeMap<_, _> = led.map(|one| ((one.topic.clone(), one.partition, one.leader), one)).collect();
     let mut partitions = Vec::new();
@@ -93,16 +88,13 @@ pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTier
 
 /// Asks each replica of a topic where its disk begins.
 pub async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierDisk>, Status> {
-    let topic = cluster.quorum.image().topic_by_name(name).cloned().ok_or_else(|| errors::no_topic(name))?;
+    let topic = errors::find_topic(&cluster.parts.image(), name)?.clone();
     let nodes: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|one| one.replicas.iter().copied()).collect();
-    let mut calls = Vec::new();
-    for node in nodes {
-        let request = DescribeCopiesRequest { topic: name.to_string(), partition: None };
-        calls.push(async move { (node.0, cluster.describe_copies(node, request).await.unwrap_or_default()) });
-    }
+    let request = DescribeCopiesRequest { topic: name.to_string(), partition: None };
+    let calls = nodes.into_iter().map(|node| (node.0, cluster.describe_copies(node, request.clone())));
     let (mut copies, mut disks) = (BTreeMap::new(), Vec::new());
-    for (node, described) in join_all(calls).await {
-        copies.extend(described.copies.into_iter().map(|copy| ((copy.partition, node), copy)));
+    for (node, described) in join_each(calls).await {
+        copies.extend(described.unwrap_or_default().copies.into_iter().map(|copy| ((copy.partition, node), copy)));
     }
     for (partition, view) in (0..).zip(&topic.partitions) {
         for &BrokerId(node) in &view.replicas {

@@ -1,17 +1,16 @@
 //! Makes a backup of the running cluster: uploads every acknowledged record, and then writes a checkpoint.
 
-use super::cluster::TierCluster;
+use super::cluster::{NODE_CALL, TierCluster};
 use super::inspection;
 use super::source::Source;
 use super::status::tiered_topics;
-use futures::future::join_all;
-use highwater_admin_context::intents;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_ids::{BrokerId, LeaderEpoch};
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_proto::admin::{SyncTierResponse, TierPartition, UploadTarget};
+use highwater_proto::admin::{SyncTierResponse, TierPartition, UploadRequest, UploadTarget};
+use highwater_proto::rpc;
 use highwater_text::words::named;
 use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::format::Checkpoint;
@@ -51,7 +50,7 @@ pub async fn run(cluster: TierCluster, progress: Progress<SyncTierResponse>) -> 
         // that the first checkpoint read need a second round.
         let wanted_ms = *wanted_ms.get_or_insert(header.time_ms);
         if supplement.as_ref().is_none_or(|supplement| supplement.offsets_ms >= Some(wanted_ms)) {
-            report.warnings = warnings(&cluster.quorum.image(), &source.checkpoint, not_copied);
+            report.warnings = warnings(&cluster.parts.image(), &source.checkpoint, not_copied);
             report.warnings.extend(damage_warning(bucket, source).await?);
             return Ok(report);
         }
@@ -68,8 +67,7 @@ async fn upload_and_write(
     progress: &Progress<SyncTierResponse>,
 ) -> Result<SyncTierResponse, Status> {
     let bucket = cluster.local.bucket()?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let image = cluster.quorum.image();
+    let image = cluster.parts.current_image().await?;
     let mut targets = Targets::new();
     for topic in tiered_topics(&image, "")? {
         for (number, partition) in (0..).zip(&topic.partitions) {
@@ -78,7 +76,7 @@ async fn upload_and_write(
     }
     let mut report = SyncTierResponse { partitions: targets.len() as u64, ..SyncTierResponse::default() };
     while report.checkpoint.is_none() {
-        let image = cluster.quorum.image();
+        let image = cluster.parts.image();
         if !matches!(image.tiers.bucket.ownership, Ownership::Unclaimed | Ownership::Owned) {
             bucket.check_writable(&image).map_err(refused)?;
         }
@@ -133,9 +131,10 @@ async fn upload_round(
         }
         true
     });
-    let calls: Vec<_> = by_leader.into_iter().map(|(leader, list)| cluster.upload(leader, list)).collect();
-    for response in join_all(calls).await {
-        let node = response.inspect_err(|status| reason = status.message().to_string()).unwrap_or_default();
+    let requests = by_leader.into_iter().map(|(leader, targets)| (leader, UploadRequest { targets }));
+    let here = |request: UploadRequest| cluster.local.upload(request.targets);
+    for (_, response) in cluster.parts.nodes.ask_all(requests, rpc::tier::UPLOAD, NODE_CALL, here).await {
+        let node = response.map_err(|error| reason = Status::from(error).message().to_string()).unwrap_or_default();
         for TierPartition { topic, partition, start, tiered_end, log, problem, .. } in node.partitions {
             let key = (topic, partition);
             let (Some(target), Some(log)) = (targets.get_mut(&key), log) else { continue };

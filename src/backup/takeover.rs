@@ -4,10 +4,9 @@
 //! image, in both directions.
 
 use super::claim::submit;
-use super::cluster::TierCluster;
+use super::cluster::{NODE_CALL, TierCluster};
 use futures::StreamExt;
 use highwater_admin_api::ranges::{self, RANGES_MAX};
-use highwater_admin_context::intents;
 use highwater_admin_context::progress::refused;
 use highwater_controller::bucket::ownership::{may_follow, prepare_empty};
 use highwater_ids::{Offset, TopicPartition};
@@ -17,6 +16,7 @@ use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_platform::store::Store;
 use highwater_proto::admin::{TakeBucketRequest, TakeBucketResponse, TierRange};
+use highwater_proto::rpc;
 use highwater_text::words::named;
 use highwater_tier::bucket::{Bucket, BucketError};
 use highwater_tier::checkpoint::contents::Contents;
@@ -31,8 +31,7 @@ use tonic::Status;
 
 pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<TakeBucketResponse, Status> {
     let bucket = cluster.local.bucket()?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let image = cluster.quorum.image();
+    let image = cluster.parts.current_image().await?;
     let state = &image.tiers.bucket;
     if state.ownership.is_new() {
         return Err(refused(
@@ -100,11 +99,12 @@ fn records_elsewhere(image: &Image) -> String {
 /// Refuses a claim through a node that alone has the wrong URL.
 async fn check_no_other_store_works(cluster: &TierCluster) -> Result<(), Status> {
     let controller = cluster.controller_node().ok_or_else(|| Status::unavailable("the cluster has no controller"))?;
-    if controller != cluster.nodes.me && cluster.describe_node(controller, String::new()).await?.problem.is_empty() {
+    let describing = cluster.parts.nodes.call(controller, rpc::tier::DESCRIBE_NODE, Default::default(), NODE_CALL);
+    if controller != cluster.parts.me() && describing.await?.problem.is_empty() {
         return Err(refused(format!(
             "the controller, node {controller}, works with another store than node {}; give all nodes the same \
              highwater.tier.url",
-            cluster.nodes.me
+            cluster.parts.me()
         )));
     }
     Ok(())

@@ -2,6 +2,7 @@
 //! so either can be deleted. Each object keeps its name, so a repeated copy skips those that are there.
 
 use futures::{FutureExt, StreamExt, stream};
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::image::tiers::{ObjectId, TierSummary};
@@ -55,7 +56,7 @@ pub async fn run(
         }
         let mut results = stream::iter(work).buffer_unordered(OBJECTS_AT_ONCE);
         while let Some(result) = results.next().await {
-            let is_whole = result.ok_or_else(|| Status::unavailable("the node is stopping"))?.map_err(failure)?;
+            let is_whole = result.ok_or_else(errors::stopping)?.map_err(failure)?;
             (done, damaged) = (done + 1, damaged + u64::from(!is_whole));
             progress.step("objects copied", done, done.max(total as usize)).await;
         }

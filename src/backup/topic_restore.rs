@@ -8,7 +8,6 @@ use super::cluster::TierCluster;
 use super::plan::Plan;
 use super::source::{self, Source};
 use super::{claim, inspection, serving, summary, topic_copy, topic_history};
-use highwater_admin_context::intents;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::restore;
 use highwater_ids::TopicId;
@@ -46,9 +45,9 @@ pub async fn run(
         return Err(Status::invalid_argument(format!("{name} is the name of an internal topic")));
     }
     let bucket = cluster.local.bucket()?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    cluster.parts.current_image().await?;
     let found = hold::find(bucket, name).await.map_err(refused)?;
-    let begun = found.and_then(|found| resumable(found, &cluster.quorum.image()));
+    let begun = found.and_then(|found| resumable(found, &cluster.parts.image()));
     let (source, saved) = find_topic(bucket, &request, begun).await?;
     let contents = Contents { cluster: source.checkpoint.contents.cluster, topics: vec![saved], ..Contents::default() };
     let plan = Plan::of(&cluster, &source.checkpoint, contents, &request, &progress).await?;
@@ -99,11 +98,11 @@ pub async fn run(
     }
 
     Hold { is_copied: true, ..hold }.renew(bucket, name).await.map_err(refused)?;
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    for partitions in restore::partitions(&contents, &cluster.quorum.image(), replicas_max).map_err(refused)? {
+    cluster.parts.current_image().await?;
+    for partitions in restore::partitions(&contents, &cluster.parts.image(), replicas_max).map_err(refused)? {
         claim::submit(&cluster, BucketChange::RestoreTopic(partitions)).await?;
     }
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
+    cluster.parts.current_image().await?;
     summary.not_served = serving::wait(&cluster, name, false, &progress).await;
     hold::release(bucket, name).await.map_err(refused)?;
     summary.restored = true;
@@ -154,7 +153,7 @@ async fn find_topic(
 
 /// Checks that this cluster can create the one topic of `contents`.
 async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) -> Result<(), Status> {
-    let (image, peers, topic) = (cluster.quorum.image(), cluster.local.peers()?, &contents.topics[0]);
+    let (image, peers, topic) = (cluster.parts.image(), cluster.local.peers()?, &contents.topics[0]);
     let not_owner =
         |status: Status| format!("only the bucket's owner can restore a single topic: {}", status.message());
     cluster.until_writable().await.map_err(not_owner).map_err(refused)?;
@@ -172,8 +171,8 @@ async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) 
     restore::partitions(contents, &image, replicas_max).map_err(refused)?;
 
     // A node of release 0.4 could not read the command, and as the controller it would ignore the hold.
-    let members = cluster.quorum.status().members;
-    for node in cluster.nodes.all() {
+    let members = cluster.parts.quorum.status().members;
+    for node in cluster.parts.nodes.all() {
         let release = image.brokers.get(&node).map(|broker| broker.registration.release());
         let is_voter = members.iter().any(|member| member.node.node == node && member.voter);
         if release.map_or(!is_voter, |release| release >= Some((0, 5))) {

@@ -4,7 +4,7 @@ use super::cluster::TierCluster;
 use super::status::tiered_topics;
 use futures::StreamExt;
 use highwater_admin_api::ranges;
-use highwater_admin_context::intents;
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::ownership::TOPICS_DIRECTORY;
 use highwater_ids::{Offset, TopicPartition};
@@ -45,8 +45,7 @@ pub async fn run(
     progress: Progress<VerifyTierResponse>,
 ) -> Result<VerifyTierResponse, Status> {
     let bucket = cluster.local.bucket()?.clone();
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let image = cluster.quorum.image();
+    let image = cluster.parts.current_image().await?;
     let topics = tiered_topics(&image, &request.topic)?;
     let wanted: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let entries = image.tiers.partitions.iter().filter(|(id, _)| wanted.contains(&id.topic));
@@ -69,7 +68,7 @@ pub async fn run(
         }
         Err(error) => warnings.push(error.to_string()),
     }
-    let (quorum, is_deep) = (cluster.quorum.clone(), request.deep);
+    let (quorum, is_deep) = (cluster.parts.quorum.clone(), request.deep);
     let mut verifier =
         Verifier { quorum, bucket: bucket.clone(), is_deep, report, progress, reported_at: clock::now() };
     let verifying = async move {
@@ -93,7 +92,7 @@ pub async fn run(
         }
         Ok(VerifyTierResponse { is_complete: true, warnings, ..verifier.report })
     };
-    bucket.store().run(verifying).await.unwrap_or_else(|| Err(Status::unavailable("the node is stopping")))
+    bucket.store().run(verifying).await.unwrap_or_else(|| Err(errors::stopping()))
 }
 
 fn why_nothing(image: &Image, has_no_topics: bool) -> &'static str {

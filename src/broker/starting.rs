@@ -8,8 +8,9 @@ use super::settings::{millis, replica_config, session_timeout};
 use super::{declared_topics, folder, registration};
 use highwater_admin::gate::protection::Protection;
 use highwater_admin::server::AdminPort;
+use highwater_admin_context::nodes::{AdminAddressLookup, Nodes};
 use highwater_admin_context::parts::LocalGroups;
-use highwater_admin_context::parts::{AdminAddressLookup, AdminParts, LocalTransactions, TransactionParts};
+use highwater_admin_context::parts::{AdminParts, LocalTransactions, TransactionParts};
 use highwater_client::peers;
 use highwater_client_metrics::collector::Collector;
 use highwater_cluster::channel::Channel;
@@ -101,12 +102,13 @@ impl StartedParts {
         let mirrors = Engine::new(self.config.clone(), node.quorum.clone(), local_partitions.clone(), channel.clone());
         let client_metrics = Arc::new(Collector::new(&self.config.kafka));
         let other_nodes = share_leaders.clone();
+        let admin_address_of = admin_address_lookup(&node.quorum);
         let parts = AdminParts {
             health_facts_of: Arc::new(move |node, thorough| {
                 Box::pin(other_nodes.clone().ask_health_facts(node, thorough))
             }),
             own_health_facts: self.replicas.health_facts.clone(),
-            admin_address_of: admin_address_lookup(&node.quorum),
+            nodes: Nodes::new(self.config.node_id, node.quorum.clone(), self.tls.admin_connector(), admin_address_of),
             audit_file: audit.as_ref().map(|audit| audit.path().to_path_buf()),
             bucket_keeper,
             client_metrics: client_metrics.clone(),

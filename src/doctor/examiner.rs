@@ -6,7 +6,6 @@ use super::local::LocalNode;
 use super::stalls::StallWatch;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use highwater_admin_context::nodes::Nodes;
 use highwater_admin_context::parts::AdminParts;
 use highwater_platform::stop::stopped;
 use highwater_platform::{clock, threads};
@@ -42,7 +41,6 @@ impl Examiner {
     /// Also starts to watch this node's groups, until `stop`.
     pub fn start(
         parts: &AdminParts,
-        nodes: Nodes,
         state: watch::Receiver<HealthState>,
         mut stop: watch::Receiver<bool>,
     ) -> Arc<Examiner> {
@@ -57,7 +55,7 @@ impl Examiner {
         let local = Arc::new(LocalNode::new(parts, stalls));
         local.clone().offer_to(&parts.own_health_facts);
         let over_cluster_port = parts.health_facts_of.clone();
-        let (quorum, controller) = (parts.quorum.clone(), parts.controller.clone());
+        let (quorum, controller, nodes) = (parts.quorum.clone(), parts.controller.clone(), parts.nodes.clone());
         let gatherer = Gatherer { quorum, controller, nodes, over_cluster_port, local, state, started: clock::now() };
         Arc::new(Examiner {
             gatherer,

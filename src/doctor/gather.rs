@@ -2,10 +2,8 @@
 
 use super::facts::{Examined, Facts, NodeState};
 use super::local::LocalNode;
-use futures::future::join_all;
-use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::nodes::{CallError, CallTerms, Cause, Nodes, join_each};
 use highwater_admin_context::parts::HealthFactsLookup;
-use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::{ElectionReason, FenceReason};
 use highwater_metadata::event::Event;
@@ -14,8 +12,8 @@ use highwater_metadata::quorum::Quorum;
 use highwater_metadata::raft::contacts::CUT_OFF_AFTER;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::clock;
-use highwater_proto::admin::doctor_client::DoctorClient;
 use highwater_proto::admin::{DescribeNodeRequest, NodeFacts};
+use highwater_proto::rpc;
 use highwater_telemetry::health::HealthState;
 use prost::Message;
 use std::sync::Arc;
@@ -46,9 +44,8 @@ impl Gatherer {
     pub async fn facts(&self, thorough: bool) -> Facts {
         let wait = if thorough { THOROUGH_WAIT } else { BRIEF_WAIT };
         let unsettled = self.unsettled();
-        let ids = self.nodes.all();
-        let states: Vec<_> = ids.iter().map(|node| self.state_of(*node, thorough, wait)).collect();
-        let states = join_all(states).await;
+        let states =
+            join_each(self.nodes.all().into_iter().map(|node| (node, self.state_of(node, thorough, wait)))).await;
         // The rest comes last, because a failure that began just before the wait has shown by now.
         let report = self.report(wait).await;
         if let Some(report) = &report {
@@ -65,7 +62,7 @@ impl Gatherer {
             report,
             unsettled: unsettled.or_else(|| self.unsettled()),
             failures: self.quorum.events_matching(is_failure),
-            nodes: ids.into_iter().zip(states).collect(),
+            nodes: states.into_iter().collect(),
         }
     }
 
@@ -92,20 +89,17 @@ impl Gatherer {
                 _ => NodeState::Silent { reason: format!("its disks did not respond within {wait:?}") },
             };
         }
-        if self.nodes.is_fenced(node) {
-            return NodeState::Fenced;
-        }
-        let call = |channel| async move {
-            let mut client = DoctorClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-            client.describe_node(DescribeNodeRequest { thorough }).await
-        };
+        let (request, terms) = (DescribeNodeRequest { thorough }, CallTerms::wait(wait).skip_fenced());
         let sent_ms = clock::wall_ms();
-        let (reason, wait) = match self.nodes.call(node, wait, call).await {
+        let (reason, wait) = match self.nodes.call(node, rpc::doctor::DESCRIBE_NODE, request, terms).await {
             Ok(facts) if facts.node != node.0 => (format!("its admin address leads to node {}", facts.node), wait),
             Ok(facts) => return examined(facts, sent_ms, None),
-            Err(status) if status.code() == Code::Unimplemented => return NodeState::Older,
-            Err(status) if status.code() == Code::DeadlineExceeded => (status.message().into(), SECOND_WAIT),
-            Err(status) => (status.message().into(), wait),
+            Err(CallError { cause: Cause::Fenced, .. }) => return NodeState::Fenced,
+            Err(error) if error.is_older_release() => return NodeState::Older,
+            Err(error) => {
+                let reason = error.reason();
+                (reason.message().into(), if reason.code() == Code::DeadlineExceeded { SECOND_WAIT } else { wait })
+            }
         };
         let encoded = timeout(wait, (self.over_cluster_port)(node, thorough)).await.ok().flatten();
         match encoded.and_then(|bytes| NodeFacts::decode(&bytes[..]).ok()).filter(|facts| facts.node == node.0) {

@@ -5,6 +5,7 @@ pub mod cluster;
 mod directories;
 pub mod finding;
 pub mod raft;
+pub mod rpc;
 mod verdict;
 
 /// The encoded descriptors of every service, for reflection.

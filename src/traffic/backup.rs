@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
-use tonic::Code;
 
 /// The number of brokers that each node copies.
 pub const COPIES: usize = 2;
@@ -51,9 +50,9 @@ async fn copy(fan_out: &FanOut, source: Option<(BrokerId, BrokerEpoch)>) {
         let history = Some(HistoryRequest { wait: true, ..HistoryRequest::default() });
         let request = NodeReportRequest { history, ..NodeReportRequest::default() };
         let answer = fan_out.ask(broker, request, WAIT_MAX + RETRY_PAUSE).await;
-        let pause = match answer.map_err(|status| status.code()) {
+        let pause = match answer {
             Ok(_) => CALL_PAUSE,
-            Err(Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied) => REFUSED_PAUSE,
+            Err(error) if error.is_older_release() || error.is_distrust() => REFUSED_PAUSE,
             Err(_) => RETRY_PAUSE,
         };
         sleep(pause).await;

@@ -61,8 +61,12 @@ impl<K: PartialEq, V: Send + Sync + 'static> Cache<K, V> {
                 }
             }
         };
-        result.await.ok_or_else(|| Status::unavailable("this node is stopping; ask another one"))
+        result.await.ok_or_else(stopping)
     }
+}
+
+pub fn stopping() -> Status {
+    Status::unavailable("this node is stopping; ask another one")
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! This node's figures, and its report to the node that answers a call.
 
-use super::cache::Cache;
+use super::cache::{Cache, stopping};
 use super::elections::Elections;
 use super::history::History;
 use super::lags::LagTrends;
@@ -165,8 +165,4 @@ impl LocalTraffic {
     pub fn newest_elections(&self, limit: usize) -> Vec<Election> {
         self.elections.lock().newest(limit)
     }
-}
-
-pub fn stopping() -> Status {
-    Status::unavailable("this node is stopping; ask another one")
 }

@@ -1,12 +1,12 @@
 //! The methods of the `Traffic` service.
 
-use super::cache::Cache;
+use super::cache::{Cache, stopping};
 use super::fan_out::{FanOut, Reports};
 use super::history::FINE_STEP_MS;
-use super::local::{LocalTraffic, stopping};
+use super::local::LocalTraffic;
 use super::topics::Shares;
 use super::{backup, clients, lags, recorder, sampler, topics};
-use highwater_admin_context::errors;
+use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::group_views;
 use highwater_admin_context::parts::AdminParts;
 use highwater_ids::BrokerId;
@@ -43,7 +43,7 @@ impl TrafficService {
     /// Starts the tasks that keep the history. They end when `stop` turns true.
     pub fn start(parts: &AdminParts, stop: watch::Receiver<bool>) -> TrafficService {
         let local = Arc::new(LocalTraffic::new(parts));
-        let fan_out = Arc::new(FanOut::new(local.clone(), parts.tls.admin_connector()));
+        let fan_out = Arc::new(FanOut::new(local.clone(), parts.nodes.clone()));
         let mut tasks = JoinSet::new();
         tasks.spawn(sampler::run(local.clone()));
         tasks.spawn(recorder::run(local.clone()));
@@ -78,10 +78,7 @@ impl TrafficService {
 }
 
 impl Traffic for TrafficService {
-    async fn describe(
-        &self,
-        request: Request<DescribeTrafficRequest>,
-    ) -> Result<Response<DescribeTrafficResponse>, Status> {
+    async fn describe(&self, request: Request<DescribeTrafficRequest>) -> Reply<DescribeTrafficResponse> {
         let length_ms = i64::try_from(request.into_inner().history_ms).unwrap_or(i64::MAX);
         let loads = self.loads().await?;
         let (reports, end_ms) = (&loads.0, loads.1);
@@ -99,10 +96,7 @@ impl Traffic for TrafficService {
         })))
     }
 
-    async fn list_topics(
-        &self,
-        request: Request<ListTopicTrafficRequest>,
-    ) -> Result<Response<ListTopicTrafficResponse>, Status> {
+    async fn list_topics(&self, request: Request<ListTopicTrafficRequest>) -> Reply<ListTopicTrafficResponse> {
         let (request, image, fan_out) = (request.into_inner(), self.local.quorum.image(), self.fan_out.clone());
         let key = topics::sort_key(&request.sort)?;
         if !request.name.is_empty() && image.topic_by_name(&request.name).is_none() {
@@ -129,10 +123,7 @@ impl Traffic for TrafficService {
         page.await.map(Response::new).map_err(|_| stopping())
     }
 
-    async fn list_clients(
-        &self,
-        request: Request<ListClientsRequest>,
-    ) -> Result<Response<ListClientsResponse>, Status> {
+    async fn list_clients(&self, request: Request<ListClientsRequest>) -> Reply<ListClientsResponse> {
         let request = request.into_inner();
         let key = clients::sort_key(&request.sort)?;
         let reports = self.list(NodeReportRequest { clients: Some(request.clone()), ..Default::default() }).await?;
@@ -141,7 +132,7 @@ impl Traffic for TrafficService {
         Ok(Response::new(ListClientsResponse { clients, silent_nodes: reports.silent.clone() }))
     }
 
-    async fn list_lags(&self, request: Request<ListLagsRequest>) -> Result<Response<ListLagsResponse>, Status> {
+    async fn list_lags(&self, request: Request<ListLagsRequest>) -> Reply<ListLagsResponse> {
         let request = request.into_inner();
         let reports = self.list(NodeReportRequest { lags: Some(request.clone()), ..Default::default() }).await?;
         let mut groups: Vec<_> = reports.by_node.values().flat_map(|report| report.groups.iter().cloned()).collect();
@@ -164,16 +155,13 @@ impl Traffic for TrafficService {
         Ok(Response::new(ListLagsResponse { groups, total, incomplete, silent_nodes: reports.silent.clone() }))
     }
 
-    async fn list_elections(
-        &self,
-        request: Request<ListElectionsRequest>,
-    ) -> Result<Response<ListElectionsResponse>, Status> {
+    async fn list_elections(&self, request: Request<ListElectionsRequest>) -> Reply<ListElectionsResponse> {
         let limit = Some(request.into_inner().limit).filter(|limit| *limit > 0).unwrap_or(DEFAULT_ELECTIONS);
         self.loads().await?;
         Ok(Response::new(ListElectionsResponse { elections: self.local.newest_elections(limit as usize) }))
     }
 
-    async fn describe_node(&self, request: Request<NodeReportRequest>) -> Result<Response<NodeReport>, Status> {
+    async fn describe_node(&self, request: Request<NodeReportRequest>) -> Reply<NodeReport> {
         let (mut request, mut stop) = (request.into_inner(), self.stop.clone());
         let history = request.history.take();
         let mut report = self.local.clone().report(request).await?;

@@ -1,9 +1,10 @@
 //! Reads the message of a gRPC request ahead of its service, so that the audit log can name the call's object.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
+use highwater_admin_context::raw_codec::RawCodec;
 use std::time::Duration;
 use tonic::body::Body;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
+use tonic::codec::EncodeBody;
 use tonic::{Status, Streaming};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -16,41 +17,4 @@ pub async fn peek_message(body: &mut Body, bytes_max: Option<usize>) -> Result<B
     let message = message.ok_or_else(|| Status::invalid_argument("the request has no message"))?;
     *body = Body::new(EncodeBody::new_client(RawCodec, tokio_stream::once(Ok(message.clone())), None, None));
     Ok(message)
-}
-
-/// Passes the bytes of a message on as they are.
-pub(super) struct RawCodec;
-
-impl Codec for RawCodec {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = RawCodec;
-    type Decoder = RawCodec;
-
-    fn encoder(&mut self) -> RawCodec {
-        RawCodec
-    }
-
-    fn decoder(&mut self) -> RawCodec {
-        RawCodec
-    }
-}
-
-impl Decoder for RawCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(from.copy_to_bytes(from.remaining())))
-    }
-}
-
-impl Encoder for RawCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        into.put(message);
-        Ok(())
-    }
 }

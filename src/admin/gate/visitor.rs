@@ -1,6 +1,5 @@
 //! Lets the console call the admin API in the name of a browser. The calls pass the gate like those from the network.
 
-use super::body::RawCodec;
 use super::callers::{Caller, Credential};
 use super::connections::ConnectionInfo;
 use super::console_call::ConsoleCall;
@@ -8,7 +7,9 @@ use super::methods;
 use super::service::Gate;
 use bytes::Bytes;
 use highwater_admin_api::role::Role;
-use highwater_admin_context::peers::RECORD_MESSAGE_BYTES_MAX;
+use highwater_admin_context::errors;
+use highwater_admin_context::nodes::LARGE_RESPONSE_BYTES_MAX;
+use highwater_admin_context::raw_codec::RawCodec;
 use highwater_security::audit::entry::{Class, Entry};
 use serde_json::{Value, json};
 use tonic::Status;
@@ -70,13 +71,13 @@ impl Visitor {
             }
             futures::FutureExt::boxed(self.gate.clone().serve(request))
         });
-        let mut client = Grpc::new(gate).max_decoding_message_size(RECORD_MESSAGE_BYTES_MAX);
+        let mut client = Grpc::new(gate).max_decoding_message_size(LARGE_RESPONSE_BYTES_MAX);
         let mut stream = client.server_streaming(tonic::Request::new(message), path, RawCodec).await?.into_inner();
         let mut last = None;
         while let Some(message) = stream.message().await? {
             last = Some(message);
         }
-        last.ok_or_else(|| Status::unavailable("the node is stopping"))
+        last.ok_or_else(errors::stopping)
     }
 
     /// Checks and audits something that only the console offers, such as a sign-in.

@@ -4,127 +4,115 @@
 //! waiting records of an empty group come from its lag. So do those of a partition that no leader has loaded.
 //! Waiting dead letters are counted in the stored state, so that their number needs no leader.
 
-use futures::future::join_all;
-use highwater_admin_context::nodes::{BRIEF_WAIT, Nodes};
-use highwater_admin_context::parts::LocalShares;
-use highwater_config::node::NodeConfig;
+use highwater_admin_context::nodes::{BRIEF_WAIT, CallTerms};
+use highwater_admin_context::parts::AdminParts;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::log_ends::Question;
 use highwater_group::share::requests::WaitingLetters;
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::NO_START;
-use highwater_proto::admin::groups_client::GroupsClient;
 use highwater_proto::admin::*;
+use highwater_proto::rpc;
 use highwater_share::dead_letters::target::Target;
 use highwater_share::types::ShareStatistics;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Kafka's name of the group type.
 pub const SHARE: &str = "share";
 
-#[derive(Clone)]
-pub struct Queues {
-    pub config: Arc<NodeConfig>,
-    pub nodes: Nodes,
-    pub shares: LocalShares,
+/// Returns this broker's partitions of one group, or its totals of all groups.
+pub fn local(parts: &AdminParts, group: Option<&str>) -> DescribeQueuesResponse {
+    let mut queues: BTreeMap<_, LedQueue> = BTreeMap::new();
+    for led in parts.shares.get().map(|shares| shares.statistics(group)).unwrap_or_default() {
+        let place = group.map(|_| (led.topic.clone(), led.partition.partition));
+        let queue = queues.entry((led.group.clone(), place.clone())).or_insert_with(|| {
+            let (topic, partition) = place.map(|(topic, index)| (topic.to_string(), index)).unwrap_or_default();
+            LedQueue { group: led.group.to_string(), topic, partition, ..LedQueue::default() }
+        });
+        let ShareStatistics { waiting, locked, archiving, redelivered, dead, .. } = led;
+        let counts = QueueCounts { waiting, locked, archiving, redelivered, dead, ..QueueCounts::default() };
+        queue.counts = Some(sum(queue.counts.into_iter().chain([counts])));
+        queue.dead_letter_error = queue.dead_letter_error.take().or(led.dead_letter_error);
+    }
+    DescribeQueuesResponse { queues: queues.into_values().collect() }
 }
 
-impl Queues {
-    /// Returns this broker's partitions of one group, or its totals of all groups.
-    pub fn local(&self, group: Option<&str>) -> Vec<LedQueue> {
-        let mut queues: BTreeMap<_, LedQueue> = BTreeMap::new();
-        for led in self.shares.get().map(|shares| shares.statistics(group)).unwrap_or_default() {
-            let place = group.map(|_| (led.topic.clone(), led.partition.partition));
-            let queue = queues.entry((led.group.clone(), place.clone())).or_insert_with(|| {
-                let (topic, partition) = place.map(|(topic, index)| (topic.to_string(), index)).unwrap_or_default();
-                LedQueue { group: led.group.to_string(), topic, partition, ..LedQueue::default() }
-            });
-            let ShareStatistics { waiting, locked, archiving, redelivered, dead, .. } = led;
-            let counts = QueueCounts { waiting, locked, archiving, redelivered, dead, ..QueueCounts::default() };
-            queue.counts = Some(sum(queue.counts.into_iter().chain([counts])));
-            queue.dead_letter_error = queue.dead_letter_error.take().or(led.dead_letter_error);
-        }
-        queues.into_values().collect()
+pub async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary], image: &Image) {
+    if groups.iter().all(|group| group.r#type != SHARE) {
+        return;
     }
-
-    pub async fn add_to_list(&self, groups: &mut [GroupSummary], image: &Image) {
-        if groups.iter().all(|group| group.r#type != SHARE) {
-            return;
-        }
-        let alive = image.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, _)| *id).collect();
-        let (led, silent) = self.ask(alive, None).await;
-        let mut by_group: BTreeMap<String, Vec<QueueCounts>> = BTreeMap::new();
-        for queue in led {
-            by_group.entry(queue.group).or_default().extend(queue.counts);
-        }
-        for group in groups.iter_mut().filter(|group| group.r#type == SHARE) {
-            let stored = group.queue;
-            let known = KnownCounts {
-                led: by_group.remove(&group.name).map(sum),
-                is_leader_silent: !silent.is_empty(),
-                letters: stored.map(|stored| stored.archiving),
-                lag: group.lag.map(|lag| lag.records),
-            };
-            // The leaders' sum lacks the partitions that they have not loaded.
-            let mut counts = known.counts(false);
-            if group.members > 0 {
-                counts.waiting = counts.waiting.max(known.led.map_or(0, |led| led.waiting));
-            }
-            counts.waiting_unknown = known.is_leader_silent || stored.is_none_or(|stored| stored.waiting_unknown);
-            group.queue = Some(counts);
-        }
+    let alive = image.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, _)| *id).collect();
+    let (led, silent) = ask(parts, alive, None).await;
+    let mut by_group: BTreeMap<String, Vec<QueueCounts>> = BTreeMap::new();
+    for queue in led {
+        by_group.entry(queue.group).or_default().extend(queue.counts);
     }
-
-    pub async fn add_to_description(&self, group: &mut DescribeGroupResponse, groups: &Coordinator, image: &Image) {
-        let id_of =
-            |row: &GroupPartition| Some(TopicPartition::new(image.topic_by_name(&row.topic)?.id, row.partition));
-        let leader_of = |row: &GroupPartition| image.partition(id_of(row)?)?.leader;
-        let leaders = group.partitions.iter().filter_map(leader_of).collect();
-        let (led, silent) = self.ask(leaders, Some(group.name.as_str())).await;
-        let letters = waiting_letters(groups, &group.name);
-        let by_place: BTreeMap<_, _> =
-            led.iter().map(|led| ((led.topic.as_str(), led.partition), led.counts)).collect();
-        for row in &mut group.partitions {
-            let known = KnownCounts {
-                led: by_place.get(&(row.topic.as_str(), row.partition)).copied().flatten(),
-                is_leader_silent: leader_of(row).is_none_or(|leader| silent.contains(&leader)),
-                letters: letters.as_ref().map(|all| id_of(row).and_then(|id| all.get(&id).copied()).unwrap_or(0)),
-                lag: row.lag,
-            };
-            (row.queue, row.member) = (Some(known.counts(!group.members.is_empty())), None);
-        }
-        let mut total = sum(group.partitions.iter().filter_map(|row| row.queue));
-        // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
-        total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
-        group.queue = Some(total);
-        let Some(target) = Target::of(image, &group.name) else { return };
-        let refusal = target.check(image, &self.config).err().map(|error| error.to_string());
-        group.dead_letters = Some(DeadLetterTopic {
-            records: records_in(&target.topic, groups, image).await,
-            problem: refusal.or_else(|| led.iter().find_map(|led| led.dead_letter_error.clone())),
-            topic: target.topic,
-            copies_records: target.copies_records,
-        });
-    }
-
-    /// Asks the brokers side by side. Returns their counts, and the brokers that did not respond.
-    async fn ask(&self, brokers: BTreeSet<BrokerId>, group: Option<&str>) -> (Vec<LedQueue>, BTreeSet<BrokerId>) {
-        let ask = |broker: BrokerId| async move {
-            if broker == self.nodes.me {
-                return Some(self.local(group));
-            }
-            let request = DescribeQueuesRequest { group: group.map(String::from) };
-            let call = |channel| async move { GroupsClient::new(channel).describe_queues(request).await };
-            self.nodes.call(broker, BRIEF_WAIT, call).await.ok().map(|response| response.queues)
+    for group in groups.iter_mut().filter(|group| group.r#type == SHARE) {
+        let stored = group.queue;
+        let known = KnownCounts {
+            led: by_group.remove(&group.name).map(sum),
+            is_leader_silent: !silent.is_empty(),
+            letters: stored.map(|stored| stored.archiving),
+            lag: group.lag.map(|lag| lag.records),
         };
-        let asked: Vec<_> = brokers.iter().copied().map(ask).collect();
-        let responses = join_all(asked).await;
-        let silent = brokers.iter().zip(&responses).filter(|(_, response)| response.is_none());
-        let silent = silent.map(|(broker, _)| *broker).collect();
-        (responses.into_iter().flatten().flatten().collect(), silent)
+        // The leaders' sum lacks the partitions that they have not loaded.
+        let mut counts = known.counts(false);
+        if group.members > 0 {
+            counts.waiting = counts.waiting.max(known.led.map_or(0, |led| led.waiting));
+        }
+        counts.waiting_unknown = known.is_leader_silent || stored.is_none_or(|stored| stored.waiting_unknown);
+        group.queue = Some(counts);
     }
+}
+
+pub async fn add_to_description(
+    parts: &AdminParts,
+    group: &mut DescribeGroupResponse,
+    groups: &Coordinator,
+    image: &Image,
+) {
+    let id_of = |row: &GroupPartition| Some(TopicPartition::new(image.topic_by_name(&row.topic)?.id, row.partition));
+    let leader_of = |row: &GroupPartition| image.partition(id_of(row)?)?.leader;
+    let leaders = group.partitions.iter().filter_map(leader_of).collect();
+    let (led, silent) = ask(parts, leaders, Some(group.name.as_str())).await;
+    let letters = waiting_letters(groups, &group.name);
+    let by_place: BTreeMap<_, _> = led.iter().map(|led| ((led.topic.as_str(), led.partition), led.counts)).collect();
+    for row in &mut group.partitions {
+        let known = KnownCounts {
+            led: by_place.get(&(row.topic.as_str(), row.partition)).copied().flatten(),
+            is_leader_silent: leader_of(row).is_none_or(|leader| silent.contains(&leader)),
+            letters: letters.as_ref().map(|all| id_of(row).and_then(|id| all.get(&id).copied()).unwrap_or(0)),
+            lag: row.lag,
+        };
+        (row.queue, row.member) = (Some(known.counts(!group.members.is_empty())), None);
+    }
+    let mut total = sum(group.partitions.iter().filter_map(|row| row.queue));
+    // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
+    total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
+    group.queue = Some(total);
+    let Some(target) = Target::of(image, &group.name) else { return };
+    let refusal = target.check(image, &parts.config).err().map(|error| error.to_string());
+    group.dead_letters = Some(DeadLetterTopic {
+        records: records_in(&target.topic, groups, image).await,
+        problem: refusal.or_else(|| led.iter().find_map(|led| led.dead_letter_error.clone())),
+        topic: target.topic,
+        copies_records: target.copies_records,
+    });
+}
+
+/// Asks the brokers side by side. Returns their counts, and the brokers that did not respond.
+async fn ask(
+    parts: &AdminParts,
+    brokers: BTreeSet<BrokerId>,
+    group: Option<&str>,
+) -> (Vec<LedQueue>, BTreeSet<BrokerId>) {
+    let request = DescribeQueuesRequest { group: group.map(String::from) };
+    let requests = brokers.into_iter().map(|broker| (broker, request.clone()));
+    let (here, terms) = (|_| async { Ok(local(parts, group)) }, CallTerms::wait(BRIEF_WAIT));
+    let responses = parts.nodes.ask_all(requests, rpc::groups::DESCRIBE_QUEUES, terms, here).await;
+    let silent = responses.iter().filter(|(_, response)| response.is_err()).map(|(broker, _)| *broker).collect();
+    (responses.into_iter().flat_map(|(_, response)| response.unwrap_or_default().queues).collect(), silent)
 }
 
 /// Notes for a list what only the coordinator knows of its share groups: the waiting letters, and whether the lag covers

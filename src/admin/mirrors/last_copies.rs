@@ -145,7 +145,7 @@ async fn ranges_here(links: &Links, copies: &LinkTopics) -> LogRanges {
     }
     let mut ranges = LogRanges::new();
     for (leader, partitions) in by_leader {
-        let states = links.replicas.ask(leader, partitions).await.unwrap_or_default();
+        let states = links.parts.replicas.ask(leader, partitions).await.unwrap_or_default();
         let online = states.into_iter().filter(|state| !state.is_offline());
         ranges.extend(online.map(|state| (state.partition, state.log_start..state.log_end)));
     }

@@ -2,16 +2,13 @@
 
 use crate::groups::GroupsService;
 use crate::transactions::TransactionsService;
-use highwater_admin_context::intents;
-use highwater_admin_context::nodes::Nodes;
-use highwater_controller::replica_states::ReplicaStates;
+use highwater_admin_context::parts::AdminParts;
 use highwater_ids::TopicId;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Link, MirrorTopic};
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_mirror::sync::copier::Copier;
-use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::Status;
@@ -22,27 +19,19 @@ pub type LinkTopics = BTreeMap<String, (TopicId, Arc<MirrorTopic>)>;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Links {
+    pub parts: Arc<AdminParts>,
     pub copier: Copier,
-    pub nodes: Nodes,
     pub groups: GroupsService,
     pub transactions: TransactionsService,
-    pub local_partitions: LocalPartitions,
-    pub replicas: Arc<dyn ReplicaStates>,
 }
 
 impl Links {
     pub fn image(&self) -> Arc<Image> {
-        self.copier.context.quorum.image()
-    }
-
-    /// Returns an image with all committed changes, also those made through another node.
-    pub async fn current_image(&self) -> Result<Arc<Image>, Status> {
-        let context = &self.copier.context;
-        intents::catch_up(&*context.controller, &context.quorum).await.map(|()| self.image())
+        self.parts.image()
     }
 
     pub async fn change(&self, change: MirrorChange) -> Result<(), Status> {
-        intents::submit_one(&*self.copier.context.controller, Intent::ChangeMirrors(vec![change])).await
+        self.parts.submit_one(Intent::ChangeMirrors(vec![change])).await
     }
 }
 

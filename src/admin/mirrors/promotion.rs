@@ -2,15 +2,14 @@
 
 use super::links::{self, LinkTopics, Links};
 use super::status;
-use futures::future::join_all;
-use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
-use highwater_ids::{BrokerId, RaftIndex};
+use highwater_admin_context::nodes::{CallError, CallTerms};
+use highwater_ids::RaftIndex;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Link;
 use highwater_mirror::cutover::CutoverError;
-use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::{CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, MirrorGroup, MirrorGroupState};
+use highwater_proto::rpc;
 use highwater_text::words::named;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -116,27 +115,14 @@ impl Promotion<'_> {
             metadata_index: image.index.0,
         };
         let brokers = BTreeSet::from_iter(before.iter().map(|(leader, _)| *leader));
-        let copies = Vec::from_iter(brokers.into_iter().map(|broker| self.copy_offsets_at(broker, request.clone())));
-        let copied: Vec<_> = join_all(copies).await.into_iter().collect::<Result<_, _>>()?;
-        let image = self.links.current_image().await.map_err(|status| status.message().to_string())?;
+        let requests = brokers.into_iter().map(|broker| (broker, request.clone()));
+        let (here, terms) = (|request| copy_offsets(self.links, request), CallTerms::wait(COORDINATOR_WAIT));
+        let copies = self.links.parts.nodes.ask_all(requests, rpc::mirrors::COPY_OFFSETS, terms, here).await;
+        let failed =
+            |error: CallError| format!("broker {} cannot copy group offsets: {}", error.node, error.reason().message());
+        let copied: Vec<_> = copies.into_iter().map(|(_, copy)| copy.map_err(failed)).collect::<Result<_, _>>()?;
+        let image = self.links.parts.current_image().await.map_err(|status| status.message().to_string())?;
         if leaders(&image) == Some(before) { Ok(copied) } else { Err(no_coordinator()) }
-    }
-
-    async fn copy_offsets_at(
-        &self,
-        broker: BrokerId,
-        request: CopyMirrorOffsetsRequest,
-    ) -> Result<CopyMirrorOffsetsResponse, String> {
-        let copied = if broker == self.links.nodes.me {
-            copy_offsets(self.links, request).await
-        } else {
-            let call = |channel| async move {
-                MirrorsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).copy_offsets(request).await
-            };
-            self.links.nodes.call(broker, COORDINATOR_WAIT, call).await
-        };
-        let failed = |status: Status| format!("broker {broker} cannot copy group offsets: {}", status.message());
-        copied.map_err(failed)
     }
 }
 
@@ -145,7 +131,7 @@ pub async fn copy_offsets(
     links: &Links,
     request: CopyMirrorOffsetsRequest,
 ) -> Result<CopyMirrorOffsetsResponse, Status> {
-    if !links.copier.context.quorum.await_applied(RaftIndex(request.metadata_index), COORDINATOR_WAIT).await {
+    if !links.parts.quorum.await_applied(RaftIndex(request.metadata_index), COORDINATOR_WAIT).await {
         return Err(Status::unavailable("its metadata is behind the controller's"));
     }
     let link = links::find(&links.image(), &request.name)?;

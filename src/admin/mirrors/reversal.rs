@@ -190,7 +190,7 @@ impl Reversal<'_> {
 
     /// Asks the leaders of all partitions. Fails if one of them does not lead in its newest epoch.
     async fn losses(&self) -> Result<Losses, Status> {
-        let (image, mut losses) = (self.links.current_image().await?, Losses::default());
+        let (image, mut losses) = (self.links.parts.current_image().await?, Losses::default());
         let mut by_leader = BTreeMap::<BrokerId, Vec<(&str, TopicPartition, Offset)>>::new();
         for (name, topic) in &self.plan.topics {
             for (index, common_end) in (0..).zip(&topic.common_ends) {
@@ -202,7 +202,7 @@ impl Reversal<'_> {
         for (leader, partitions) in by_leader {
             let silent = |reason| Status::unavailable(format!("cannot ask broker {leader}: {reason}"));
             let asked = Vec::from_iter(partitions.iter().map(|(_, id, _)| *id));
-            let states = self.links.replicas.ask(leader, asked).await.map_err(silent)?;
+            let states = self.links.parts.replicas.ask(leader, asked).await.map_err(silent)?;
             let states = BTreeMap::from_iter(states.into_iter().map(|state| (state.partition, state)));
             for (name, id, common_end) in partitions {
                 let epoch = image.partition(id).map(|it| it.leader_epoch);

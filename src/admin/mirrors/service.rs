@@ -4,7 +4,7 @@ use super::links::Links;
 use super::{changes, promotion, setup, status, takeover, verify};
 use crate::groups::GroupsService;
 use crate::transactions::TransactionsService;
-use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::refused_items::RefusedItems;
 use highwater_proto::admin::mirrors_server::Mirrors;
@@ -21,8 +21,6 @@ use tonic::{Request, Response, Status};
 const COMPARISONS_MAX: usize = 4;
 /// Promotions and failovers that one node runs at a time. They outlive their calls.
 const TAKEOVERS_MAX: usize = 16;
-
-type Reply<T> = Result<Response<T>, Status>;
 
 pub struct MirrorsService {
     links: Links,
@@ -93,20 +91,10 @@ impl Mirrors for MirrorsService {
 }
 
 impl MirrorsService {
-    pub fn new(
-        parts: &AdminParts,
-        nodes: Nodes,
-        groups: GroupsService,
-        transactions: TransactionsService,
-    ) -> MirrorsService {
-        let links = Links {
-            copier: parts.mirror_copier.clone(),
-            nodes,
-            groups,
-            transactions,
-            local_partitions: parts.local_partitions.clone(),
-            replicas: parts.replicas.clone(),
-        };
+    pub fn new(parts: Arc<AdminParts>) -> MirrorsService {
+        let groups = GroupsService { parts: parts.clone() };
+        let transactions = TransactionsService { parts: parts.clone() };
+        let links = Links { copier: parts.mirror_copier.clone(), parts, groups, transactions };
         let takeovers = Arc::new(Semaphore::new(TAKEOVERS_MAX));
         let [comparisons, metadata_comparisons] = [COMPARISONS_MAX; 2].map(Semaphore::new);
         MirrorsService { links, comparisons, metadata_comparisons, takeovers }
@@ -123,7 +111,7 @@ impl MirrorsService {
             let _turn = turn;
             work.await
         });
-        task.await.map_err(|_| Status::unavailable("the node is stopping"))?.map(Response::new)
+        task.await.map_err(|_| errors::stopping())?.map(Response::new)
     }
 }
 

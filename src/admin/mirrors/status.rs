@@ -2,23 +2,20 @@
 
 use super::links::{self, Links};
 use super::{settings, time_left};
-use futures::future::join_all;
-use highwater_admin_context::nodes::BRIEF_WAIT;
-use highwater_admin_context::peers::MESSAGE_BYTES_MAX;
-use highwater_ids::{BrokerId, TopicId, TopicPartition};
+use highwater_admin_context::nodes::{BRIEF_WAIT, CallTerms};
+use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Link, MirrorState, MirrorTopic};
 use highwater_mirror::sync::groups::{GroupProgress, GroupState};
-use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::{
     self as proto, DescribeMirrorsRequest, DescribeMirrorsResponse, MirrorGroup, MirrorGroupState, MirrorLag,
     MirrorLink, MirrorPartition,
 };
+use highwater_proto::rpc;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 use tonic::Status;
 
-const NODE_WAIT: Duration = BRIEF_WAIT.saturating_mul(3);
+const NODE_CALL: CallTerms = CallTerms::wait(BRIEF_WAIT.saturating_mul(3));
 
 /// The progress of partitions by link, topic and number, as their leaders report it.
 type Reported<'a> = BTreeMap<(&'a str, &'a str, i32), &'a MirrorPartition>;
@@ -30,10 +27,11 @@ pub async fn of_cluster(links: &Links, request: DescribeMirrorsRequest) -> Resul
         name => vec![links::find(&image, name)?],
     };
     let brokers = image.brokers.keys().copied().filter(|broker| !described.is_empty() && image.is_alive(*broker));
-    let brokers = Vec::from_iter(brokers);
-    let reports = join_all(Vec::from_iter(brokers.iter().map(|broker| ask(links, *broker, request.clone())))).await;
-    let silent_nodes = brokers.iter().zip(&reports).filter(|(_, it)| it.is_none()).map(|(id, _)| id.0).collect();
-    let reports = Vec::from_iter(reports.iter().flatten().flat_map(|report| &report.links));
+    let requests = brokers.map(|broker| (broker, request.clone()));
+    let here = |_| async { Ok(of_node(links, &request)) };
+    let reports = links.parts.nodes.ask_all(requests, rpc::mirrors::DESCRIBE_NODE, NODE_CALL, here).await;
+    let silent_nodes = reports.iter().filter(|(_, report)| report.is_err()).map(|(id, _)| id.0).collect();
+    let reports = Vec::from_iter(reports.iter().flat_map(|(_, report)| report).flat_map(|report| &report.links));
     let mut reported = Reported::new();
     for (link, topic) in reports.iter().flat_map(|link| link.topics.iter().map(move |topic| (link, topic))) {
         for partition in &topic.partitions {
@@ -45,16 +43,6 @@ pub async fn of_cluster(links: &Links, request: DescribeMirrorsRequest) -> Resul
     }
     let merged = described.iter().map(|link| merge(&image, link, &request, &reports, &reported));
     Ok(DescribeMirrorsResponse { links: merged.collect::<Result<_, _>>()?, silent_nodes })
-}
-
-async fn ask(links: &Links, broker: BrokerId, request: DescribeMirrorsRequest) -> Option<DescribeMirrorsResponse> {
-    if broker == links.nodes.me {
-        return Some(of_node(links, &request));
-    }
-    let call = |channel| async move {
-        MirrorsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).describe_node(request).await
-    };
-    links.nodes.call(broker, NODE_WAIT, call).await.ok()
 }
 
 /// Returns the partitions that this node leads, the groups that it coordinates, and its problems.
@@ -76,7 +64,7 @@ pub fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirro
             };
             by_topic.entry(&one.topic).or_default().push(MirrorPartition {
                 partition: one.id.partition,
-                leader: Some(links.nodes.me.0),
+                leader: Some(links.parts.me().0),
                 end: Some(one.high_watermark.0),
                 source_end: one.source_end.map(|end| end.0),
                 lag: Some(lag),

@@ -1,43 +1,43 @@
 //! The steps of a broker's removal. They keep no state: the image shows which step is next.
 
 use super::survey::{Survey, Targets};
-use crate::brokers::BrokersService;
+use crate::brokers::{BrokersService, require_can_stop};
 use crate::cluster::ClusterService;
 use crate::quorum::QuorumService;
 use highwater_admin_api::vote;
 use highwater_admin_context::errors;
-use highwater_admin_context::nodes::{Nodes, failure_of};
-use highwater_controller::replica_states::ReplicaStates;
+use highwater_admin_context::nodes::CallTerms;
+use highwater_admin_context::parts::AdminParts;
 use highwater_controller::{moves, placement};
 use highwater_doctor::examiner::Examiner;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::Command;
 use highwater_metadata::image::Image;
 use highwater_platform::threads;
-use highwater_proto::admin::brokers_client::BrokersClient;
 use highwater_proto::admin::brokers_server::Brokers;
 use highwater_proto::admin::cluster_server::Cluster;
 use highwater_proto::admin::quorum_server::Quorum;
 use highwater_proto::admin::*;
+use highwater_proto::rpc;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Status};
 
-const STOP_WAIT: Duration = Duration::from_secs(20);
+const STOP_CALL: CallTerms = CallTerms::wait(Duration::from_secs(20));
 
 pub struct Removal {
+    pub parts: Arc<AdminParts>,
     pub brokers: BrokersService,
     pub cluster: ClusterService,
     pub voters: QuorumService,
-    pub nodes: Nodes,
     pub examiner: Arc<Examiner>,
 }
 
 impl Removal {
-    pub async fn plan(&self, image: &Image, replicas: &dyn ReplicaStates, broker: i32) -> Result<MovePlan, Status> {
+    pub async fn plan(&self, image: &Image, broker: i32) -> Result<MovePlan, Status> {
         let targets = threads::blocking(|| targets(image, BrokerId(broker)))?;
         let partitions: Vec<_> = targets.iter().map(|(id, _)| *id).collect();
-        let survey = Survey::take(image, replicas, &self.examiner, &partitions).await;
+        let survey = Survey::take(image, &*self.parts.replicas, &self.examiner, &partitions).await;
         let mut plan = threads::blocking(|| survey.plan(image, &placement::count_loads(image), &targets));
         plan.remarks.extend(vote::forecast(&self.report().await?, &self.all_nodes().await?, broker));
         Ok(plan)
@@ -58,17 +58,13 @@ impl Removal {
     pub async fn stop(&self, broker: i32) -> Result<StopBrokerResponse, Status> {
         // A broker of release 0.4 does not check this itself.
         let asked = CanStopRequest { node: broker, allow_downtime: false };
-        let verdict = self.brokers.can_stop(Request::new(asked)).await?.into_inner();
-        if !verdict.can_stop {
-            let reasons = verdict.reasons.join("; ");
-            return Err(Status::failed_precondition(format!("broker {broker} cannot stop: {reasons}")));
-        }
-        let (node, request) = (BrokerId(broker), StopBrokerRequest { broker });
-        if node == self.nodes.me {
-            return Ok(self.brokers.stop(Request::new(request)).await?.into_inner());
-        }
-        let call = |channel| async move { BrokersClient::new(channel).stop(request).await };
-        self.nodes.call(node, STOP_WAIT, call).await.map_err(|status| failure_of(node, &status))
+        require_can_stop(broker, self.brokers.can_stop(Request::new(asked)).await?.get_ref())?;
+        let here = |request| async move { Ok(self.brokers.stop(Request::new(request)).await?.into_inner()) };
+        Ok(self
+            .parts
+            .nodes
+            .ask(BrokerId(broker), rpc::brokers::STOP, StopBrokerRequest { broker }, STOP_CALL, here)
+            .await?)
     }
 
     pub async fn finish(&self, broker: i32) -> Result<FinishRemovalResponse, Status> {

@@ -1,6 +1,6 @@
 //! Asks brokers about the replicas that a plan concerns, and sums the plan up for people.
 
-use futures::future::join_all;
+use highwater_admin_context::nodes::join_each;
 use highwater_controller::placement::Load;
 use highwater_controller::replica_states::ReplicaStates;
 use highwater_doctor::examiner::Examiner;
@@ -38,10 +38,10 @@ impl Survey {
         for (&broker, _) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let is_in_sync = |id: &TopicPartition| image.partition(*id).is_some_and(|it| it.isr.contains(&broker));
             let asked = partitions.iter().copied().filter(is_in_sync).collect();
-            calls.push(async move { (broker, tokio::join!(replicas.ask(broker, asked), replicas.folders(broker))) });
+            calls.push((broker, async move { tokio::join!(replicas.ask(broker, asked), replicas.folders(broker)) }));
         }
         let mut survey = Survey::default();
-        for (broker, (states, folders)) in join_all(calls).await {
+        for (broker, (states, folders)) in join_each(calls).await {
             if !health.sound_brokers.contains(&broker.0) {
                 survey.failing.insert(broker);
                 survey.unfit.insert(broker);

@@ -20,7 +20,7 @@ const REPLICAS_MAX: usize = 1_000;
 
 /// Returns the partitions that the request names.
 pub(super) fn selected(image: &Image, request: &MoveTopicRequest) -> Result<Vec<TopicPartition>, Status> {
-    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+    let topic = errors::find_topic(image, &request.topic)?;
     let count = topic.partitions.len();
     let numbers = (0..).take(count).filter(|number| request.partition.is_none_or(|only| only == *number));
     let selected: Vec<_> = numbers.map(|number| TopicPartition::new(topic.id, number)).collect();
@@ -34,7 +34,7 @@ pub(super) fn plan(
     survey: &Survey,
     request: &MoveTopicRequest,
 ) -> Result<(MovePlan, Vec<ReassignmentWish>), Status> {
-    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+    let topic = errors::find_topic(image, &request.topic)?;
     let named = |id: TopicPartition| (id, named_replicas(request, id.partition).into_iter().map(BrokerId).collect());
     let targets: Targets = match (request.replication_factor, request.replicas.len()) {
         (Some(factor @ 1..), 0) => with_factor(image, survey, topic, request.partition, factor as usize)?,

@@ -1,61 +1,39 @@
-//! Calls the service on the leaders of partitions, over connections that later calls use again.
+//! Explains the failure of a call to a partition's leader.
 
-use highwater_admin_context::peers::{self, RECORD_MESSAGE_BYTES_MAX};
+use highwater_admin_context::nodes::{CallError, Cause};
 use highwater_config::admin::ANONYMOUS_RECORDS;
-use highwater_ids::{BrokerEpoch, BrokerId};
-use highwater_metadata::image::Image;
-use highwater_platform::tls::connector::Connector;
-use highwater_proto::admin::records_client::RecordsClient;
-use highwater_wire::grpc_error;
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use tonic::transport::Channel;
-use tonic::{Code, Status};
+use std::error::Error;
+use tonic::Status;
 
-pub struct Leaders {
-    connector: Connector,
-    /// A channel serves one registration of a broker, because the next one may have another address.
-    channels: Mutex<BTreeMap<BrokerId, (BrokerEpoch, Channel)>>,
-}
-
-impl Leaders {
-    pub fn new(connector: Connector) -> Leaders {
-        Leaders { connector, channels: Mutex::default() }
-    }
-
-    pub fn client(&self, image: &Image, broker: BrokerId) -> Result<RecordsClient<Channel>, Status> {
-        let epoch_of = |broker: &BrokerId| image.brokers.get(broker).map(|registered| registered.epoch);
-        let mut channels = self.channels.lock();
-        channels.retain(|broker, (epoch, _)| epoch_of(broker) == Some(*epoch));
-        let known = channels.get(&broker).cloned();
-        let (epoch, channel) = known
-            .or_else(|| epoch_of(&broker).zip(peers::channel(&self.connector, image, broker)))
-            .ok_or_else(|| Status::unavailable(format!("broker {broker} has no valid admin address")))?;
-        channels.insert(broker, (epoch, channel.clone()));
-        Ok(RecordsClient::new(channel).max_decoding_message_size(RECORD_MESSAGE_BYTES_MAX))
-    }
-}
-
-/// Explains a leader's failure. The first caller's credentials were accepted here, so a refusal is not blamed on them.
-pub fn failure(broker: BrokerId, status: &Status) -> Status {
-    match status.code() {
-        Code::Unimplemented => {
+/// `silence` is the text for no response.
+pub fn failure(error: &CallError, silence: &str) -> Status {
+    let broker = error.node;
+    match &error.cause {
+        Cause::NoAddress(_) => Status::unavailable(format!("broker {broker} has no valid admin address")),
+        _ if error.is_silence() => Status::deadline_exceeded(silence),
+        _ if error.is_older_release() => {
             Status::failed_precondition(format!("broker {broker} runs a version without this call; upgrade it"))
         }
-        Code::Unauthenticated | Code::PermissionDenied => Status::failed_precondition(format!(
+        _ if error.is_distrust() => Status::failed_precondition(format!(
             "broker {broker} does not let this node at its records; check its version, and its tls.node_names or \
              {ANONYMOUS_RECORDS}"
         )),
-        code => Status::new(code, format!("broker {broker}: {}", grpc_error::reason(status))),
+        _ => {
+            let reason = error.reason();
+            Status::new(reason.code(), format!("broker {broker}: {}", reason.message()))
+        }
     }
 }
 
 /// Like [`failure`], for a record that was sent on. After a broken connection, its outcome is unknown.
-pub fn send_failure(broker: BrokerId, status: &Status) -> Status {
-    let failure = failure(broker, status);
-    // Only a status that this node made of a transport error has a source.
-    match std::error::Error::source(status) {
-        Some(_) => Status::unknown(format!("{}; the record may or may not be stored", failure.message())),
-        None => failure,
+pub fn send_failure(error: CallError) -> Status {
+    const UNKNOWN: &str = "the record may or may not be stored";
+    let failure = failure(&error, &format!("broker {} did not respond; {UNKNOWN}", error.node));
+    match &error.cause {
+        // Only a status that this node made of a transport error has a source.
+        Cause::Failed(status) if status.source().is_some() && !error.is_silence() => {
+            Status::unknown(format!("{}; {UNKNOWN}", failure.message()))
+        }
+        _ => failure,
     }
 }

@@ -3,6 +3,7 @@
 use super::page::Page;
 use super::query::{Query, Start};
 use super::scan::{CHUNK_BYTES, Scan};
+use highwater_admin_context::errors::stopping;
 use highwater_ids::*;
 use highwater_platform::{clock, threads};
 use highwater_replica::error::PartitionError;
@@ -33,7 +34,6 @@ impl Default for Workers {
 
 impl Workers {
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-        let stopping = || Status::unavailable("the node is stopping");
         let turn = self.0.clone().acquire_owned().await.map_err(|_| stopping())?;
         let thread = threads::spawn_blocking(move || {
             // The thread holds the turn, because the caller may give up meanwhile.

@@ -3,7 +3,7 @@
 //! ```text
 //! service ─→ query: checks a request, and finds where each partition starts
 //!    ├→ local partitions ─→ scan: reads one partition ─→ message: cuts a record to size ─┐
-//!    ├→ leaders: the same call on other nodes ───────────────────────────────────────────┴→ page: merges by time
+//!    ├→ the same call on other leaders ─→ leaders: their failures ───────────────────────┴→ page: merges by time
 //!    └→ send: the checks of a produce, the append, the wait for the in-sync replicas
 //! ```
 //!

@@ -1,11 +1,11 @@
 //! `Topics.ElectLeaders`: elects the preferred replicas, or an out-of-sync one if no other is left (KIP-460).
 
-use highwater_admin_context::{errors, intents};
+use highwater_admin_context::errors;
+use highwater_admin_context::parts::AdminParts;
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::intent::{Intent, IntentError};
 use highwater_proto::admin::{ElectLeadersRequest, ElectLeadersResponse, ElectionOutcome, ElectionResult};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -13,13 +13,9 @@ use tonic::Status;
 /// Partitions in one request.
 const PARTITIONS_MAX: usize = 50_000;
 
-pub async fn elect(
-    quorum: &Quorum,
-    controller: &dyn ControllerChannel,
-    request: ElectLeadersRequest,
-) -> Result<ElectLeadersResponse, Status> {
-    let image = quorum.image();
-    let topic = image.topic_by_name(&request.topic).ok_or_else(|| errors::no_topic(&request.topic))?;
+pub async fn elect(parts: &AdminParts, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Status> {
+    let image = parts.image();
+    let topic = errors::find_topic(&image, &request.topic)?;
     let asked = asked(topic, request.partitions)?;
     if asked.is_empty() {
         return Ok(ElectLeadersResponse::default());
@@ -29,14 +25,12 @@ pub async fn elect(
         true => Intent::ElectUnclean { partitions },
         false => Intent::ElectPreferred { partitions },
     };
-    let IntentAnswer::Results(results) = intents::submit(controller, intent).await? else {
-        return Err(errors::of_mismatch());
-    };
+    let results = parts.submit_items(intent).await?;
     if results.len() != asked.len() {
         return Err(errors::of_mismatch());
     }
     // This node's image is at least as new as the answer.
-    Ok(ElectLeadersResponse { results: rows(&quorum.image(), &asked, results) })
+    Ok(ElectLeadersResponse { results: rows(&parts.image(), &asked, results) })
 }
 
 /// Returns the partitions of the request; all of the topic if it names none.

@@ -1,109 +1,92 @@
 //! Purges a topic: the leader of each partition deletes its records, as for Kafka's DeleteRecords.
 
-use futures::future::join_all;
 use highwater_admin_context::errors;
-use highwater_admin_context::nodes::Nodes;
+use highwater_admin_context::nodes::{CallError, CallTerms, join_each};
 use highwater_admin_context::parts::AdminParts;
-use highwater_config::node::NodeConfig;
 use highwater_ids::{BrokerId, Offset};
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::quorum::Quorum;
 use highwater_platform::{clock, threads};
-use highwater_proto::admin::topics_client::TopicsClient;
 use highwater_proto::admin::{PurgeResult, PurgeTopicRequest};
+use highwater_proto::rpc;
 use highwater_replica::deletion::{self, Deletion};
-use highwater_replica::local_partitions::LocalPartitions;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
 /// How long a leader waits for its followers, and how long this node waits for a leader.
 const REPLICAS_WAIT: Duration = Duration::from_secs(12);
-const LEADER_WAIT: Duration = Duration::from_secs(15);
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(15));
 
-#[derive(Clone)]
-pub struct Purger {
-    config: Arc<NodeConfig>,
-    quorum: Quorum,
-    local_partitions: LocalPartitions,
-    nodes: Nodes,
+pub async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {
+    if request.before_offset.is_some_and(|offset| offset < 0) {
+        return Err(Status::invalid_argument("the offset is negative; leave it out to delete all records"));
+    }
+    let (image, name) = (parts.image(), &request.name);
+    let topic = deletion::deletable_topic(&image, &parts.config, name).map_err(|why| errors::of_purge(name, why))?;
+    let numbers: BTreeSet<i32> = match request.partitions.is_empty() {
+        true => (0..).take(topic.partitions.len()).collect(),
+        false => request.partitions.iter().copied().collect(),
+    };
+    let mut by_leader: BTreeMap<Option<BrokerId>, Vec<i32>> = BTreeMap::new();
+    for number in numbers {
+        let partition = image.partition_by_name(name, number);
+        let partition = partition.ok_or_else(|| Status::not_found(format!("there is no partition {name}-{number}")))?;
+        let leader = if request.forwarded { Some(parts.me()) } else { partition.leader };
+        by_leader.entry(leader).or_default().push(number);
+    }
+    let before = request.before_offset;
+    let purges = by_leader.into_iter().map(|(leader, numbers)| (leader, at(parts, leader, topic, numbers, before)));
+    let mut results = Vec::from_iter(join_each(purges).await.into_iter().flat_map(|(_, results)| results));
+    results.sort_by_key(|result| result.partition);
+    Ok(results)
 }
 
-impl Purger {
-    pub fn new(parts: &AdminParts, nodes: Nodes) -> Purger {
-        let (config, quorum) = (parts.config.clone(), parts.quorum.clone());
-        Purger { config, quorum, local_partitions: parts.local_partitions.clone(), nodes }
-    }
-
-    pub async fn purge(&self, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {
-        if request.before_offset.is_some_and(|offset| offset < 0) {
-            return Err(Status::invalid_argument("the offset is negative; leave it out to delete all records"));
+/// Purges the partitions that one broker leads.
+async fn at(
+    parts: &AdminParts,
+    leader: Option<BrokerId>,
+    topic: &Topic,
+    numbers: Vec<i32>,
+    before: Option<i64>,
+) -> Vec<PurgeResult> {
+    let results = match leader {
+        None => Err("the partition has no leader; start the brokers of its replicas".to_string()),
+        Some(leader) if leader == parts.me() => here(parts, topic.clone(), numbers.clone(), before).await,
+        Some(leader) => {
+            let (name, partitions) = (topic.name.clone(), numbers.clone());
+            let request = PurgeTopicRequest { name, partitions, before_offset: before, forwarded: true };
+            let response = parts.nodes.call(leader, rpc::topics::PURGE, request, LEADER_CALL).await;
+            let failure =
+                |error: CallError| format!("its leader {leader} has not confirmed: {}", error.reason().message());
+            response.map(|response| response.results).map_err(failure)
         }
-        let (image, name) = (self.quorum.image(), &request.name);
-        let topic = deletion::deletable_topic(&image, &self.config, name).map_err(|why| errors::of_purge(name, why))?;
-        let numbers: BTreeSet<i32> = match request.partitions.is_empty() {
-            true => (0..).take(topic.partitions.len()).collect(),
-            false => request.partitions.iter().copied().collect(),
-        };
-        let mut by_leader: BTreeMap<Option<BrokerId>, Vec<i32>> = BTreeMap::new();
-        for number in numbers {
-            let partition = image.partition_by_name(name, number);
-            let partition =
-                partition.ok_or_else(|| Status::not_found(format!("there is no partition {name}-{number}")))?;
-            let leader = if request.forwarded { Some(self.nodes.me) } else { partition.leader };
-            by_leader.entry(leader).or_default().push(number);
+    };
+    results.unwrap_or_else(|reason| numbers.iter().map(|number| refused(*number, reason.clone())).collect())
+}
+
+async fn here(
+    parts: &AdminParts,
+    topic: Topic,
+    numbers: Vec<i32>,
+    before: Option<i64>,
+) -> Result<Vec<PurgeResult>, String> {
+    let (local, deadline) = (parts.local_partitions.clone(), clock::now() + REPLICAS_WAIT);
+    // Each log start is written to the disk.
+    let begun = threads::spawn_blocking(move || {
+        let begin = |number| (number, Deletion::begin(&local, &topic, number, before.map(Offset)));
+        numbers.into_iter().map(begin).collect::<Vec<_>>()
+    });
+    let mut deletions = begun.await.map_err(|_| "the partition's leader is stopping; retry")?;
+    let pending = deletions.iter_mut().map(|(_, deletion)| deletion).collect();
+    deletion::wait_for_replicas(&parts.quorum, pending, deadline).await;
+    let result = |(partition, deletion)| match deletion {
+        Deletion::Deleted(Offset(start)) => PurgeResult { partition, log_start: Some(start), refused: None },
+        Deletion::Waiting { .. } => {
+            refused(partition, "the leader has deleted the records, but a live follower has not yet".into())
         }
-        let before = request.before_offset;
-        let purges: Vec<_> =
-            by_leader.into_iter().map(|(leader, numbers)| self.at(leader, topic, numbers, before)).collect();
-        let mut results: Vec<PurgeResult> = join_all(purges).await.into_iter().flatten().collect();
-        results.sort_by_key(|result| result.partition);
-        Ok(results)
-    }
-
-    /// Purges the partitions that one broker leads.
-    async fn at(
-        &self,
-        leader: Option<BrokerId>,
-        topic: &Topic,
-        numbers: Vec<i32>,
-        before: Option<i64>,
-    ) -> Vec<PurgeResult> {
-        let results = match leader {
-            None => Err("the partition has no leader; start the brokers of its replicas".to_string()),
-            Some(leader) if leader == self.nodes.me => self.here(topic.clone(), numbers.clone(), before).await,
-            Some(leader) => {
-                let (name, partitions) = (topic.name.clone(), numbers.clone());
-                let request = PurgeTopicRequest { name, partitions, before_offset: before, forwarded: true };
-                let call = |channel| async move { TopicsClient::new(channel).purge(request).await };
-                let response = self.nodes.call(leader, LEADER_WAIT, call).await;
-                let failure = |status: Status| format!("its leader {leader} has not confirmed: {}", status.message());
-                response.map(|response| response.results).map_err(failure)
-            }
-        };
-        results.unwrap_or_else(|reason| numbers.iter().map(|number| refused(*number, reason.clone())).collect())
-    }
-
-    async fn here(&self, topic: Topic, numbers: Vec<i32>, before: Option<i64>) -> Result<Vec<PurgeResult>, String> {
-        let (local, deadline) = (self.local_partitions.clone(), clock::now() + REPLICAS_WAIT);
-        // Each log start is written to the disk.
-        let begun = threads::spawn_blocking(move || {
-            let begin = |number| (number, Deletion::begin(&local, &topic, number, before.map(Offset)));
-            numbers.into_iter().map(begin).collect::<Vec<_>>()
-        });
-        let mut deletions = begun.await.map_err(|_| "the partition's leader is stopping; retry")?;
-        let pending = deletions.iter_mut().map(|(_, deletion)| deletion).collect();
-        deletion::wait_for_replicas(&self.quorum, pending, deadline).await;
-        let result = |(partition, deletion)| match deletion {
-            Deletion::Deleted(Offset(start)) => PurgeResult { partition, log_start: Some(start), refused: None },
-            Deletion::Waiting { .. } => {
-                refused(partition, "the leader has deleted the records, but a live follower has not yet".into())
-            }
-            Deletion::Failed(error) => refused(partition, error.to_string()),
-        };
-        Ok(deletions.into_iter().map(result).collect())
-    }
+        Deletion::Failed(error) => refused(partition, error.to_string()),
+    };
+    Ok(deletions.into_iter().map(result).collect())
 }
 
 fn refused(partition: i32, reason: String) -> PurgeResult {

@@ -1,26 +1,25 @@
 //! Has the leaders repair their partitions, one after the other, and then writes a checkpoint.
 
 use super::leader;
-use crate::cluster::{TierCluster, client};
+use crate::cluster::TierCluster;
 use crate::status::tiered_topics;
-use highwater_admin_context::intents;
-use highwater_admin_context::nodes::failure_of;
+use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::progress::{Progress, refused};
-use highwater_ids::{BrokerId, TopicPartition};
+use highwater_ids::TopicPartition;
 use highwater_proto::admin::{RepairPartitionRequest, RepairTierRequest, RepairTierResponse};
+use highwater_proto::rpc;
 use std::time::Duration;
 use tonic::Status;
 
 /// A deep check downloads the whole partition. The connection's keep-alive notices a leader that is gone.
-const LEADER_WAIT: Duration = Duration::from_secs(7 * 86_400);
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(7 * 86_400));
 
 pub async fn run(
     cluster: TierCluster,
     request: RepairTierRequest,
     progress: Progress<RepairTierResponse>,
 ) -> Result<RepairTierResponse, Status> {
-    intents::catch_up(&*cluster.controller, &cluster.quorum).await?;
-    let image = cluster.quorum.image();
+    let image = cluster.parts.current_image().await?;
     cluster.until_writable().await?;
     let mut wanted = Vec::new();
     for topic in tiered_topics(&image, &request.topic)? {
@@ -37,9 +36,15 @@ pub async fn run(
         let skip =
             request.skip.iter().filter(|it| it.topic == topic && it.partition == id.partition).cloned().collect();
         let call = RepairPartitionRequest { topic, partition: id.partition, deep: request.deep, skip };
-        let leader = cluster.quorum.image().partition(id).and_then(|partition| partition.leader);
+        let leader = cluster.parts.image().partition(id).and_then(|partition| partition.leader);
+        let here = |request| leader::run(cluster.clone(), request);
         let outcome = match leader {
-            Some(leader) => ask_leader(&cluster, leader, call).await,
+            Some(leader) => cluster
+                .parts
+                .nodes
+                .ask(leader, rpc::tier::REPAIR_PARTITION, call, LEADER_CALL, here)
+                .await
+                .map_err(Status::from),
             None => Err(Status::unavailable("it has no leader")),
         };
         let mut report = outcome.unwrap_or_else(|status| RepairTierResponse {
@@ -58,16 +63,4 @@ pub async fn run(
             .push(format!("no checkpoint has the repairs yet: {}; run `highwater tier sync`", status.message()));
     }
     Ok(last)
-}
-
-async fn ask_leader(
-    cluster: &TierCluster,
-    node: BrokerId,
-    request: RepairPartitionRequest,
-) -> Result<RepairTierResponse, Status> {
-    if node == cluster.nodes.me {
-        return leader::run(cluster.clone(), request).await;
-    }
-    let call = |channel| async move { client(channel).repair_partition(request).await };
-    cluster.nodes.call(node, LEADER_WAIT, call).await.map_err(|status| failure_of(node, &status))
 }

@@ -6,7 +6,7 @@ use crate::cluster::TierCluster;
 use crate::copies;
 use futures::StreamExt;
 use highwater_admin_api::ranges;
-use highwater_admin_context::intents;
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::refused;
 use highwater_ids::{BrokerId, LeaderEpoch, Offset};
 use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
@@ -55,7 +55,7 @@ pub async fn run(cluster: TierCluster, request: RepairPartitionRequest) -> Resul
     let objects = cluster.local.objects(partition.id)?;
     let store = objects.remote.bucket.store().clone();
     let repair = Repair { cluster, request, partition, objects, damaged: BTreeSet::new() };
-    store.run(repair.run()).await.unwrap_or_else(|| Err(Status::unavailable("the node is stopping")))
+    store.run(repair.run()).await.unwrap_or_else(|| Err(errors::stopping()))
 }
 
 impl Repair {
@@ -83,8 +83,8 @@ impl Repair {
             }
             self.cluster.until_writable().await?;
             let changes = vec![TierChange { partition: self.partition.id, leader_epoch, start: entry.start, stored }];
-            let commit = Intent::CommitTier { broker: self.cluster.nodes.me, changes };
-            match intents::submit_one(&*self.cluster.controller, commit).await {
+            let commit = Intent::CommitTier { broker: self.cluster.parts.me(), changes };
+            match self.cluster.parts.submit_one(commit).await {
                 Ok(()) => {
                     logging::info!(partition = ?self.partition, ?report, "repaired the partition in the bucket");
                     return Ok(RepairTierResponse { revisions: 1, ..report });
@@ -97,10 +97,10 @@ impl Repair {
 
     /// Returns the partition's present entry, if this node leads it and may write to the bucket.
     async fn current(&self) -> Result<(LeaderEpoch, TieredPartition, TierSummary), Status> {
-        intents::catch_up(&*self.cluster.controller, &self.cluster.quorum).await?;
+        self.cluster.parts.current_image().await?;
         self.cluster.until_writable().await?;
-        let (image, id) = (self.cluster.quorum.image(), self.partition.id);
-        let view = image.partition(id).filter(|view| view.leader == Some(self.cluster.nodes.me));
+        let (image, id) = (self.cluster.parts.image(), self.partition.id);
+        let view = image.partition(id).filter(|view| view.leader == Some(self.cluster.parts.me()));
         let epoch = view.ok_or_else(|| refused("its leader has changed; run the command again"))?.leader_epoch;
         let entry = image.tiers.partitions.get(&id).copied().unwrap_or_default();
         Ok((epoch, entry, entry.stored.ok_or_else(|| refused("it has no records in the bucket"))?))
@@ -146,7 +146,7 @@ impl Repair {
         let gaps = verify::joined(gaps.chain(listed.unlisted.into_iter().map(|list| list.offsets)));
         let mut relisted = Vec::new();
         if !gaps.is_empty() {
-            let (image, bucket) = (self.cluster.quorum.image(), &self.objects.remote.bucket);
+            let (image, bucket) = (self.cluster.parts.image(), &self.objects.remote.bucket);
             let abandoned = former_owner::abandoned_revisions(bucket, &image, self.partition.id).await?;
             let found = rebuild::fill(&next, entry, &gaps, &segments, &abandoned).await?;
             self.check(found.clone()).await?;

@@ -23,7 +23,7 @@ pub struct Piece {
 
 impl Sources {
     pub async fn ask(cluster: &TierCluster, topic: &str, partition: i32) -> Sources {
-        let replicas = cluster.quorum.image().partition_by_name(topic, partition).map(|view| view.replicas.to_vec());
+        let replicas = cluster.parts.image().partition_by_name(topic, partition).map(|view| view.replicas.to_vec());
         let mut sources = Sources::default();
         for node in replicas.unwrap_or_default() {
             let request = DescribeCopiesRequest { topic: topic.to_string(), partition: Some(partition) };

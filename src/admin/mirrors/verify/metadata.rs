@@ -40,7 +40,7 @@ pub async fn compare(
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
     let (mut first_seen, mut first_ends) = (FirstSeen::new(), Vec::<MirrorSourceEnd>::new());
     loop {
-        let image = links.current_image().await?;
+        let image = links.parts.current_image().await?;
         let (link, mut topics) =
             (links::find(&image, &request.name)?, links::topics(&image, &request.name, &request.topics)?);
         let selection = Selection::of(&link.settings).map_err(|error| Status::internal(error.to_string()))?;
@@ -129,7 +129,7 @@ impl Comparison<'_> {
     }
 
     async fn configs(&self, topics: &LinkTopics, outcome: &mut Outcome) -> Result<(), SyncError> {
-        let defaults = configs::defaults(&self.image, &self.links.copier.context.config);
+        let defaults = configs::defaults(&self.image, &self.links.parts.config);
         let mut described = configs::describe(&self.source, &Vec::from_iter(topics.keys().cloned())).await?;
         for name in topics.keys() {
             let subject = || format!("configs of {name}");

@@ -1,22 +1,22 @@
 //! Passes a step of a comparison to the partition's leader, and performs it there.
 
 use crate::mirrors::links::{self, Links};
-use highwater_admin_context::nodes::failure_of;
+use highwater_admin_context::nodes::CallTerms;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::mirrors::MirrorState;
 use highwater_mirror::records::keys::table::KeyTally;
 use highwater_mirror::verify::keys::KeyStep;
 use highwater_mirror::verify::{Step, Verification};
-use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::{FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceOnly};
+use highwater_proto::rpc;
 use highwater_text::words::counted;
 use std::slice;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-const LEADER_WAIT: Duration = Duration::from_secs(60);
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(60));
 
 /// `turns` bounds the memory and the threads that comparisons take on this node.
 pub async fn step(
@@ -30,12 +30,11 @@ pub async fn step(
     let partition = image.partition(id).ok_or_else(|| Status::not_found(format!("there is no {topic}-{index}")))?;
     let not_led = || Status::unavailable(format!("{topic}-{index} has no leader right now"));
     match partition.leader.ok_or_else(not_led)? {
-        leader if leader == links.nodes.me => {}
+        leader if leader == links.parts.me() => {}
         _ if request.forwarded => return Err(not_led()),
         leader => {
             let request = FindMirrorDifferencesRequest { forwarded: true, ..request };
-            let call = |channel| async move { MirrorsClient::new(channel).find_differences(request).await };
-            return links.nodes.call(leader, LEADER_WAIT, call).await.map_err(|status| failure_of(leader, &status));
+            return Ok(links.parts.nodes.call(leader, rpc::mirrors::FIND_DIFFERENCES, request, LEADER_CALL).await?);
         }
     }
 
@@ -52,14 +51,14 @@ pub async fn step(
     }
 
     let _turn = turns.acquire().await;
-    let (config, source) = (&links.copier.context.config, links.copier.engine.source(&link));
+    let (config, source) = (&links.parts.config, links.copier.engine.source(&link));
     let metadata = source.metadata(Some(slice::from_ref(topic))).await.map_err(|error| failed(error.to_string()))?;
     let original = metadata.topics.get(topic).filter(|original| original.error == 0);
     if original.is_some_and(|original| !original.may_have_id(copy.source_topic_id)) {
         return Err(Status::failed_precondition(format!("the source has deleted {topic} and created it again")));
     }
     let is_compacted = ConfigLayers::new(&image.configs, &config.kafka, config.node_id).topic_config(topic).compact;
-    let partition = links.local_partitions.get(id).ok_or_else(not_led)?;
+    let partition = links.parts.local_partitions.get(id).ok_or_else(not_led)?;
     let verification = Verification { source: &source, metadata: &metadata, topic, index, partition, is_compacted };
     // Records behind the seal of a promoted partition are this cluster's own, as are all of a partition added since.
     let seal = mirrored.is_writable.then(|| mirrored.seal.map_or(Offset::ZERO, |seal| seal.end));
