@@ -29,6 +29,9 @@ const ITEMS_MAX: usize = 100;
 /// Describes the object of a call, given its encoded request.
 type ObjectOf = Option<fn(&[u8]) -> Option<Value>>;
 
+/// The object of a change whose request names none.
+const NO_FIELDS: ObjectOf = Some(|_| Some(json!({})));
+
 #[derive(Clone, Copy)]
 pub struct Method {
     pub role: Role,
@@ -89,36 +92,35 @@ macro_rules! fields {
 }
 
 fn listed(path: &str) -> Option<Method> {
+    let routine = Method { role: Viewer, effect: Effect::Routine, object: None };
     let read = |role, object: ObjectOf| Method { role, effect: Effect::Read, object };
     let change = |role, object: ObjectOf| Method { role, effect: Effect::Change, object };
     Some(match short_name(path) {
         // The metrics name topics and groups.
         "/metrics"
         | "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
-        | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => {
-            Method { role: Viewer, effect: Effect::Routine, object: None }
-        }
+        | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => routine,
         // Live views repeat these every second.
         "Traffic/Describe"
         | "Traffic/DescribeNode"
         | "Traffic/ListTopics"
         | "Traffic/ListClients"
         | "Traffic/ListLags"
-        | "Traffic/ListElections" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        | "Traffic/ListElections" => routine,
         "Cluster/Describe" | "Cluster/ListPartitions" | "Quorum/Describe" | "Events/Watch" => read(Viewer, None),
         "Brokers/List" | "Brokers/ListLogFolders" | "Reassignments/List" => read(Viewer, None),
         "Brokers/CanStop" => read(Viewer, None),
         "Tier/Describe" => read(Viewer, None),
-        "Tier/DescribeCopies" => Method { role: Viewer, effect: Effect::Routine, object: None },
-        "Tier/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
-        "ClientMetrics/ListInstances" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        "Tier/DescribeCopies" => routine,
+        "Tier/DescribeNode" => routine,
+        "ClientMetrics/ListInstances" => routine,
         "ClientMetrics/ListSubscriptions" => read(Viewer, None),
-        "Groups/DescribeQueues" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        "Groups/DescribeQueues" => routine,
         "Balance/Describe" => read(Viewer, None),
-        "Mirrors/Describe" | "Mirrors/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        "Mirrors/Describe" | "Mirrors/DescribeNode" => routine,
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),
         "Topics/Describe" => read(Viewer, fields!(DescribeTopicRequest: name)),
-        "Doctor/FindProblems" | "Doctor/DescribeNode" => Method { role: Viewer, effect: Effect::Routine, object: None },
+        "Doctor/FindProblems" | "Doctor/DescribeNode" => routine,
         // The service asks for a higher role where the configs are those of brokers.
         "Configs/List" => read(Viewer, fields!(ListConfigsRequest: topic, group, broker)),
         "Configs/Alter" => change(Operator, Some(configs)),
@@ -145,10 +147,10 @@ fn listed(path: &str) -> Option<Method> {
             change(Operator, fields!(MetricsSubscription: name, metrics, interval_ms, matches))
         }
         "ClientMetrics/DeleteSubscription" => change(Operator, fields!(DeleteMetricsSubscriptionRequest: name)),
-        "Balance/Apply" => change(Operator, Some(|_| Some(json!({})))),
+        "Balance/Apply" => change(Operator, NO_FIELDS),
         "Balance/SetEnabled" => change(Operator, fields!(SetBalancerEnabledRequest: enabled)),
         "Balance/SetPinned" => change(Operator, fields!(SetTopicPinnedRequest: topic, pinned)),
-        "Tier/Sync" | "Tier/Upload" | "Tier/WriteCheckpoint" => change(Operator, Some(|_| Some(json!({})))),
+        "Tier/Sync" | "Tier/Upload" | "Tier/WriteCheckpoint" => change(Operator, NO_FIELDS),
         // A check costs requests to the store.
         "Tier/Verify" => read(Operator, fields!(VerifyTierRequest: topic, deep)),
         "Tier/Repair" => change(Operator, Some(tier_repair)),
@@ -189,7 +191,7 @@ fn listed(path: &str) -> Option<Method> {
             fields!(RestoreRequest: dry_run, checkpoint, max_replicas, without_secrets, read_only, topic, new_name,
  allow_damage, keep_expired, newest_offsets),
         ),
-        "Tier/Claim" => change(Admin, Some(|_| Some(json!({})))),
+        "Tier/Claim" => change(Admin, NO_FIELDS),
         "Tier/TakeBucket" => change(Admin, fields!(TakeBucketRequest: dry_run, accept_loss)),
         "Acls/Add" | "Acls/Remove" => change(Admin, Some(acls)),
         // These make the node dial an address with its credentials, and let that cluster grant permissions here.
@@ -289,18 +291,20 @@ fn acls(bytes: &[u8]) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::{BTreeMap, BTreeSet};
 
+    /// `GOLDEN=write cargo test -p highwater-admin manual` writes the manual's table of roles.
     #[test]
     fn every_grpc_method_is_listed_with_the_role_that_the_manual_gives_it() {
-        let manual = include_str!("../../../docs/security/admin.md");
+        let mut by_role: BTreeMap<Role, BTreeSet<String>> = BTreeMap::new();
         let files = prost_types::FileDescriptorSet::decode(highwater_proto::DESCRIPTORS).unwrap().file;
         let files = files.iter().filter(|file| file.package() == "highwater.admin.v1");
         for service in files.flat_map(|file| &file.service) {
             for method in &service.method {
                 let name = format!("{}/{}", service.name(), method.name());
                 let rule = listed(&format!("{PACKAGE}{name}")).unwrap_or_else(|| panic!("{name} has no role"));
-                let row = manual.lines().find(|line| line.starts_with(&format!("| {} |", rule.role))).unwrap();
-                assert!(row.contains(&format!("`{name}`")), "the manual does not give {name} to {}", rule.role);
+                let footnote = if needs_records(&name) { "¹" } else { "" };
+                by_role.entry(rule.role).or_default().insert(format!("`{name}`{footnote}"));
                 assert!(!method.client_streaming(), "the gate passes on only the first message of {name}");
                 let reads = ["List", "Describe", "Find", "Verify", "Watch", "CanStop"];
                 if !reads.iter().any(|verb| method.name().starts_with(verb)) {
@@ -308,6 +312,17 @@ mod tests {
                     assert!(rule.role >= if grants_trust { Admin } else { Operator }, "{name}");
                     assert!(rule.effect == Effect::Change && rule.object.is_some(), "{name} is not fully audited");
                 }
+            }
+        }
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security/admin.md");
+        for (role, others) in [(Viewer, ", `/metrics`, reflection"), (Operator, ""), (Admin, ", and every other path")]
+        {
+            let (manual, start) = (std::fs::read_to_string(path).unwrap(), format!("| {role} |"));
+            let row = manual.lines().find(|line| line.starts_with(&start)).unwrap();
+            let wanted = format!("{start} {}{others} |", Vec::from_iter(by_role.remove(&role).unwrap()).join(", "));
+            match std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
+                true => std::fs::write(path, manual.replacen(row, &wanted, 1)).unwrap(),
+                false => assert_eq!(row, wanted, "GOLDEN=write writes the manual's table"),
             }
         }
     }
