@@ -2,8 +2,8 @@
 
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::views::ids;
 use highwater_config::balance::PINNED;
-use highwater_ids::BrokerId;
 use highwater_metadata::balance::{
     BalanceMove, BalanceReport, BalanceRequest, BrokerBalance, LISTED_MOVES_MAX, LoadReport,
 };
@@ -102,7 +102,6 @@ fn bytes(bytes: u64) -> i64 {
 }
 
 fn move_message(planned: BalanceMove) -> proto::BalanceMove {
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     proto::BalanceMove {
         partition: planned.partition.partition,
         from: ids(&planned.from),

@@ -1,6 +1,6 @@
 //! The `Brokers` service: drains brokers and removes them from the cluster.
 
-use super::can_stop::StopCheck;
+use super::stop_check::StopCheck;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::AdminParts;

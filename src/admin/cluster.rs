@@ -1,7 +1,8 @@
 //! The `Cluster` service: nodes, controller and quorum.
 
+mod partition_map;
+
 use super::brokers::liveness;
-use super::partition_map;
 use highwater_admin_context::errors::Reply;
 use highwater_admin_context::parts::AdminParts;
 use highwater_ids::BrokerId;

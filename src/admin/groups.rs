@@ -3,9 +3,9 @@
 
 use self::queues::SHARE;
 use highwater_admin_context::errors::{self, Reply};
-use highwater_admin_context::group_views;
 use highwater_admin_context::nodes::{CallTerms, join_each};
 use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::views;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::error::GroupError;
 use highwater_ids::BrokerId;
@@ -66,7 +66,7 @@ impl Groups for GroupsService {
         let request = request.into_inner();
         let image = self.parts.image();
         let mut told = match self.parts.groups.get() {
-            Some(groups) => group_views::local(groups, &image, self.parts.me(), clock::wall_ms()),
+            Some(groups) => views::groups::local(groups, &image, self.parts.me(), clock::wall_ms()),
             None => Vec::new(),
         };
         let (mut silent, mut incomplete) = (Vec::new(), false);
@@ -90,9 +90,9 @@ impl Groups for GroupsService {
             }
             let offsets_topic = image.topic_by_name(OFFSETS_TOPIC);
             incomplete |= offsets_topic.is_some_and(|topic| topic.partitions.iter().any(|one| one.leader.is_none()));
-            group_views::add_unanswered(&mut told, &image);
+            views::groups::add_unanswered(&mut told, &image);
         }
-        let mut groups = group_views::filtered(told, &request.states, &request.types);
+        let mut groups = views::groups::filtered(told, &request.states, &request.types);
         if !request.local_only {
             queues::add_to_list(&self.parts, &mut groups, &image).await;
         }
@@ -108,7 +108,7 @@ impl Groups for GroupsService {
             }
             CoordinatorLocation::Here(groups) => {
                 let image = self.parts.image();
-                let told = group_views::describe(groups, &image, self.parts.me(), &request.name).await;
+                let told = views::groups::describe(groups, &image, self.parts.me(), &request.name).await;
                 let mut told = told.map_err(|error| errors::of_group(&request.name, &error))?;
                 if told.r#type == SHARE {
                     queues::add_to_description(&self.parts, &mut told, groups, &image).await;

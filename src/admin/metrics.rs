@@ -1,5 +1,6 @@
 //! The `/metrics` page, computed at each request.
 
+pub mod counts;
 mod health;
 mod mirrors;
 mod queues;
@@ -8,9 +9,9 @@ mod requests;
 mod tiering;
 mod top;
 
+use self::counts::{ByReason, Counts, Totals};
 use self::top::TopTraffic;
 use super::brokers::liveness;
-use super::counts::{ByReason, Counts, Totals};
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::parts::{AdminParts, TransactionParts};
 use highwater_doctor::examiner::Examiner;

@@ -1,9 +1,10 @@
 //! The `Reassignments` service: begins, cancels and lists moves of partitions, with their progress.
 
+use highwater_admin_context::audit_notes::RefusedItems;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::join_each;
 use highwater_admin_context::parts::AdminParts;
-use highwater_admin_context::refused_items::RefusedItems;
+use highwater_admin_context::views::ids;
 use highwater_controller::replica_states::ReplicaState;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
@@ -105,7 +106,6 @@ impl ReassignmentsService {
 }
 
 fn row(topic: &str, id: TopicPartition, partition: &Partition, told: &StatesByReplica) -> proto::Reassignment {
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     let leader = partition.leader.and_then(|leader| told.get(&(leader, id))).filter(|state| state.is_leader);
     let left = leader.map(|leader| {
         let mut left = RemainingWork::default();

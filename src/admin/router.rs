@@ -1,6 +1,6 @@
 //! Routes a request on the admin port by its path.
 
-use super::in_sync::{Probe, Probes};
+use super::probes::{Probe, Probes};
 use highwater_doctor::examiner::Examiner;
 use highwater_proto::admin::{STALE_HEADER, Verdict};
 use highwater_telemetry::health::HealthState;

@@ -1,10 +1,11 @@
 //! The `Topics` service.
 
+use highwater_admin_context::audit_notes::RefusedItems;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::parts::AdminParts;
-use highwater_admin_context::refused_items::RefusedItems;
-use highwater_admin_context::topic_views::{number, remote_bytes, summary};
+use highwater_admin_context::views::ids;
+use highwater_admin_context::views::topics::{number, remote_bytes, summary};
 use highwater_group::topic::is_internal;
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
@@ -197,7 +198,6 @@ fn merge(answer: &mut DescribeTopicResponse, told: DescribeTopicResponse) {
 }
 
 fn describe(topic: &Topic, image: &Image) -> DescribeTopicResponse {
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     DescribeTopicResponse {
         name: topic.name.clone(),
         id: topic.id.to_string(),

@@ -4,7 +4,7 @@
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::FORWARDED;
 use highwater_admin_context::parts::{AdminParts, TransactionParts};
-use highwater_admin_context::transaction_views;
+use highwater_admin_context::views;
 use highwater_ids::{BrokerId, Offset, RaftIndex};
 use highwater_platform::clock;
 use highwater_proto::admin::transactions_server::Transactions;
@@ -47,20 +47,20 @@ impl TransactionsService {
             return Err(Status::unavailable("the broker's metadata is behind the controller's; retry"));
         }
         let report = self.local()?.hanging.find(Duration::from_millis(request.older_than_ms)).await;
-        Ok(transaction_views::report(&report.map_err(|error| errors::of_hanging(&error))?, self.parts.me()))
+        Ok(views::transactions::report(&report.map_err(|error| errors::of_hanging(&error))?, self.parts.me()))
     }
 }
 
 impl Transactions for TransactionsService {
     async fn list(&self, request: Request<ListTransactionsRequest>) -> Reply<ListTransactionsResponse> {
         let request = request.into_inner();
-        let filter = transaction_views::Filter::of(&request)?;
+        let filter = views::transactions::Filter::of(&request)?;
         if let Some(broker) = self.substitute(request.forwarded)? {
             let request = ListTransactionsRequest { forwarded: true, ..request };
             return self.parts.nodes.forward(broker, rpc::transactions::LIST, request, SILENCE).await;
         }
         let listing = self.local()?.coordinator.list_all().await;
-        Ok(Response::new(transaction_views::list(&listing, &filter, clock::wall_ms())))
+        Ok(Response::new(views::transactions::list(&listing, &filter, clock::wall_ms())))
     }
 
     async fn describe(&self, request: Request<DescribeTransactionRequest>) -> Reply<DescribeTransactionResponse> {
@@ -71,7 +71,7 @@ impl Transactions for TransactionsService {
         }
         let id = &request.transactional_id;
         let found = self.local()?.coordinator.describe_anywhere(id).await;
-        Ok(Response::new(transaction_views::describe(
+        Ok(Response::new(views::transactions::describe(
             &found.map_err(|error| errors::of_transaction(id, error))?,
             clock::wall_ms(),
         )))
@@ -117,7 +117,8 @@ impl Transactions for TransactionsService {
             Some(leader) if leader == self.parts.me() => {
                 let partition = highwater_ids::TopicPartition::new(topic.id, request.partition);
                 let aborted = self.local()?.hanging.abort(partition, Offset(request.start_offset)).await;
-                let aborted = transaction_views::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
+                let aborted =
+                    views::transactions::hanging(&aborted.map_err(|error| errors::of_hanging(&error))?, leader);
                 Ok(Response::new(AbortTransactionResponse { aborted: Some(aborted) }))
             }
             Some(leader) if !request.forwarded => {

@@ -1,11 +1,13 @@
-//! The rules of the admin API that both of its ends need: nodes, and the commands and pages that call them.
+//! The rules of the admin API that both of its ends need: the services in `admin`, and the commands that call them.
+//!
+//! The messages are in the crate `proto`. No code here calls a node.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `access` | ACLs as sentences and as messages |
-//! | `can_stop`, `vote`, `moves` | decisions that a command makes itself if it asks a node of an older release |
+//! | `can_stop`, `vote`, `moves` | decisions of a service, which a command makes itself if the node runs an older release |
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
-//! | `ranges` | records of the bucket in words |
+//! | `ranges` | ranges of offsets, as messages and in words |
 
 pub mod access;
 pub mod can_stop;

@@ -1,6 +1,6 @@
 //! Runs long work for as long as its caller reads the stream of its progress.
 
-use crate::stream_result::StreamResult;
+use crate::audit_notes::StreamResult;
 use highwater_proto::admin::RestoreResponse;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,15 +1,19 @@
-//! The `Tier` service. The node that gets a call does its work, and asks leaders, coordinators and the controller.
+//! Backup, restore and repair with the bucket of tiered storage: the service `Tier`, behind `highwater tier`.
+//!
+//! The node that gets a call does its work. It reaches leaders, coordinators and the controller through `cluster`.
 //!
 //! ```text
-//! service ─┬→ status ───────────────→ cluster: all nodes ─→ local: this node's bucket, keeper and partitions
-//!          ├→ sync: upload, then a checkpoint ─↗
+//! service ─┬→ status: the state of each node and partition
+//!          ├→ sync: uploads, then a checkpoint ─→ inspection
 //!          ├→ verify, takeover: read the bucket
 //!          ├→ repair, disable ─→ copies: the records on each replica's disk
-//!          ├→ restore ─→ plan, owner ─→ claim: the next checkpoint ─→ intents ─→ offsets: the coordinators ─→ serving
-//!          └→ topic_restore ─→ plan ─→ topic_copy: the objects, under a new topic id ─→ intents ─→ serving
+//!          ├→ restore ─→ plan, owner ─→ claim: the next checkpoint ─→ intents ─→ offsets ─→ serving ─→ summary
+//!          └→ topic_restore ─→ restore/plan ─→ objects: copied under a new topic id ─→ intents ─→ restore/serving
 //!
-//! source: a checkpoint ─→ plan: the topics' configs ─→ inspection: damaged and expired objects ─→ summary
+//! source: a checkpoint ─→ restore/plan: the topics' configs ─→ inspection: damaged and expired objects
 //! ```
+//!
+//! `leaving` is a check for the service `Moves`: a move must not delete the last good copy of tiered records.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -19,19 +23,12 @@ pub mod copies;
 pub mod disable;
 pub mod inspection;
 pub mod leaving;
-pub mod offsets;
-pub mod owner;
-pub mod plan;
 pub mod repair;
 pub mod restore;
 pub mod service;
-pub mod serving;
 pub mod source;
 pub mod status;
-pub mod summary;
 pub mod sync;
 pub mod takeover;
-pub mod topic_copy;
-pub mod topic_history;
 pub mod topic_restore;
 pub mod verify;

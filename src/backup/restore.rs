@@ -1,11 +1,17 @@
 //! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
 //! one.
 
+pub mod offsets;
+mod owner;
+pub mod plan;
+pub mod serving;
+pub mod summary;
+
+use self::owner::OwnerState;
+use self::plan::Plan;
+use super::claim;
 use super::cluster::TierCluster;
-use super::owner::{self, OwnerState};
-use super::plan::Plan;
 use super::source::Source;
-use super::{claim, offsets, serving, summary};
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::restore::{self, RestoreRefusal};
 use highwater_controller::producer_ids;

@@ -1,7 +1,7 @@
 //! The methods of the `Tier` service.
 
 use super::cluster::TierCluster;
-use super::{copies, disable, offsets, repair, restore, status, sync, takeover, topic_restore, verify};
+use super::{copies, disable, repair, restore, status, sync, takeover, topic_restore, verify};
 use highwater_admin_context::errors::Reply;
 use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::progress::{self, ProgressStream};
@@ -120,6 +120,6 @@ impl Tier for TierService {
     }
 
     async fn restore_offsets(&self, request: Request<RestoreOffsetsRequest>) -> Reply<RestoreOffsetsResponse> {
-        offsets::commit_here(&self.cluster, request.into_inner()).await.map(Response::new)
+        restore::offsets::commit_here(&self.cluster, request.into_inner()).await.map(Response::new)
     }
 }

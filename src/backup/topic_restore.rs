@@ -4,10 +4,14 @@
 //! plan ─→ hold: no garbage is collected ─→ copy the objects ─→ look for the copies ─→ create the topic ─→ release
 //! ```
 
+mod history;
+mod objects;
+
 use super::cluster::TierCluster;
-use super::plan::Plan;
+use super::restore::plan::Plan;
+use super::restore::{serving, summary};
 use super::source::{self, Source};
-use super::{claim, inspection, serving, summary, topic_copy, topic_history};
+use super::{claim, inspection};
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::restore;
 use highwater_ids::TopicId;
@@ -56,7 +60,7 @@ pub async fn run(
     let saved = &plan.contents.topics[0];
     summary.warnings.extend(summary::stopped_uploads(&plan.contents.topics));
     if request.checkpoint.is_none() {
-        summary.warnings.extend(topic_history::warnings(bucket, &source, saved).await);
+        summary.warnings.extend(history::warnings(bucket, &source, saved).await);
     }
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
@@ -82,7 +86,7 @@ pub async fn run(
     let (copied, unreadable) = tokio::select! {
         biased;
         failure = keep(bucket, name, hold) => return Err(failure),
-        copied = topic_copy::run(bucket, saved, hold.target, request.allow_damage, &progress) => copied?,
+        copied = objects::run(bucket, saved, hold.target, request.allow_damage, &progress) => copied?,
     };
     let contents = renamed(copied);
     let copy = inspection::run(bucket, &contents.topics, &BTreeMap::new(), Some(&progress)).await?;

@@ -1,13 +1,13 @@
-//! The `Doctor` service: finds the problems of a cluster, and says how to mend each.
+//! Finds the problems of a cluster, and says how to mend each. The crate `admin` serves the results.
 //!
 //! ```text
-//! service, /metrics, /healthz/cluster ─→ examiner: one examination at a time, shared by all callers
-//!    └→ gather ─┬→ the image, its events, and the controller's view of the quorum ─┬→ facts ─→ checks ─→ verdict
+//! FindProblems, /metrics, /healthz/cluster, can-stop ─→ examiner: one examination at a time, shared by all callers
+//!    └→ gather ─┬→ the image, its events, and the controller's view of the quorum ─┬→ facts ─→ checks ─→ findings
 //!               └→ DescribeNode, on each node ─→ local ←─ stalls, replica/canary ──┘
-//! ListBundleFiles ─→ bundle: the log, configs and metrics of one node
 //! ```
 //!
-//! The checks are pure functions of the facts. `highwater doctor` adds findings about addresses, which it dials itself.
+//! The checks are pure functions of the facts. `proto/verdict.rs` derives the verdict from their findings, because
+//! `highwater doctor` adds findings about addresses, which it dials itself.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 

@@ -4,7 +4,7 @@ use super::stalls::StallWatch;
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::{AdminParts, LocalShares, LocalTransactions};
-use highwater_admin_context::transaction_views;
+use highwater_admin_context::views;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::handicap::Handicap;
 use highwater_metadata::image::Image;
@@ -224,8 +224,11 @@ impl LocalNode {
         let Ok(Ok(report)) = tokio::time::timeout(time, hanging.find(Duration::ZERO)).await else {
             return (hanging.count(), Vec::new());
         };
-        let first =
-            report.hanging.iter().take(HANGING_MAX).map(|found| transaction_views::hanging(found, self.config.node_id));
+        let first = report
+            .hanging
+            .iter()
+            .take(HANGING_MAX)
+            .map(|found| views::transactions::hanging(found, self.config.node_id));
         (report.hanging.len() as u64, first.collect())
     }
 }

@@ -1,7 +1,7 @@
 //! The trend of each group's lag, and the list of groups by lag. Pure.
 
 use super::thinning::{HOUR_MS, thin};
-use highwater_admin_context::group_views::lag_fields;
+use highwater_admin_context::views::groups::lag_fields;
 use highwater_group::lag::Lags;
 use highwater_proto::admin::{GroupSummary, GroupTrend, LagSample, ListLagsRequest};
 use std::cmp::Reverse;

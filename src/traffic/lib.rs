@@ -1,11 +1,11 @@
-//! The `Traffic` service: the figures behind the console and `highwater top`.
+//! Traffic, sizes, lags and elections over time: the service `Traffic`, behind the console and `highwater top`.
 //!
 //! ```text
-//! every second   sampler ─→ counters ─┬→ history: the node's totals of the last hour
+//! every second   sampler ─→ counters ─┬→ history: the node's totals of the last hour ─→ thinning
 //!                                     ├→ rates: of topics and clients
 //!                                     └→ lags: the trend of each group that the node coordinates
 //! every election recorder ─→ elections
-//! all the time   backup: copies the history and the elections of two other nodes, so they outlive a node
+//! all the time   copying: keeps the history and the elections of two other brokers, so that they outlive a node
 //!
 //! a call ─→ service ─→ cache ─→ fan_out ─→ local: the report of each node ─→ topics, clients, lags: merged and paged
 //! ```
@@ -14,9 +14,9 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-mod backup;
 mod cache;
 mod clients;
+mod copying;
 mod counters;
 mod elections;
 mod fan_out;

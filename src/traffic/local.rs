@@ -7,9 +7,9 @@ use super::lags::LagTrends;
 use super::rates::{Reading, Readings};
 use super::topics::{self, LocalSizes};
 use super::{clients, counters};
-use highwater_admin_context::group_views;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::{AdminParts, LocalGroups};
+use highwater_admin_context::views;
 use highwater_group::lag::Lags;
 use highwater_ids::BrokerId;
 use highwater_metadata::quorum::Quorum;
@@ -91,7 +91,7 @@ impl LocalTraffic {
         }
         if let (Some(request), Some(coordinator)) = (&request.lags, self.groups.get()) {
             let now_ms = clock::wall_ms();
-            let groups = group_views::local(coordinator, &image, self.node, now_ms);
+            let groups = views::groups::local(coordinator, &image, self.node, now_ms);
             (report.groups_total, report.groups) =
                 self.trends.lock().list(groups, &coordinator.lags(), request, now_ms);
         }

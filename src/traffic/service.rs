@@ -5,10 +5,10 @@ use super::fan_out::{FanOut, Reports};
 use super::history::FINE_STEP_MS;
 use super::local::LocalTraffic;
 use super::topics::Shares;
-use super::{backup, clients, lags, recorder, sampler, topics};
+use super::{clients, copying, lags, recorder, sampler, topics};
 use highwater_admin_context::errors::{self, Reply};
-use highwater_admin_context::group_views;
 use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::views;
 use highwater_ids::BrokerId;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_platform::stop::stopped;
@@ -47,8 +47,8 @@ impl TrafficService {
         let mut tasks = JoinSet::new();
         tasks.spawn(sampler::run(local.clone()));
         tasks.spawn(recorder::run(local.clone()));
-        for place in 0..backup::COPIES {
-            tasks.spawn(backup::run(fan_out.clone(), place));
+        for place in 0..copying::COPIES {
+            tasks.spawn(copying::run(fan_out.clone(), place));
         }
         let mut until = stop.clone();
         tokio::spawn(async move {
@@ -143,7 +143,7 @@ impl Traffic for TrafficService {
         // The metadata knows the groups of missing and silent coordinators, but not their lag.
         if request.topic.is_empty() && incomplete {
             let mut stored = Vec::new();
-            group_views::add_unanswered(&mut stored, &image);
+            views::groups::add_unanswered(&mut stored, &image);
             for group in stored.into_iter().filter(|group| lags::is_named(&request, &group.name)) {
                 if group.coordinator.is_none_or(|node| !reports.by_node.contains_key(&BrokerId(node))) {
                     groups.push(GroupTrend { group: Some(group), ..GroupTrend::default() });

@@ -1,7 +1,7 @@
 //! The sizes of topics: each node's share, their sum, and sorted pages of them.
 
 use super::rates;
-use highwater_admin_context::topic_views::summary;
+use highwater_admin_context::views::topics::summary;
 use highwater_group::topic::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;

@@ -1,6 +1,7 @@
 //! Translates events of the metadata log into messages for watchers.
 
-use highwater_ids::{BrokerId, RaftIndex};
+use highwater_admin_context::views::ids;
+use highwater_ids::RaftIndex;
 use highwater_metadata::command::{ConfigResource, ElectionReason, FenceReason};
 use highwater_metadata::event::{Event, IndexedEvent};
 use highwater_proto::admin::event::Kind;
@@ -28,10 +29,6 @@ pub fn messages(index: RaftIndex, events: Vec<proto::Event>) -> impl Iterator<It
 /// Returns a message without events, which says that this node has reached `index`.
 pub fn progress(index: RaftIndex) -> WatchResponse {
     WatchResponse { index: index.0, events: Vec::new(), partial: false, stale_ms: None }
-}
-
-fn ids(brokers: &[BrokerId]) -> Vec<i32> {
-    brokers.iter().map(|broker| broker.0).collect()
 }
 
 fn fence_reason(reason: FenceReason) -> proto::FenceReason {
@@ -184,6 +181,7 @@ pub fn event(indexed: &IndexedEvent) -> proto::Event {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use highwater_ids::BrokerId;
 
     fn stopping() -> proto::Event {
         let stopping = Event::BrokerShuttingDown { broker: BrokerId(1) };

@@ -4,9 +4,9 @@ use super::links::Links;
 use super::{changes, promotion, setup, status, takeover, verify};
 use crate::groups::GroupsService;
 use crate::transactions::TransactionsService;
+use highwater_admin_context::audit_notes::RefusedItems;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
-use highwater_admin_context::refused_items::RefusedItems;
 use highwater_proto::admin::mirrors_server::Mirrors;
 use highwater_proto::admin::{
     ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse,

@@ -1,6 +1,7 @@
 //! Asks brokers about the replicas that a plan concerns, and sums the plan up for people.
 
 use highwater_admin_context::nodes::join_each;
+use highwater_admin_context::views::ids;
 use highwater_controller::placement::Load;
 use highwater_controller::replica_states::ReplicaStates;
 use highwater_doctor::examiner::Examiner;
@@ -67,7 +68,6 @@ impl Survey {
 
     /// Describes the moves to `targets`. `loads` counts the replicas that the brokers have now.
     pub fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
-        let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
         let mut plan = MovePlan { bytes: Some(0), ..MovePlan::default() };
         let (mut gains, mut hasher, mut leaderless) = (BTreeMap::<BrokerId, i64>::new(), DefaultHasher::new(), 0);
         let mut awaited = BTreeSet::new();

@@ -1,6 +1,6 @@
 //! Brings the group offsets of a checkpoint to their coordinators.
 
-use super::cluster::TierCluster;
+use crate::cluster::TierCluster;
 use futures::future::join_all;
 use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::progress::{Progress, refused};

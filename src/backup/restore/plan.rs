@@ -1,7 +1,7 @@
 //! Works out what a restore would create: the configs of its topics, and the records that are damaged or expired.
 
-use super::cluster::TierCluster;
-use super::inspection::{self, Findings};
+use crate::cluster::TierCluster;
+use crate::inspection::{self, Findings};
 use highwater_admin_context::nodes::join_each;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::inherited::{self, ClusterConfigs, RETENTION_BYTES, RETENTION_MS};

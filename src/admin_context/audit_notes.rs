@@ -1,9 +1,21 @@
-//! Tells the audit log how a streaming call has ended. The headers of its response say Ok before its work has begun.
+//! Extensions of a response that tell the audit log more than its status does.
 
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Response, Status};
 
-/// The result of a call's work, as an extension of its response.
+/// The number of items that a successful call refused.
+#[derive(Clone, Copy)]
+pub struct RefusedItems(pub usize);
+
+impl RefusedItems {
+    pub fn with<T>(self, message: T) -> Response<T> {
+        let mut response = Response::new(message);
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+/// The result of a streaming call. The headers of its response say Ok before its work has begun.
 #[derive(Clone)]
 pub struct StreamResult(watch::Receiver<Option<Status>>);
 

@@ -3,8 +3,8 @@
 //! An idle owner leaves no trace in the bucket, so its nodes are asked. They may be out of reach, so the bucket is also
 //! watched for the owner's next checkpoint.
 
-use super::cluster::TierCluster;
-use super::source::Source;
+use crate::cluster::TierCluster;
+use crate::source::Source;
 use futures::future::join_all;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::writer::ADDRESSES_MAX;

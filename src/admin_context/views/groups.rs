@@ -127,7 +127,7 @@ pub async fn describe(
         answer.rebalances = stored.history.iter().map(rebalance_message).collect();
     }
     if let Ok(streams) = groups.describe_streams(name) {
-        crate::streams_views::add(&mut answer, &streams);
+        super::streams::add(&mut answer, &streams);
     }
     for (topic, partition, committed) in overview.offsets {
         let row = rows.row(&topic, partition);

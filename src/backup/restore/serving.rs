@@ -1,7 +1,7 @@
 //! Waits until the leaders of restored partitions serve the records in the bucket.
 
-use super::cluster::TierCluster;
-use super::status;
+use crate::cluster::TierCluster;
+use crate::status;
 use highwater_admin_context::progress::Progress;
 use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTierResponse, RestoreResponse, TierPartition};

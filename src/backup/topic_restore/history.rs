@@ -3,7 +3,7 @@
 //! A topic is restored after a mistake, and the newest checkpoint may be from after that mistake. For example, a
 //! producer has created a deleted topic again, or has written to a purged one.
 
-use super::source::Source;
+use crate::source::Source;
 use highwater_admin_api::ranges;
 use highwater_ids::TopicId;
 use highwater_metadata::image::tiers::TieredPartition;

@@ -1,7 +1,7 @@
 //! Tells an operator what a restore brings back, and what it does not.
 
 use super::plan::Plan;
-use super::source::Source;
+use crate::source::Source;
 use highwater_config::topic_tiering::COPY_DISABLE;
 use highwater_controller::bucket::restore;
 use highwater_metadata::image::Image;

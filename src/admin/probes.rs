@@ -1,6 +1,6 @@
 //! The probes below `/readyz/`, which judge a node by the in-sync replicas and the voters.
 
-use super::can_stop::StopCheck;
+use super::stop_check::StopCheck;
 use highwater_admin_api::can_stop::page;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::Image;

@@ -1,4 +1,4 @@
-//! Gathers fresh facts on this node, and makes the decision from them.
+//! Decides whether nodes can stop, from facts that this node has just gathered.
 
 use crate::quorum::describe;
 use highwater_admin_api::can_stop::decision::{LedPartition, StopDecision};

@@ -1,7 +1,7 @@
 //! Chooses the partitions for a map of the cluster.
 
+use highwater_admin_context::views::ids;
 use highwater_group::topic::is_internal;
-use highwater_ids::BrokerId;
 use highwater_metadata::image::Image;
 use highwater_proto::admin::{ListPartitionsResponse, PartitionPlacement};
 
@@ -28,7 +28,6 @@ pub fn list(image: &Image, limit: u32) -> ListPartitionsResponse {
         all.truncate(limit);
     }
     all.sort_unstable_by_key(|(_, topic, number, _)| (*topic, *number));
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     let partitions = all.into_iter().map(|(_, topic, partition, state)| PartitionPlacement {
         topic: topic.to_string(),
         partition,
