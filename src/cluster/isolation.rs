@@ -13,6 +13,7 @@ use super::node::ClusterMember;
 use futures::future::join_all;
 use highwater_client::peers;
 use highwater_ids::BrokerId;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
 use std::collections::BTreeSet;
@@ -22,7 +23,7 @@ use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause between two surveys grows, because during an outage of the controllers each broker asks all others.
-const SURVEY_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+const SURVEY_PAUSES: Backoff = Backoff::from_millis(500, 10_000);
 
 /// The reason why the client listeners are closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,17 +75,16 @@ impl IsolationWatch {
     }
 
     async fn follow_outage(&self) {
-        let (mut pause, mut closed_until) = (SURVEY_PAUSE.0, None);
+        let (mut pauses, mut closed_until) = (SURVEY_PAUSES, None);
         loop {
             // The first pause lets a broker that was only paused hear the controller again.
-            sleep(pause).await;
+            sleep(pauses.next_pause()).await;
             let survey = self.survey().await;
             if survey.may_have_successors() {
                 closed_until.get_or_insert(clock::now() + self.close_time);
             }
             let fenced = survey.witness.map(|witness| Isolation::Fenced { witness });
             self.isolation.send_replace(fenced.or(closed_until.map(|until| Isolation::MajoritySilent { until })));
-            pause = (pause * 2).min(SURVEY_PAUSE.1);
         }
     }
 

@@ -8,6 +8,7 @@ use highwater_ids::*;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::handicap::Handicaps;
 use highwater_metadata::raft::types::{RaftNodeId, encode_message};
+use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
 use highwater_proto::cluster::cluster_client::ClusterClient;
@@ -20,8 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// Shortest and longest back-off between attempts. It doubles from one to the other.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(100));
+const BACKOFF: Backoff = Backoff::from_millis(20, 100);
 /// Heartbeats that wait for the connection. Further ones are skipped, not queued.
 const HEARTBEATS_MAX: usize = 4;
 /// Interval at which a repeated warning is logged again.
@@ -61,16 +61,14 @@ enum SessionEnd {
 
 /// Keeps the session up until `stop`. Never gives up: without a controller, waits for one.
 pub async fn run(parts: SessionParts, stop: watch::Receiver<bool>) {
-    Session { parts, stop, registered: false, back_off: BACK_OFF.0, last_warning: None, sent_handicaps: None }
-        .run()
-        .await;
+    Session { parts, stop, registered: false, backoff: BACKOFF, last_warning: None, sent_handicaps: None }.run().await;
 }
 
 struct Session {
     parts: SessionParts,
     stop: watch::Receiver<bool>,
     registered: bool,
-    back_off: Duration,
+    backoff: Backoff,
     last_warning: Option<(String, Instant)>,
     /// The handicaps that the present stream has carried last.
     sent_handicaps: Option<Arc<Handicaps>>,
@@ -86,7 +84,7 @@ impl Session {
             match ended {
                 SessionEnd::Stopping => return,
                 SessionEnd::ControllerChanged => {
-                    self.back_off = BACK_OFF.0;
+                    self.backoff.reset();
                     continue;
                 }
                 SessionEnd::UnknownEpoch => {
@@ -100,9 +98,8 @@ impl Session {
             tokio::select! {
                 () = stopped(&mut self.stop) => return,
                 _ = leadership.changed() => {}
-                () = tokio::time::sleep(self.back_off) => {}
+                () = tokio::time::sleep(self.backoff.next_pause()) => {}
             }
-            self.back_off = (self.back_off * 2).min(BACK_OFF.1);
         }
     }
 
@@ -169,7 +166,7 @@ impl Session {
                         if let Some(ended) = self.verdict(&answer) {
                             return ended;
                         }
-                        self.back_off = BACK_OFF.0;
+                        self.backoff.reset();
                         let peers = answer.peers_write_micros.map(|micros| Duration::from_micros(micros.into()));
                         self.parts.canary.update(|report| report.peers_write_time = peers);
                     }

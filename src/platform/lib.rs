@@ -8,6 +8,7 @@
 //! ```
 
 pub mod address;
+pub mod backoff;
 pub mod bugs;
 pub mod clock;
 pub mod disk;

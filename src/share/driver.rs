@@ -11,6 +11,7 @@ use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::share_state::NO_START;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, threads};
@@ -24,6 +25,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+const DEAD_LETTER_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 /// The longest time between two looks at the group's configs and the log's start.
 const TICK: Duration = Duration::from_secs(1);
 /// Batches that nobody has fetched for this long leave memory.
@@ -210,7 +212,7 @@ impl Driver {
                 if failures.is_power_of_two() {
                     self.warn(share, "write its dead letters", problem);
                 }
-                sleep(Duration::from_millis(50 << failures.min(7)).min(Duration::from_secs(5))).await;
+                sleep(DEAD_LETTER_BACKOFF.pause(failures - 1)).await;
             }
         }
     }

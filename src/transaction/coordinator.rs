@@ -5,7 +5,7 @@ use super::leadership::{LedPartitions, SharedParts};
 use super::markers::MarkerSender;
 use super::messages::result_of;
 use super::producer_ids::ProducerIdSource;
-use super::settings::{BATCHED_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT, retry_pause};
+use super::settings::{BACKOFF, BATCHED_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT};
 use super::state_partition::StatePartition;
 use super::types::{ConnectionNumber, End, PartitionName, Producer, Verification};
 use highwater_config::node::NodeConfig;
@@ -137,7 +137,7 @@ impl Coordinator {
                     None => break,
                     // The coordinator has waited already.
                     Some(TransactionError::Concurrent) => {}
-                    Some(_) => tokio::time::sleep(retry_pause(attempt)).await,
+                    Some(_) => tokio::time::sleep(BACKOFF.pause(attempt)).await,
                 }
             }
         };

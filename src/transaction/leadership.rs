@@ -8,7 +8,7 @@ use super::error::TransactionError;
 use super::machine::Transaction;
 use super::markers::{MarkerSender, Term};
 use super::producer_ids::ProducerIdSource;
-use super::settings::{Settings, retry_pause};
+use super::settings::{BACKOFF, Settings};
 use super::state_partition::{Bounds, Environment, StatePartition};
 use super::table::Table;
 use super::types::{Counts, State};
@@ -158,7 +158,7 @@ impl Leader {
                 Ok(table) => break table,
                 Err(error) => logging::debug!(partition, %error, "cannot load transactions yet; trying again"),
             }
-            sleep(retry_pause(u32::MAX)).await;
+            sleep(BACKOFF.pause(u32::MAX)).await;
         };
         let (ids, milliseconds) = (table.all().len(), clock::now().duration_since(started).as_millis());
         if ids > 0 {

@@ -2,7 +2,7 @@
 
 use super::machine::Transaction;
 use super::messages::{self, text};
-use super::settings::retry_pause;
+use super::settings::BACKOFF;
 use super::types::{PartitionName, State, by_topic};
 use futures::stream::{FuturesUnordered, StreamExt};
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
@@ -104,7 +104,7 @@ impl MarkerSender {
                     "a transaction cannot complete until this partition takes its marker; check its replicas"
                 );
             }
-            tokio::time::sleep(retry_pause(attempt)).await;
+            tokio::time::sleep(BACKOFF.pause(attempt)).await;
         }
         (missing, attempt.saturating_add(1))
     }

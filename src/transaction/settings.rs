@@ -3,6 +3,7 @@
 use highwater_config::broker::BrokerConfigs;
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::internal_topic::InternalTopic;
+use highwater_platform::backoff::Backoff;
 use std::time::Duration;
 
 /// The key of a state record has a 2-byte length.
@@ -18,11 +19,7 @@ pub const COMPLETION_WAIT: Duration = Duration::from_secs(2);
 pub const BATCHED_WAIT: Duration = Duration::from_millis(100);
 /// How long a leader tries to get a verification.
 pub const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
-
-/// Returns the pause after a failed attempt; the first attempt is number 0.
-pub fn retry_pause(attempt: u32) -> Duration {
-    Duration::from_millis(4 << attempt.min(6))
-}
+pub const BACKOFF: Backoff = Backoff::from_millis(4, 256);
 
 pub struct Settings {
     pub timeout_ms_max: i64,

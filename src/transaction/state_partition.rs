@@ -7,7 +7,7 @@
 use super::error::TransactionError;
 use super::machine::{self, Decision, Given, Step, Transaction};
 use super::records;
-use super::settings::{COMMIT_WAIT, EXPIRED_AT_ONCE, retry_pause};
+use super::settings::{BACKOFF, COMMIT_WAIT, EXPIRED_AT_ONCE};
 use super::table::{Entry, Table};
 use super::types::{ConnectionNumber, End, PartitionName, Producer};
 use futures::future::BoxFuture;
@@ -303,7 +303,7 @@ impl StatePartition {
             if self.write(&mut self.table.lock(), id, completed).is_ok() {
                 break;
             }
-            tokio::time::sleep(retry_pause(attempt)).await;
+            tokio::time::sleep(BACKOFF.pause(attempt)).await;
         }
         self.completions.notify_waiters();
     }

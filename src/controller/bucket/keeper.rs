@@ -9,6 +9,7 @@ use super::writer::Writer;
 use crate::error::check_leads;
 use highwater_metadata::image::Image;
 use highwater_metadata::quorum::Quorum;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
 use highwater_tier::bucket::Bucket;
 use parking_lot::Mutex;
@@ -105,8 +106,8 @@ impl Keeper {
         let mut writer = Writer::new(self.quorum.clone(), self.bucket.clone(), self.peers.clone());
         let mut collector = Collector::new(self.quorum.clone(), self.bucket.clone());
         let (mut passes, mut freeing, mut unsaved) = (JoinSet::new(), JoinSet::new(), UnsavedImages::default());
-        let (interval, mut retry_pause) = (self.bucket.config().checkpoint_interval, RETRY_PAUSE_FIRST);
-        let mut waiting = Vec::new();
+        let interval = self.bucket.config().checkpoint_interval;
+        let (mut backoff, mut waiting) = (Backoff::new(RETRY_PAUSE_FIRST, interval), Vec::new());
         loop {
             let conditions = self.conditions();
             let updated = writer.update(!waiting.is_empty()).await;
@@ -143,8 +144,10 @@ impl Keeper {
                 freeing.spawn(self.clone().delete_records_of(image));
             }
 
-            let pause = if outcome.is_ok() { interval } else { retry_pause.min(interval) };
-            retry_pause = if outcome.is_ok() { RETRY_PAUSE_FIRST } else { pause * 2 };
+            if outcome.is_ok() {
+                backoff.reset();
+            }
+            let pause = if outcome.is_ok() { interval } else { backoff.next_pause() };
             let conditions_changed = async {
                 while self.conditions() == conditions {
                     tokio::time::sleep(IMAGE_POLL).await;
@@ -152,7 +155,7 @@ impl Keeper {
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = conditions_changed => retry_pause = RETRY_PAUSE_FIRST,
+                () = conditions_changed => backoff.reset(),
                 _ = requests.recv_many(&mut waiting, REQUESTS_MAX) => {}
                 // The checkpoint is tried at once, before uploads take the space.
                 Some(_) = freeing.join_next() => {}

@@ -13,6 +13,7 @@ use crate::source::connection::{FETCH_VERSIONS, SourceConnection};
 use crate::source::error::SourceError;
 use crate::source::offsets::{LedPartition, OffsetQuery};
 use highwater_ids::*;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, threads};
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -91,7 +92,7 @@ impl Fetcher {
     }
 
     pub async fn run(mut self, mut assignments: watch::Receiver<Assignment>) {
-        let mut pause = RETRY_PAUSE;
+        let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
         assignments.mark_changed();
         while let Ok(has_changed) = assignments.has_changed() {
             if has_changed {
@@ -108,10 +109,9 @@ impl Fetcher {
                 }
             } else if let Err(error) = self.fetch(wait).await {
                 self.begin_again(&error);
-                sleep(pause).await;
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                sleep(backoff.next_pause()).await;
             } else {
-                pause = RETRY_PAUSE;
+                backoff.reset();
             }
         }
     }

@@ -10,6 +10,7 @@ use highwater_metadata::event::Event;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::MirrorState;
 use highwater_metadata::update::Update;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::stop::stopped;
 use highwater_platform::threads;
 use std::collections::BTreeMap;
@@ -61,7 +62,7 @@ impl Supervisor {
                 .values()
                 .any(|topic| matches!(topic.state, MirrorState::Promoting | MirrorState::FailingOver));
             drop(image);
-            let mut pause = SPACING;
+            let mut pauses = Backoff::new(SPACING, if is_in_cutover { SPACING } else { UPKEEP_INTERVAL });
             loop {
                 let has_copies = !self.copies.load().is_empty();
                 if has_copies {
@@ -74,9 +75,8 @@ impl Supervisor {
                     () = next_change(&mut updates, revision, is_used) => break,
                     () = context.findings.notified() => {}
                     // A replica takes up its role a moment after the image has changed, so the pauses begin short.
-                    () = sleep(pause), if has_copies => {}
+                    () = sleep(pauses.next_pause()), if has_copies => {}
                 }
-                pause = if is_in_cutover { SPACING } else { (pause * 2).min(UPKEEP_INTERVAL) };
             }
         }
     }

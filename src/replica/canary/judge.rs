@@ -1,6 +1,7 @@
 //! Decides when trouble begins and ends. Trouble ends more slowly than it begins, so that leadership does not flap.
 
 use highwater_metadata::handicap::Handicap;
+use highwater_platform::backoff::Backoff;
 use std::time::{Duration, Instant};
 
 /// A disk is slow if a record takes this long, and this many times as long as on the other brokers.
@@ -24,8 +25,8 @@ pub fn count_recent(times_ms: &[i64], now_ms: i64) -> usize {
 }
 
 pub(super) fn of_crashes(crashes: usize, uptime: Duration) -> Option<Handicap> {
-    let doublings = crashes.checked_sub(CRASHES_MIN)?.min(8);
-    (uptime < (UPTIME_MIN * (1 << doublings)).min(RECOVERY_MAX)).then_some(Handicap::Crashing)
+    let doublings = u32::try_from(crashes.checked_sub(CRASHES_MIN)?).unwrap_or(u32::MAX);
+    (uptime < Backoff::new(UPTIME_MIN, RECOVERY_MAX).pause(doublings)).then_some(Handicap::Crashing)
 }
 
 /// A log directory at one moment.
@@ -41,13 +42,13 @@ pub(super) struct DiskJudge {
     slow_after: Duration,
     slow_since: Option<Instant>,
     last_trouble: Option<Instant>,
-    recovery: Duration,
+    relapses: u32,
 }
 
 impl DiskJudge {
     pub fn new(canary_interval: Duration) -> DiskJudge {
         let slow_after = canary_interval + Duration::from_secs(2);
-        DiskJudge { slow_after, slow_since: None, last_trouble: None, recovery: RECOVERY_MIN }
+        DiskJudge { slow_after, slow_since: None, last_trouble: None, relapses: 0 }
     }
 
     pub fn observe(&mut self, sample: DiskSample, now: Instant) -> Option<Handicap> {
@@ -55,7 +56,7 @@ impl DiskJudge {
         let is_slow = times.is_some_and(|(own, peers)| own >= SLOW_WRITE_MIN.max(peers * SLOW_FACTOR));
         self.slow_since = is_slow.then(|| self.slow_since.unwrap_or(now));
         let well_for = self.last_trouble.map_or(Duration::MAX, |at| now - at);
-        let is_recovering = well_for < self.recovery;
+        let is_recovering = well_for < Backoff::new(RECOVERY_MIN, RECOVERY_MAX).pause(self.relapses);
         let handicap = match self.slow_since {
             _ if sample.refuses => Handicap::RefusesWrites,
             Some(since) if now - since >= self.slow_after => Handicap::SlowDisk,
@@ -63,8 +64,7 @@ impl DiskJudge {
             _ => return is_recovering.then_some(Handicap::Recovering),
         };
         if !is_recovering {
-            let is_relapse = well_for < RELAPSE_WITHIN;
-            self.recovery = if is_relapse { (self.recovery * 2).min(RECOVERY_MAX) } else { RECOVERY_MIN };
+            self.relapses = if well_for < RELAPSE_WITHIN { self.relapses.saturating_add(1) } else { 0 };
         }
         self.last_trouble = Some(now);
         Some(handicap)

@@ -18,6 +18,7 @@ use crate::request::{Fetched, Position};
 use crate::throttle;
 use bytes::Bytes;
 use highwater_ids::*;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
 use highwater_wire::client::Connection;
 use highwater_wire::compaction::LeaderCompaction;
@@ -103,7 +104,7 @@ impl Fetcher {
 
     /// Runs until the task is aborted.
     pub async fn run(mut self) {
-        let mut pause = RECONNECT_MIN;
+        let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
         let mut session = FetchSession::default();
         loop {
             session.start_over();
@@ -118,11 +119,10 @@ impl Fetcher {
                 Disconnect::Broken(reason) => {
                     // The connection worked for a while, so this failure is the first in a row.
                     if clock::now().saturating_duration_since(began) > RECONNECT_MAX * 2 {
-                        pause = RECONNECT_MIN;
+                        backoff.reset();
                     }
                     logging::debug!(leader = %self.leader, reason, "the connection to the leader ended");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(RECONNECT_MAX);
+                    tokio::time::sleep(backoff.next_pause()).await;
                 }
             }
         }
@@ -454,7 +454,7 @@ impl Fetcher {
 
     fn postpone_at_most(&mut self, id: TopicPartition, session: &mut FetchSession, most: Duration) {
         let Some(followed) = self.followed.get_mut(&id) else { return };
-        let pause = (RETRY_MIN * 2u32.saturating_pow(followed.refusals.min(8))).min(most);
+        let pause = Backoff::new(RETRY_MIN, most).pause(followed.refusals);
         followed.refusals = followed.refusals.saturating_add(1);
         self.changed.remove(&id);
         self.postponed.insert(id, clock::now() + pause);

@@ -6,6 +6,7 @@
 //! controller is then told that this copy is out, as it is for a damaged one.
 
 use highwater_ids::*;
+use highwater_platform::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -88,7 +89,7 @@ impl FailedOpens {
         due.map(|(id, failed)| {
             failed.turns = failed.turns.saturating_add(1);
             let most = if failed.due == Due::Open { OPEN_PAUSE_MAX } else { REPORT_PAUSE_MAX };
-            failed.at = now + (PAUSE_MIN * 2u32.saturating_pow(failed.turns.min(8))).min(most);
+            failed.at = now + Backoff::new(PAUSE_MIN, most).pause(failed.turns);
             (*id, failed.due)
         })
         .collect()

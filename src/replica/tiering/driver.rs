@@ -13,6 +13,7 @@ use crate::registry::PartitionRegistry;
 use highwater_config::tier::{COPY_RATE, FETCH_RATE};
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, threads};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -258,7 +259,7 @@ impl Lane {
         self.is_busy = false;
         self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
         if !has_succeeded {
-            let pause = (RETRY_MIN * (1 << (self.failures - 1).min(16))).min(pause_max);
+            let pause = Backoff::new(RETRY_MIN, pause_max).pause(self.failures - 1);
             self.rests_until = self.rests_until.max(Some(clock::now() + pause));
         }
     }

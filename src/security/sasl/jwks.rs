@@ -5,6 +5,7 @@ use super::error::Refusal;
 use super::key_set::{self, PublicKey};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::ConfigError;
+use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, disk, http, threads};
 use jsonwebtoken::{DecodingKey, Header};
 use std::io;
@@ -106,11 +107,12 @@ impl Reader {
         let interval = pause("sasl.oauthbearer.jwks.endpoint.refresh.ms");
         let backoff_first = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
         let backoff_max = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
-        let (mut backoff, mut reported) = (backoff_first, None);
+        let (mut backoff, mut reported) = (Backoff::new(backoff_first, backoff_max), None);
         loop {
             match outcome.map_err(|error| error.to_string()) {
                 Ok(()) => {
-                    (backoff, reported) = (backoff_first, None);
+                    backoff.reset();
+                    reported = None;
                     sleep(READ_PAUSE.min(interval)).await;
                     let _ = timeout(interval.saturating_sub(READ_PAUSE), requests.recv()).await;
                 }
@@ -125,8 +127,7 @@ impl Reader {
                         );
                     }
                     reported = Some(error);
-                    sleep(backoff.min(backoff_max)).await;
-                    backoff = backoff.saturating_mul(2);
+                    sleep(backoff.next_pause()).await;
                 }
             }
             if self.publisher.is_closed() {

@@ -6,6 +6,7 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use bytes::Bytes;
 use highwater_ids::TopicPartition;
+use highwater_platform::backoff::Backoff;
 use highwater_share::fetch::{Fetch, PartitionFetch, Progress};
 use highwater_share::sessions::SessionKey;
 use highwater_share::types::{Acquired, Rules};
@@ -20,8 +21,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const LEASE_PATIENCE: Duration = Duration::from_secs(8);
 /// The same if another partition has an error, because the client may have to turn to a new leader.
 const PATIENCE_WITH_ERROR: Duration = Duration::from_millis(100);
-/// The pauses between passes while a fetch is not queued at all its partitions. Each is twice as long as the last.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+/// The pauses between passes while a fetch is not queued at all its partitions.
+const PAUSES: Backoff = Backoff::from_millis(5, 100);
 
 pub struct Gathering<'a> {
     pub context: &'a RequestContext,
@@ -55,7 +56,7 @@ impl Gathering<'_> {
     /// Returns the partitions that have records or an error.
     pub async fn run(mut self, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Gathered)> {
         let began = Instant::now();
-        let (mut deadline, mut pause) = (began + self.max_wait, PAUSES.0);
+        let (mut deadline, mut pauses) = (began + self.max_wait, PAUSES);
         let mut entries: Vec<Entry> = partitions.into_iter().map(|id| Entry { id, fetch: None, error: None }).collect();
         let (shares, key) = (&self.context.services.shares, self.key);
         let opened_by = shares.session_opened_by(key);
@@ -76,8 +77,7 @@ impl Gathering<'_> {
                 break;
             }
             if shortage != Shortage::NoRecords {
-                let _woken_or_not = timeout_at(until.min(now + pause), self.fetch.woken()).await;
-                pause = (2 * pause).min(PAUSES.1);
+                let _woken_or_not = timeout_at(until.min(now + pauses.next_pause()), self.fetch.woken()).await;
             } else if timeout_at(until, self.fetch.woken()).await.is_err() {
                 break;
             }
