@@ -2,16 +2,14 @@
 
 use highwater_metadata::raft::types::{MESSAGE_BYTES_MAX, RaftNodeId};
 use highwater_platform::tls::connector::Connector;
-use highwater_platform::tls::grpc;
+use highwater_platform::tls::grpc::{ChannelLimits, ChannelPool};
 use highwater_proto::cluster::cluster_client::ClusterClient;
 use highwater_proto::cluster::{DescribeAnswer, DescribeRequest};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// Time for a name look-up and a TCP handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -19,20 +17,25 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Bytes of one call or answer: the largest encoded value, and the fields around it.
 pub const CALL_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (1 << 10);
-/// Pooled connections. Above this number the pool is emptied.
-const POOLED_MAX: usize = 64;
 
-/// Creates a client that connects at its first use. It resolves the name anew at each connect, because a container's
-/// address changes. Must be called on the runtime that is to drive the connection.
-pub fn client(connector: &Connector, address: &str) -> Result<ClusterClient<Channel>, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|e| Status::invalid_argument(format!("'{address}' is not a host:port address: {e}")))?
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(Duration::from_secs(1))
-        .keep_alive_timeout(Duration::from_secs(4))
-        .keep_alive_while_idle(true);
-    let client = ClusterClient::new(grpc::channel(endpoint, connector, CONNECT_TIMEOUT));
+pub fn pool(connector: &Connector) -> ChannelPool {
+    let keep_alive_timeout = Duration::from_secs(4);
+    ChannelPool::new(
+        connector,
+        ChannelLimits { connect_timeout: CONNECT_TIMEOUT, keep_alive_timeout, channels_max: 64 },
+    )
+}
+
+/// Returns a client that connects at its first use. Must be called on the runtime that is to drive the connection.
+pub fn pooled_client(pool: &ChannelPool, address: &str) -> Result<ClusterClient<Channel>, Status> {
+    let invalid = |error| Status::invalid_argument(format!("'{address}' is not a host:port address: {error}"));
+    let client = ClusterClient::new(pool.get(address).map_err(invalid)?);
     Ok(client.max_decoding_message_size(CALL_BYTES_MAX).max_encoding_message_size(CALL_BYTES_MAX))
+}
+
+/// Like [`pooled_client`], with a connection of its own.
+pub fn client(connector: &Connector, address: &str) -> Result<ClusterClient<Channel>, Status> {
+    pooled_client(&pool(connector), address)
 }
 
 /// Asks a node for its identity, over a separate connection.
@@ -67,31 +70,6 @@ pub fn is_connection_refused(status: &Status) -> bool {
     let causes = std::iter::successors(status.source(), |&error| error.source());
     let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
     failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-}
-
-/// Connections kept by address. A connection that failed is dropped, so that the next one resolves the name anew.
-#[derive(Default)]
-pub struct Pool {
-    clients: Mutex<BTreeMap<String, ClusterClient<Channel>>>,
-}
-
-impl Pool {
-    pub fn get(&self, connector: &Connector, address: &str) -> Result<ClusterClient<Channel>, Status> {
-        let mut clients = self.clients.lock();
-        if let Some(pooled) = clients.get(address) {
-            return Ok(pooled.clone());
-        }
-        if clients.len() >= POOLED_MAX {
-            clients.clear();
-        }
-        let fresh = client(connector, address)?;
-        clients.insert(address.to_string(), fresh.clone());
-        Ok(fresh)
-    }
-
-    pub fn forget(&self, address: &str) {
-        self.clients.lock().remove(address);
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::node::ClusterMember;
 use super::split;
 use super::states::LocalReplicas;
 use super::upgrade_gate;
-use highwater_client::peers::{self, Pool};
+use highwater_client::peers;
 use highwater_controller::controller::Controller;
 use highwater_controller::error::{ControllerError, PROPOSE_TIMEOUT};
 use highwater_controller::releases;
@@ -14,6 +14,7 @@ use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, Submit
 use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message};
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
+use highwater_platform::tls::grpc::ChannelPool;
 use highwater_proto::cluster::SubmitRequest;
 use highwater_proto::cluster::submit_answer::Outcome;
 use highwater_wire::grpc_error;
@@ -118,7 +119,7 @@ struct Inner {
     node: ClusterMember,
     controller: Arc<Controller>,
     replicas: LocalReplicas,
-    pool: Pool,
+    pool: ChannelPool,
     stop: watch::Receiver<bool>,
 }
 
@@ -131,7 +132,8 @@ impl Channel {
         runtime: Handle,
         stop: watch::Receiver<bool>,
     ) -> Channel {
-        Channel { inner: Arc::new(Inner { node, controller, replicas, pool: Pool::default(), stop }), runtime }
+        let pool = peers::pool(node.quorum.connector());
+        Channel { inner: Arc::new(Inner { node, controller, replicas, pool, stop }), runtime }
     }
 }
 
@@ -238,8 +240,7 @@ impl Inner {
     }
 
     async fn attempt_remote(&self, intent: &Intent, leader: RaftNodeId, address: &str) -> Attempt {
-        let (mut client, intent) = match (self.pool.get(self.node.quorum.connector(), address), encode_message(intent))
-        {
+        let (mut client, intent) = match (peers::pooled_client(&self.pool, address), encode_message(intent)) {
             (Ok(client), Ok(intent)) => (client, intent),
             (Err(status), _) => return Attempt::Refused(grpc_error::reason(&status)),
             (_, Err(error)) => return Attempt::Refused(error.to_string()),

@@ -6,11 +6,12 @@
 use super::node::ClusterMember;
 use super::states::LocalReplicas;
 use futures::future::join_all;
-use highwater_client::peers::Pool;
+use highwater_client::peers;
 use highwater_ids::{BrokerId, RaftIndex};
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::address::host_and_port;
+use highwater_platform::tls::grpc::ChannelPool;
 use highwater_proto::cluster::AwaitAppliedRequest;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -50,7 +51,7 @@ impl Change {
 pub struct Confirmation<'a> {
     pub node: &'a ClusterMember,
     pub replicas: &'a LocalReplicas,
-    pub pool: &'a Pool,
+    pub pool: &'a ChannelPool,
     pub change: Change,
     pub index: RaftIndex,
 }
@@ -112,7 +113,7 @@ impl Confirmation<'_> {
     }
 
     async fn ask(&self, address: &str, with_replicas: bool) -> bool {
-        let Ok(mut client) = self.pool.get(self.node.quorum.connector(), address) else { return false };
+        let Ok(mut client) = peers::pooled_client(self.pool, address) else { return false };
         let request =
             AwaitAppliedRequest { cluster_id: self.node.cluster.text(), raft_index: self.index.0, with_replicas };
         match client.await_applied(request).await {

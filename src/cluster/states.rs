@@ -2,7 +2,7 @@
 
 use super::disk_space;
 use super::node::{ClusterMember, parse_uuid};
-use highwater_client::peers::Pool;
+use highwater_client::peers;
 use highwater_config::broker::BrokerConfigs;
 use highwater_controller::replica_states::{
     FoldersFuture, FollowerProgress, ReplicaState, ReplicaStates, StatesFuture,
@@ -12,6 +12,7 @@ use highwater_ids::*;
 use highwater_platform::address::host_and_port;
 use highwater_platform::threads;
 use highwater_platform::tls::connector::Connector;
+use highwater_platform::tls::grpc::ChannelPool;
 use highwater_proto::cluster as proto;
 use highwater_proto::cluster::cluster_client::ClusterClient;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -171,14 +172,14 @@ fn decode_state(state: proto::PartitionState) -> Result<ReplicaState, Status> {
 pub struct ReplicaClient {
     node: ClusterMember,
     local: LocalReplicas,
-    pool: Arc<Pool>,
+    pool: Arc<ChannelPool>,
     /// The runtime that drives the connections.
     runtime: Handle,
 }
 
 impl ReplicaClient {
     pub fn new(node: ClusterMember, local: LocalReplicas, runtime: Handle) -> ReplicaClient {
-        ReplicaClient { node, local, pool: Arc::default(), runtime }
+        ReplicaClient { pool: Arc::new(peers::pool(node.quorum.connector())), node, local, runtime }
     }
 
     pub fn local_replicas(&self) -> LocalReplicas {
@@ -203,7 +204,7 @@ impl ReplicaClient {
 
     /// Returns a pooled connection. To be called on the runtime that drives connections.
     pub(super) fn client(&self, address: &str) -> Result<ClusterClient<Channel>, Status> {
-        self.pool.get(self.node.quorum.connector(), address)
+        peers::pooled_client(&self.pool, address)
     }
 
     /// Drops a connection that failed.
@@ -235,7 +236,7 @@ impl ReplicaClient {
         let address = self.address(broker)?;
         let mut states = Vec::with_capacity(partitions.len());
         for chunk in partitions.chunks(PARTITIONS_MAX) {
-            let mut client = self.pool.get(self.node.quorum.connector(), &address)?;
+            let mut client = self.client(&address)?;
             let request = proto::PartitionStatesRequest {
                 cluster_id: self.node.cluster.text(),
                 partitions: chunk.iter().map(|id| id_of(*id)).collect(),

@@ -9,52 +9,39 @@ use super::types::*;
 use highwater_ids::RaftIndex;
 use highwater_platform::clock;
 use highwater_platform::tls::connector::Connector;
-use highwater_platform::tls::grpc;
+use highwater_platform::tls::grpc::{ChannelLimits, ChannelPool};
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_client::RaftClient;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-/// Enough for a name look-up and a handshake between continents. A peer that vanished is dialled again this often.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// These find a peer that vanished without closing its connection.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1_000);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(2_000);
+const SMALL_LANE: ChannelLimits = ChannelLimits {
+    // Enough between continents. A peer that vanished is dialled again this often.
+    connect_timeout: Duration::from_millis(500),
+    keep_alive_timeout: Duration::from_secs(2),
+    channels_max: 256,
+};
 /// The answer to a keep-alive waits behind a large message: a megabyte takes four seconds at 2 Mbit/s. The price is
 /// that a peer that comes back at another address gets no entries for this long.
-const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+const BULK_LANE: ChannelLimits = ChannelLimits { keep_alive_timeout: Duration::from_secs(5), ..SMALL_LANE };
 /// A longer measurement is given up.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bound of the pool. A group has a few members; channels of those that left are dropped when it is full.
-const CHANNELS_MAX: usize = 256;
-
-/// Large messages go over a connection of their own, so that no heartbeat waits behind a megabyte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
-    Small,
-    Bulk,
-}
-
 /// A larger message goes in bulk: on a link of 10 Mbit/s it takes more than 25 ms.
 const BULK_BYTES: usize = 32 << 10;
 
 /// Makes clients of peers. openraft asks for a new client at each vote, so the connections are kept here and not in the
 /// clients.
-///
-/// A channel looks its host name up at each connection. No resolved address is kept, because a container's address
-/// changes.
 #[derive(Clone)]
 pub struct Transport {
     cluster: Arc<ClusterIdentity>,
     contacts: Arc<Contacts>,
-    channels: Arc<Mutex<BTreeMap<(Lane, String), Channel>>>,
+    small_lane: Arc<ChannelPool>,
+    /// Large messages go over a connection of their own, so that no heartbeat waits behind a megabyte.
+    bulk_lane: Arc<ChannelPool>,
     round_trips: Arc<RoundTrips>,
     times: Arc<AppliedTimes>,
     pub(super) connector: Connector,
@@ -67,29 +54,8 @@ impl Transport {
         times: Arc<AppliedTimes>,
         connector: Connector,
     ) -> Transport {
-        Transport { cluster, contacts, channels: Arc::default(), round_trips: Arc::default(), times, connector }
-    }
-
-    fn channel(&self, lane: Lane, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut channels = self.channels.lock();
-        let key = (lane, address.to_string());
-        if let Some(channel) = channels.get(&key) {
-            return Ok(channel.clone());
-        }
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(match lane {
-                Lane::Small => KEEP_ALIVE_TIMEOUT,
-                Lane::Bulk => BULK_KEEP_ALIVE_TIMEOUT,
-            })
-            .keep_alive_while_idle(true);
-        let channel = grpc::channel(endpoint, &self.connector, CONNECT_TIMEOUT);
-        if channels.len() >= CHANNELS_MAX {
-            channels.clear();
-        }
-        channels.insert(key, channel.clone());
-        Ok(channel)
+        let [small_lane, bulk_lane] = [SMALL_LANE, BULK_LANE].map(|lane| Arc::new(ChannelPool::new(&connector, lane)));
+        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector }
     }
 
     /// Returns a client of one peer.
@@ -115,19 +81,15 @@ impl Transport {
 
     /// Measures how long a message to a member takes, and keeps the connection to it warm for an election.
     pub async fn ping(&self, target: RaftNodeId, address: String) {
-        let Ok(channel) = self.channel(Lane::Small, &address) else { return };
+        let Ok(channel) = self.small_lane.get(&address) else { return };
         let asked = clock::now();
         let call = async move { RaftClient::new(channel).ping(RaftMessage::default()).await };
         match tokio::time::timeout(PING_TIMEOUT, call).await {
-            Ok(Err(status)) if status.code() == Code::Unavailable => self.forget(Lane::Small, &address),
+            Ok(Err(status)) if status.code() == Code::Unavailable => self.small_lane.forget(&address),
             Ok(Err(status)) if status.code() != Code::Unimplemented => {}
             Ok(_) => self.round_trips.record(target, clock::now().saturating_duration_since(asked)),
             Err(_) => {}
         }
-    }
-
-    fn forget(&self, lane: Lane, address: &str) {
-        self.channels.lock().remove(&(lane, address.to_string()));
     }
 }
 
@@ -214,11 +176,8 @@ impl Caller {
         payload: Vec<u8>,
         applied_at_ms: Vec<i64>,
     ) -> Result<A, CallError> {
-        let lane = match method {
-            Method::InstallSnapshot => Lane::Bulk,
-            _ if payload.len() > BULK_BYTES => Lane::Bulk,
-            _ => Lane::Small,
-        };
+        let is_bulk = matches!(method, Method::InstallSnapshot) || payload.len() > BULK_BYTES;
+        let lane = if is_bulk { &self.transport.bulk_lane } else { &self.transport.small_lane };
         let message = RaftMessage {
             cluster_id: self.transport.cluster.get().map_or_else(String::new, |id| id.to_string()),
             target_directory_id: self.target.directory.to_string(),
@@ -226,8 +185,7 @@ impl Caller {
             cut_off: matches!(method, Method::Append) && self.is_cut_off(),
             applied_at_ms,
         };
-        let channel =
-            self.transport.channel(lane, &self.address).map_err(|e| CallError::Address(self.address.clone(), e))?;
+        let channel = lane.get(&self.address).map_err(|e| CallError::Address(self.address.clone(), e))?;
         let mut client = RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX + FRAME_BYTES)
             .max_encoding_message_size(MESSAGE_BYTES_MAX + FRAME_BYTES);
@@ -239,7 +197,7 @@ impl Caller {
         };
         let answer = answer.map_err(|status| {
             if status.code() == Code::Unavailable {
-                self.transport.forget(lane, &self.address);
+                lane.forget(&self.address);
             }
             CallError::Status(self.address.clone(), Box::new(status))
         })?;

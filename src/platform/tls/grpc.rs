@@ -7,6 +7,8 @@ use super::stream::{Peer, Stream};
 use super::thread::HandshakeThread;
 use crate::network::TcpListener;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -16,6 +18,7 @@ use tower::util::BoxService;
 
 /// Pause after a failed accept. Most likely no file descriptor is free, and other connections must close first.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Gives each request the extension [`Peer`].
 impl Connected for Stream {
@@ -34,6 +37,54 @@ pub fn channel(endpoint: Endpoint, connector: &Connector, timeout: Duration) -> 
 /// Like [`channel`], but connects at once.
 pub async fn connect(endpoint: Endpoint, connector: &Connector, timeout: Duration) -> Result<Channel, Error> {
     endpoint.connect_with_connector(dialler(connector, timeout)).await
+}
+
+/// Channels to the cluster ports of other nodes, by address. Callers forget a channel that has failed.
+///
+/// A channel resolves its host name at each connect, because a container's address changes. It must be made on the
+/// runtime that is to drive its connection.
+pub struct ChannelPool {
+    connector: Connector,
+    limits: ChannelLimits,
+    channels: Mutex<BTreeMap<String, Channel>>,
+}
+
+#[derive(Clone, Copy)]
+pub struct ChannelLimits {
+    /// Time for a name look-up and the handshakes.
+    pub connect_timeout: Duration,
+    /// Time for the response to a keep-alive, which finds a peer that vanished without closing its connection.
+    pub keep_alive_timeout: Duration,
+    /// A pool with this many channels is emptied, which drops those of nodes that have left.
+    pub channels_max: usize,
+}
+
+impl ChannelPool {
+    pub fn new(connector: &Connector, limits: ChannelLimits) -> ChannelPool {
+        ChannelPool { connector: connector.clone(), limits, channels: Mutex::default() }
+    }
+
+    pub fn get(&self, address: &str) -> Result<Channel, Error> {
+        let mut channels = self.channels.lock();
+        if let Some(pooled) = channels.get(address) {
+            return Ok(pooled.clone());
+        }
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(self.limits.keep_alive_timeout)
+            .keep_alive_while_idle(true);
+        let fresh = channel(endpoint, &self.connector, self.limits.connect_timeout);
+        if channels.len() >= self.limits.channels_max {
+            channels.clear();
+        }
+        channels.insert(address.to_string(), fresh.clone());
+        Ok(fresh)
+    }
+
+    pub fn forget(&self, address: &str) {
+        self.channels.lock().remove(address);
+    }
 }
 
 /// The dialler applies the timeout itself. Only then does tonic report it as a failure to connect, which tells the
