@@ -43,6 +43,7 @@
 pub use highwater_admin as admin;
 pub use highwater_admin_api as admin_api;
 pub use highwater_cli as cli;
+pub use highwater_client as client;
 pub use highwater_client_metrics as client_metrics;
 pub use highwater_cluster as cluster;
 pub use highwater_config as config;

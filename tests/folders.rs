@@ -3,7 +3,7 @@
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::{metrics, wait_for};
-use highwater::wire::client::call_once;
+use highwater::client::connection::call_once;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{

@@ -1,8 +1,8 @@
 //! Sends single requests to the transaction coordinator of a real node: every version, and those that no client sends.
 
 use crate::support::{Cluster, wait_for};
+use highwater::client::connection::{ClientError, Connection, call_once};
 use highwater::ids::LeaderEpoch;
-use highwater::wire::client::{ClientError, Connection, call_once};
 use highwater::wire::error_code::ErrorCode;
 use highwater::wire::markers::set_leader_epochs;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;

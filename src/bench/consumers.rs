@@ -8,12 +8,10 @@ use bytes::Bytes;
 use highwater_client::consumer::{Start, start_offset};
 use highwater_client::errors::{self, Reaction};
 use highwater_client::leader::Leader;
+use highwater_client::messages::fetched_one;
 use highwater_platform::clock;
 use highwater_records::batch;
 use highwater_records::error::RecordError;
-use kafka_protocol::messages::TopicName;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,9 +20,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
 const FETCH_VERSION: i16 = 12;
-/// The size and the wait of a fetch are the defaults of Java's client and of librdkafka.
+/// The default of Java's client and of librdkafka.
 const FETCH_BYTES_MAX: i32 = 1 << 20;
-const WAIT_MAX_MS: i32 = 500;
+const NO_EPOCH: i32 = -1;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The records that consumers count, and the latency that they measure.
@@ -105,19 +103,18 @@ impl PartitionReader {
 
     /// Fetches once. Returns `None` after an error that may pass.
     async fn fetch(&mut self) -> anyhow::Result<Option<Bytes>> {
-        let request = self.request();
+        let request = self.leader.fetch_request(NO_EPOCH, self.offsets.start, FETCH_BYTES_MAX);
         let Ok(response) = self.leader.call(FETCH_VERSION, &request, CALL_TIMEOUT).await else {
             self.tally.lock().count_errors("fetch: no response from the leader", 1);
             return self.leader.metadata.check_login().map(|()| None);
         };
-        let data = response.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
-        let code = data.as_ref().map_or(response.error_code, |data| data.error_code);
+        let (code, data) = fetched_one(response);
         if code == 0 {
             return Ok(data.and_then(|data| data.records));
         }
         let (name, partition) = (errors::code_name(code), self.leader.partition);
         self.tally.lock().count_errors(&format!("fetch: {name}"), 1);
-        let _ = self.leader.refresh_metadata::<()>().await;
+        self.leader.refresh_metadata().await;
         match errors::reaction(code) {
             Reaction::Final => bail!("cannot read partition {partition}: {name}"),
             Reaction::OutOfRange => {
@@ -161,19 +158,5 @@ impl PartitionReader {
             }
         }
         Ok(())
-    }
-
-    fn request(&self) -> FetchRequest {
-        let partition = FetchPartition::default()
-            .with_partition(i32::try_from(self.leader.partition).expect("Kafka counts partitions in an i32"))
-            .with_fetch_offset(self.offsets.start)
-            .with_partition_max_bytes(FETCH_BYTES_MAX);
-        let name = TopicName(StrBytes::from_string(self.leader.metadata.topic.to_string()));
-        FetchRequest::default()
-            .with_max_wait_ms(WAIT_MAX_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES_MAX)
-            .with_session_epoch(-1)
-            .with_topics(vec![FetchTopic::default().with_topic(name).with_partitions(vec![partition])])
     }
 }

@@ -4,13 +4,13 @@
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use highwater_client::messages::topic_name;
 use highwater_client::producer::Acks;
 use highwater_platform::tls::stream::Stream;
 use highwater_wire::codec;
 use highwater_wire::frame::FrameReader;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -34,7 +34,7 @@ impl RequestHead {
     pub fn new(topic: &str, acks: Acks, batch: Bytes) -> anyhow::Result<RequestHead> {
         let batch_bytes = batch.len();
         let topic = TopicProduceData::default()
-            .with_name(TopicName(StrBytes::from_string(topic.to_string())))
+            .with_name(topic_name(topic))
             .with_partition_data(vec![PartitionProduceData::default().with_records(Some(batch))]);
         let request = ProduceRequest::default()
             .with_acks(acks.code())

@@ -192,7 +192,7 @@ async fn follow_leader(
         }
         state.lock().close(index);
         if reason.is_none() {
-            let _ = leader.refresh_metadata::<()>().await;
+            leader.refresh_metadata().await;
         }
     }
 }

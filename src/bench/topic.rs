@@ -9,12 +9,12 @@ use highwater_client::any_broker::AnyBroker;
 use highwater_client::consumer::{Start, start_offset};
 use highwater_client::errors;
 use highwater_client::leader::Leader;
+use highwater_client::messages::{metadata_of_cluster, text, topic_name};
 use highwater_client::metadata::Metadata;
 use highwater_platform::random;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -46,15 +46,14 @@ impl OwnTopic {
 
     pub async fn create(&mut self, access: &ClusterAccess, partitions: i32, options: &Options) -> anyhow::Result<()> {
         let mut first = AnyBroker::new(access.bootstrap.clone(), access.settings.clone(), FIRST_CONTACT_DEADLINE);
-        let cluster = first.call(METADATA_VERSION, &MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+        let cluster = first.call(METADATA_VERSION, &metadata_of_cluster()).await;
         let brokers = cluster.context("cannot reach the cluster; check --bootstrap and --client-config")?.brokers.len();
-        let configs = options.config.iter().map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_string(name.clone()))
-                .with_value(Some(StrBytes::from_string(value.clone())))
-        });
+        let configs = options
+            .config
+            .iter()
+            .map(|(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value))));
         let topic = CreatableTopic::default()
-            .with_name(self.topic_name())
+            .with_name(topic_name(&self.name))
             .with_num_partitions(partitions)
             .with_replication_factor(options.replication_factor.unwrap_or(i16::try_from(brokers.clamp(1, 3))?))
             .with_configs(configs.collect());
@@ -79,18 +78,15 @@ impl OwnTopic {
             return Ok(());
         }
         output::note(&format!("deleting topic {}", self.name));
-        let request =
-            DeleteTopicsRequest::default().with_topic_names(vec![self.topic_name()]).with_timeout_ms(BROKER_TIMEOUT_MS);
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name(&self.name)])
+            .with_timeout_ms(BROKER_TIMEOUT_MS);
         let response = self.broker.call(DELETE_TOPICS_VERSION, &request).await?;
         let code = response.responses.first().context("the response names no topic")?.error_code;
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => Ok(()),
             _ => bail!("{}", errors::code_name(code)),
         }
-    }
-
-    fn topic_name(&self) -> TopicName {
-        TopicName(StrBytes::from_string(self.name.clone()))
     }
 }
 

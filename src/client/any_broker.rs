@@ -1,8 +1,8 @@
 //! Sends requests that any broker can serve, such as CreateTopics.
 
+use super::connection::Connection;
 use super::dialer::Dialer;
 use highwater_security::client_settings::ClientSettings;
-use highwater_wire::client::Connection;
 use kafka_protocol::protocol::Request;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -33,7 +33,7 @@ impl AnyBroker {
         for address in self.bootstrap.iter().cycle() {
             if self.connection.is_none() {
                 match self.dialer.open(address, CONNECT_TIMEOUT).await {
-                    Ok((open, _)) => self.connection = Some(open),
+                    Ok(open) => self.connection = Some(open),
                     Err(error) => failure = error.to_string(),
                 }
             }
@@ -55,7 +55,6 @@ impl AnyBroker {
 
     /// Sends the request once to the broker at `address`, with the same credentials.
     pub async fn call_at<T: Request>(&self, address: &str, version: i16, request: &T) -> anyhow::Result<T::Response> {
-        let (mut connection, _) = self.dialer.open(address, CONNECT_TIMEOUT).await?;
-        Ok(connection.call(version, request, CONNECT_TIMEOUT).await?)
+        self.dialer.call_once(address, version, request, CONNECT_TIMEOUT).await
     }
 }

@@ -2,6 +2,7 @@
 
 use super::errors::{self, Reaction};
 use super::leader::Leader;
+use super::messages::{fetched_one, topic_name};
 use super::metadata::Metadata;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -9,24 +10,18 @@ use highwater_platform::clock;
 use highwater_records::batch::TimestampType;
 use highwater_records::record::Records;
 use highwater_records::validate::ValidBatches;
-use kafka_protocol::messages::TopicName;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use kafka_protocol::protocol::StrBytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
 
 /// The last version that names topics; later ones identify them by id.
 const FETCH_VERSION: i16 = 12;
 const LIST_OFFSETS_VERSION: i16 = 7;
 const READ_COMMITTED: i8 = 1;
-const WAIT_MAX: Duration = Duration::from_millis(500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(20);
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// Size limit of one batch, decompressed.
 const BATCH_BYTES_MAX: usize = 1 << 30;
@@ -107,8 +102,8 @@ pub async fn start_offset(
 
 async fn list_offset(leader: &mut Leader, timestamp: i64, deadline: Duration) -> anyhow::Result<i64> {
     let partition = leader.partition;
-    let wanted = ListOffsetsPartition::default().with_partition_index(index(partition)).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(name(&leader.metadata)).with_partitions(vec![wanted]);
+    let wanted = ListOffsetsPartition::default().with_partition_index(leader.index()).with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default().with_name(topic_name(&leader.metadata.topic)).with_partitions(vec![wanted]);
     let request = ListOffsetsRequest::default().with_isolation_level(READ_COMMITTED).with_topics(vec![topic]);
     let began = clock::now();
     loop {
@@ -122,7 +117,7 @@ async fn list_offset(leader: &mut Leader, timestamp: i64, deadline: Duration) ->
             Some((code, offset)) => match errors::reaction(code) {
                 Reaction::Done => return Ok(offset),
                 Reaction::AskMetadata | Reaction::Retry => {
-                    let _ = leader.refresh_metadata::<()>().await;
+                    leader.refresh_metadata().await;
                     errors::code_name(code)
                 }
                 Reaction::OutOfRange | Reaction::Final => {
@@ -162,23 +157,12 @@ pub async fn fetch(leader: &mut Leader, position: i64, bytes_max: i32) -> anyhow
     if leader.reach().await.is_err() {
         return leader.metadata.dialer.check().map(|()| None);
     }
-    let request = request(leader, position, bytes_max);
+    let request = leader.fetch_request(leader.epoch(), position, bytes_max).with_isolation_level(READ_COMMITTED);
     let Ok(answer) = leader.call(FETCH_VERSION, &request, CALL_TIMEOUT).await else { return Ok(None) };
-    let data = answer.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
-    let (code, data) = match data {
-        Some(data) if answer.error_code == 0 => (data.error_code, Some(data)),
-        _ => (answer.error_code, None),
-    };
-    match errors::reaction(code) {
+    let (code, data) = fetched_one(answer);
+    match leader.react(code).await {
         Reaction::Done => {}
-        Reaction::AskMetadata => {
-            let _ = leader.refresh_metadata::<()>().await;
-            return Ok(None);
-        }
-        Reaction::Retry => {
-            sleep(PAUSE).await;
-            return Ok(None);
-        }
+        Reaction::AskMetadata | Reaction::Retry => return Ok(None),
         Reaction::OutOfRange => return Err(OutOfRange { partition, offset: position }.into()),
         Reaction::Final => anyhow::bail!("cannot read partition {partition}: {}", errors::code_name(code)),
     }
@@ -188,31 +172,6 @@ pub async fn fetch(leader: &mut Leader, position: i64, bytes_max: i32) -> anyhow
         .map_err(|error| error.context(format!("cannot read the records of partition {partition}")))?;
     let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
     Ok(Some(Fetched { partition, records, next, last_stable, high_watermark }))
-}
-
-fn index(partition: usize) -> i32 {
-    i32::try_from(partition).expect("Kafka counts partitions in an i32")
-}
-
-fn name(metadata: &Metadata) -> TopicName {
-    TopicName(StrBytes::from_string(metadata.topic.to_string()))
-}
-
-fn request(leader: &Leader, position: i64, bytes_max: i32) -> FetchRequest {
-    let partition = FetchPartition::default()
-        .with_partition(index(leader.partition))
-        .with_current_leader_epoch(leader.epoch())
-        .with_fetch_offset(position)
-        .with_partition_max_bytes(bytes_max);
-    let topic = FetchTopic::default().with_topic(name(&leader.metadata)).with_partitions(vec![partition]);
-    FetchRequest::default()
-        .with_max_wait_ms(i32::try_from(WAIT_MAX.as_millis()).expect("half a second"))
-        .with_min_bytes(1)
-        .with_max_bytes(bytes_max)
-        .with_isolation_level(READ_COMMITTED)
-        .with_session_id(0)
-        .with_session_epoch(-1)
-        .with_topics(vec![topic])
 }
 
 /// Returns the records at or after `position`, and the next offset to fetch, which follows the last whole batch. A

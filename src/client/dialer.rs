@@ -1,9 +1,10 @@
 //! Opens connections to brokers with the client settings: TLS first, then the login.
 
+use super::connection::{ClientError, Connection};
+use super::login::{LoginError, log_in};
 use anyhow::anyhow;
 use highwater_security::client_settings::ClientSettings;
-use highwater_security::sasl::client::{LoginError, log_in};
-use highwater_wire::client::{ClientError, Connection};
+use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use std::io;
 use std::time::Duration;
@@ -33,8 +34,7 @@ impl Dialer {
         Dialer { settings, failures: Mutex::default() }
     }
 
-    /// Returns a connection. If its login expires, also returns the time by which to replace the connection.
-    pub async fn open(&self, address: &str, timeout: Duration) -> Result<(Connection, Option<Instant>), LoginError> {
+    pub async fn open(&self, address: &str, timeout: Duration) -> Result<Connection, LoginError> {
         let opened = self.connect(address, timeout).await;
         match &opened {
             Ok(_) => self.failures.lock().refused_since = None,
@@ -45,6 +45,17 @@ impl Dialer {
             Err(error) => self.note_failure(error),
         }
         opened
+    }
+
+    /// Sends one request over a new connection. `timeout` applies to the dial, and again to the request.
+    pub async fn call_once<T: Request>(
+        &self,
+        address: &str,
+        version: i16,
+        request: &T,
+        timeout: Duration,
+    ) -> anyhow::Result<T::Response> {
+        Ok(self.open(address, timeout).await?.call(version, request, timeout).await?)
     }
 
     pub fn note_failure(&self, error: &dyn std::error::Error) {
@@ -63,11 +74,12 @@ impl Dialer {
         refusal.map_or(Ok(()), |refusal| Err(anyhow!("{refusal}\n{}", self.settings.advice())))
     }
 
-    async fn connect(&self, address: &str, timeout: Duration) -> Result<(Connection, Option<Instant>), LoginError> {
+    async fn connect(&self, address: &str, timeout: Duration) -> Result<Connection, LoginError> {
         let mut connection = Connection::open_with(&self.settings.kafka_connector, address, CLIENT_ID, timeout).await?;
-        let Some(login) = &self.settings.login else { return Ok((connection, None)) };
-        let session = log_in(&mut connection, login, LOGIN_TIMEOUT).await?;
-        Ok((connection, session.and_then(|session| Instant::now().checked_add(session / 2))))
+        if let Some(login) = &self.settings.login {
+            log_in(&mut connection, login, LOGIN_TIMEOUT).await?;
+        }
+        Ok(connection)
     }
 
     fn note_refusal(&self, error: &LoginError) {

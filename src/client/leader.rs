@@ -1,10 +1,13 @@
 //! Calls the present leader of one partition.
 
+use super::connection::Connection;
+use super::errors::{Reaction, reaction};
+use super::messages::{fetch_one, topic_name};
 use super::metadata::Metadata;
-use highwater_wire::client::Connection;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_protocol::protocol::Request;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(20);
@@ -15,8 +18,6 @@ pub struct Leader {
     pub partition: usize,
     /// The leader's id and epoch, and the connection to it.
     open: Option<(i32, i32, Connection)>,
-    /// The time by which to replace the connection, before its login expires.
-    replace_at: Option<Instant>,
 }
 
 /// There was no answer, and the caller tries again. The request may or may not have arrived.
@@ -32,7 +33,7 @@ pub enum Outdated {
 
 impl Leader {
     pub fn new(metadata: Metadata, partition: usize) -> Leader {
-        Leader { metadata, partition, open: None, replace_at: None }
+        Leader { metadata, partition, open: None }
     }
 
     /// Returns the leader epoch for the next call; −1 before the first.
@@ -40,24 +41,35 @@ impl Leader {
         self.open.as_ref().map_or(-1, |(_, epoch, _)| *epoch)
     }
 
+    /// Returns the partition's number as Kafka's messages have it.
+    pub fn index(&self) -> i32 {
+        i32::try_from(self.partition).expect("Kafka counts partitions in an i32")
+    }
+
+    /// Returns a request for the partition's records from `offset` on, in a version that names topics.
+    pub fn fetch_request(&self, epoch: i32, offset: i64, bytes_max: i32) -> FetchRequest {
+        let topic = FetchTopic::default().with_topic(topic_name(&self.metadata.topic));
+        let partition = FetchPartition::default().with_partition(self.index()).with_current_leader_epoch(epoch);
+        fetch_one(topic, partition.with_fetch_offset(offset), bytes_max)
+    }
+
     /// Opens a connection to the leader that the metadata names now. If there is none, pauses and fails.
     pub async fn reach(&mut self) -> Result<(), NoAnswer> {
         let view = self.metadata.view();
         let Some((leader, epoch, address)) = view.leader(self.partition) else {
-            return self.refresh_metadata().await;
+            return Err(self.refresh_metadata().await);
         };
-        let is_fresh = self.replace_at.is_none_or(|at| Instant::now() < at);
-        if is_fresh && matches!(&self.open, Some((l, e, open)) if (*l, *e) == (leader, epoch) && !open.is_broken()) {
+        let is_usable = |open: &Connection| !open.is_broken() && !open.is_login_due();
+        if matches!(&self.open, Some((l, e, open)) if (*l, *e) == (leader, epoch) && is_usable(open)) {
             return Ok(());
         }
         self.open = None;
         match self.metadata.dialer.open(address, CONNECT_TIMEOUT).await {
-            Ok((open, replace_at)) => {
-                self.replace_at = replace_at;
+            Ok(open) => {
                 self.open = Some((leader, epoch, open));
                 Ok(())
             }
-            Err(_) => self.refresh_metadata().await,
+            Err(_) => Err(self.refresh_metadata().await),
         }
     }
 
@@ -83,7 +95,7 @@ impl Leader {
                 self.open = Some((leader, epoch, connection));
                 Ok(answer)
             }
-            None => self.refresh_metadata().await,
+            None => Err(self.refresh_metadata().await),
         }
     }
 
@@ -91,11 +103,13 @@ impl Leader {
     pub async fn detach(&mut self) -> Result<(Connection, impl Future<Output = Outdated> + use<>), NoAnswer> {
         self.reach().await?;
         let (leader, _, connection) = self.open.take().ok_or(NoAnswer)?;
-        let (mut views, partition, replace_at) = (self.metadata.watch(), self.partition, self.replace_at);
+        let (mut views, partition, replace_at) = (self.metadata.watch(), self.partition, connection.login_due_at);
         let outdated = async move {
             let moved = views.wait_for(|view| view.leader(partition).is_some_and(|(present, ..)| present != leader));
             match replace_at {
-                Some(at) => timeout_at(at, moved).await.map_or(Outdated::LoginExpires, |_| Outdated::LeaderMoved),
+                Some(at) => {
+                    timeout_at(at.into(), moved).await.map_or(Outdated::LoginExpires, |_| Outdated::LeaderMoved)
+                }
                 None => {
                     drop(moved.await);
                     Outdated::LeaderMoved
@@ -113,13 +127,24 @@ impl Leader {
             return Ok(());
         }
         self.open = None;
-        self.refresh_metadata().await
+        Err(self.refresh_metadata().await)
+    }
+
+    /// Returns the reaction to an error code. Before another attempt, waits for new metadata or pauses.
+    pub async fn react(&mut self, code: i16) -> Reaction {
+        let reaction = reaction(code);
+        match reaction {
+            Reaction::AskMetadata => _ = self.refresh_metadata().await,
+            Reaction::Retry => sleep(PAUSE).await,
+            Reaction::Done | Reaction::OutOfRange | Reaction::Final => {}
+        }
+        reaction
     }
 
     /// Asks for new metadata, and waits for it.
-    pub async fn refresh_metadata<R>(&mut self) -> Result<R, NoAnswer> {
+    pub async fn refresh_metadata(&mut self) -> NoAnswer {
         self.metadata.refresh(self.metadata.view().version).await;
         sleep(PAUSE).await;
-        Err(NoAnswer)
+        NoAnswer
     }
 }

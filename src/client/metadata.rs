@@ -1,15 +1,16 @@
 //! Metadata of the cluster: one task asks for it, and all others read the newest answer.
 
+use super::connection::Connection;
 use super::dialer::Dialer;
 use super::errors;
+use super::messages::metadata_of_topics;
+use anyhow::Context;
 use highwater_metadata::topic_names::check_name;
 use highwater_platform::address::host_and_port;
 use highwater_security::client_settings::ClientSettings;
-use highwater_wire::client::Connection;
 use highwater_wire::error_code::ErrorCode;
-use kafka_protocol::messages::metadata_request::{MetadataRequest, MetadataRequestTopic};
-use kafka_protocol::messages::{MetadataResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::MetadataResponse;
+use kafka_protocol::protocol::Request;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +90,19 @@ impl Metadata {
         self.dialer.check()
     }
 
+    /// Sends a request over a new connection to the broker that has this turn.
+    pub(super) async fn call_in_turn<T: Request>(
+        &self,
+        turn: usize,
+        version: i16,
+        request: &T,
+        timeout: Duration,
+    ) -> anyhow::Result<T::Response> {
+        let view = self.view();
+        let address = view.brokers.values().nth(turn % view.brokers.len().max(1));
+        self.dialer.call_once(address.context("the metadata names no broker")?, version, request, timeout).await
+    }
+
     /// Waits for a view that is newer than version `seen`, a second at most.
     pub async fn refresh(&self, seen: u64) {
         self.refresh_wanted.notify_one();
@@ -136,30 +150,24 @@ async fn refresh_until_closed(
     publish: watch::Sender<Arc<ClusterView>>,
     refresh_wanted: Arc<Notify>,
 ) {
-    let mut connection: Option<Connection> = None;
-    let mut turn = 0;
-    let mut replace_at = None;
+    let mut connection = None::<Connection>;
+    let (mut turn, request) = (0, metadata_of_topics([&topic]));
     while !publish.is_closed() {
         let view = publish.borrow().clone();
-        let asked = match connection.take().filter(|_| replace_at.is_none_or(|at| Instant::now() < at)) {
-            Some(open) => ask(&dialer, open, &topic).await,
-            None => {
-                let address = candidate(&view, &bootstrap, turn);
-                turn += 1;
-                match dialer.open(&address, CALL_TIMEOUT).await {
-                    Ok((open, until)) => {
-                        replace_at = until;
-                        ask(&dialer, open, &topic).await
-                    }
-                    Err(_) => None,
-                }
-            }
+        let mut open = connection.take().filter(|open| !open.is_login_due());
+        if open.is_none() {
+            open = dialer.open(&candidate(&view, &bootstrap, turn), CALL_TIMEOUT).await.ok();
+            turn += 1;
+        }
+        let answer = match &mut open {
+            Some(open) => open.call(VERSION, &request, CALL_TIMEOUT).await.map_err(|error| dialer.note_failure(&error)),
+            None => Err(()),
         };
-        let Some((open, answer)) = asked else {
+        let Ok(answer) = answer else {
             sleep(SPACING).await;
             continue;
         };
-        connection = Some(open);
+        connection = open;
         publish.send_replace(Arc::new(read(view.version + 1, &answer)));
         tokio::select! {
             () = refresh_wanted.notified() => sleep(SPACING).await,
@@ -173,16 +181,6 @@ async fn refresh_until_closed(
 fn candidate(view: &ClusterView, bootstrap: &[String], turn: usize) -> String {
     let all: Vec<&String> = view.brokers.values().chain(bootstrap).collect();
     all.get(turn % all.len().max(1)).map_or_else(String::new, |address| (*address).clone())
-}
-
-async fn ask(dialer: &Dialer, mut connection: Connection, topic: &str) -> Option<(Connection, MetadataResponse)> {
-    let name = TopicName(StrBytes::from_string(topic.to_string()));
-    let request = MetadataRequest::default()
-        .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(name))]))
-        .with_allow_auto_topic_creation(false);
-    let answer =
-        connection.call(VERSION, &request, CALL_TIMEOUT).await.inspect_err(|error| dialer.note_failure(error)).ok()?;
-    Some((connection, answer))
 }
 
 fn read(version: u64, answer: &MetadataResponse) -> ClusterView {
@@ -219,10 +217,8 @@ mod tests {
                 .with_leader_id(BrokerId(leader))
                 .with_leader_epoch(4)
         };
-        let broker = MetadataResponseBroker::default()
-            .with_node_id(BrokerId(1))
-            .with_host(StrBytes::from_static_str("::1"))
-            .with_port(9092);
+        let broker =
+            MetadataResponseBroker::default().with_node_id(BrokerId(1)).with_host("::1".into()).with_port(9092);
         let topic = MetadataResponseTopic::default().with_partitions(vec![partition(1, -1), partition(0, 1)]);
         let view = read(3, &MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic]));
         assert_eq!(view.leader(0), Some((1, 4, "[::1]:9092")));

@@ -3,6 +3,7 @@
 
 use super::errors::{self, Reaction};
 use super::leader::Leader;
+use super::messages::topic_name;
 use super::metadata::Metadata;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -14,8 +15,7 @@ use highwater_records::error::RecordError;
 use highwater_records::partitioner::partition_of;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -194,45 +194,34 @@ impl Producer {
 /// Gets a producer id, which any broker can give.
 async fn identity(metadata: &Metadata, deadline: Option<Duration>) -> anyhow::Result<ProducerIdentity> {
     let began = clock::now();
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_transaction_timeout_ms(60_000)
+        .with_producer_id(ProducerId(-1))
+        .with_producer_epoch(-1);
     let mut turn = 0;
     loop {
-        let view = metadata.view();
-        let brokers: Vec<&String> = view.brokers.values().collect();
-        let failure = match brokers.get(turn % brokers.len().max(1)) {
-            None => "the metadata names no broker".to_string(),
-            Some(address) => match init(metadata, address).await {
-                Ok((code, identity)) => match errors::reaction(code) {
-                    Reaction::Done => return Ok(identity),
-                    Reaction::Retry | Reaction::AskMetadata => errors::code_name(code),
-                    Reaction::Final | Reaction::OutOfRange => {
-                        anyhow::bail!("cannot get a producer id: {}", errors::code_name(code))
-                    }
-                },
-                Err(error) => error,
+        let seen = metadata.view().version;
+        let failure = match metadata.call_in_turn(turn, INIT_VERSION, &request, CALL_TIMEOUT).await {
+            Ok(answer) => match errors::reaction(answer.error_code) {
+                Reaction::Done => {
+                    return Ok(ProducerIdentity { id: answer.producer_id.0, epoch: answer.producer_epoch });
+                }
+                Reaction::Retry | Reaction::AskMetadata => errors::code_name(answer.error_code),
+                Reaction::Final | Reaction::OutOfRange => {
+                    anyhow::bail!("cannot get a producer id: {}", errors::code_name(answer.error_code))
+                }
             },
+            Err(error) => error.to_string(),
         };
         if deadline.is_some_and(|deadline| began.elapsed() > deadline) {
             anyhow::bail!("cannot get a producer id within {:?}: {failure}", began.elapsed());
         }
         turn += 1;
         metadata.dialer.check()?;
-        metadata.refresh(view.version).await;
+        metadata.refresh(seen).await;
         sleep(PAUSE).await;
     }
-}
-
-async fn init(metadata: &Metadata, address: &str) -> Result<(i16, ProducerIdentity), String> {
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(None)
-        .with_transaction_timeout_ms(60_000)
-        .with_producer_id(ProducerId(-1))
-        .with_producer_epoch(-1);
-    let called = async {
-        let (mut connection, _) = metadata.dialer.open(address, CALL_TIMEOUT).await?;
-        anyhow::Ok(connection.call(INIT_VERSION, &request, CALL_TIMEOUT).await?)
-    };
-    let answer = called.await.map_err(|error| error.to_string())?;
-    Ok((answer.error_code, ProducerIdentity { id: answer.producer_id.0, epoch: answer.producer_epoch }))
 }
 
 /// Writes one partition's batches, in order.
@@ -304,20 +293,13 @@ impl PartitionWriter {
             let failure = match outcome {
                 None => "no answer from the leader".to_string(),
                 Some(code) if code == ErrorCode::MessageTooLarge.code() && records.len() > 1 => return Ok(false),
-                Some(code) => match errors::reaction(code) {
+                Some(code) => match self.leader.react(code).await {
                     Reaction::Done => {
                         let count = i32::try_from(records.len()).expect("a batch is small");
                         self.sequence = sequence_after(self.sequence, count);
                         return Ok(true);
                     }
-                    Reaction::AskMetadata => {
-                        let _ = self.leader.refresh_metadata::<()>().await;
-                        errors::code_name(code)
-                    }
-                    Reaction::Retry => {
-                        sleep(PAUSE).await;
-                        errors::code_name(code)
-                    }
+                    Reaction::AskMetadata | Reaction::Retry => errors::code_name(code),
                     Reaction::Final | Reaction::OutOfRange => {
                         anyhow::bail!(
                             "cannot write to partition {}: {}",
@@ -348,9 +330,8 @@ impl PartitionWriter {
     }
 
     fn request(&self, batch: Bytes) -> ProduceRequest {
-        let partition = i32::try_from(self.leader.partition).expect("Kafka counts partitions in an i32");
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-        let name = TopicName(StrBytes::from_string(self.leader.metadata.topic.to_string()));
+        let data = PartitionProduceData::default().with_index(self.leader.index()).with_records(Some(batch));
+        let name = topic_name(&self.leader.metadata.topic);
         ProduceRequest::default()
             .with_acks(self.options.acks.code())
             .with_timeout_ms(i32::try_from(CALL_TIMEOUT.as_millis()).expect("some seconds"))

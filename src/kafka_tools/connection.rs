@@ -2,11 +2,11 @@
 
 use clap::Args;
 use highwater_client::any_broker::AnyBroker;
+use highwater_client::messages::{metadata_of_cluster, metadata_of_topics};
 use highwater_metadata::topic_names::check_name;
 use highwater_security::client_settings::ClientSettings;
 use highwater_wire::error_code::ErrorCode;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,12 +55,8 @@ pub fn settings(file: Option<&Path>) -> anyhow::Result<ClientSettings> {
     file.map_or_else(|| Ok(ClientSettings::default()), ClientSettings::read)
 }
 
-pub fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_string()))
-}
-
 pub async fn brokers(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
-    broker.call(METADATA_VERSION, &MetadataRequest::default().with_topics(Some(Vec::new()))).await
+    broker.call(METADATA_VERSION, &metadata_of_cluster()).await
 }
 
 pub async fn all_topics(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
@@ -71,9 +67,8 @@ pub async fn all_topics(broker: &mut AnyBroker) -> anyhow::Result<MetadataRespon
 /// the topic does not exist yet.
 pub async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<bool> {
     check_name(topic)?;
-    let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-    let request = MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(true);
-    let response = broker.call(METADATA_VERSION, &request).await?;
+    let response =
+        broker.call(METADATA_VERSION, &metadata_of_topics([topic]).with_allow_auto_topic_creation(true)).await?;
     let code = response.topics.first().map_or(0, |topic| topic.error_code);
     match ErrorCode::from_code(code) {
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable) => Ok(false),

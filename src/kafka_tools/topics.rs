@@ -2,12 +2,13 @@
 
 mod describe;
 
-use super::connection::{self, ConnectionFlags, check, topic_name};
+use super::connection::{self, ConnectionFlags, check};
 use anyhow::{Context, bail, ensure};
 use clap::{ArgGroup, Args};
 use highwater_cli::options::name_and_value;
 use highwater_cli::output;
 use highwater_client::any_broker::AnyBroker;
+use highwater_client::messages::topic_name;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use kafka_protocol::messages::create_topics_request::{

@@ -2,11 +2,12 @@
 
 use super::cutover::CutoverError;
 use super::engine::Engine;
-use super::source::client::{Source, Target, topic_name};
+use super::source::client::{Source, Target};
 use super::source::error::SourceError;
 use super::source::metadata::SourceTopic;
 use super::source::offsets::{OFFSET_MAX, OffsetQuery};
 use super::sync::selection::Selection;
+use highwater_client::messages::topic_name;
 use highwater_ids::*;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;

@@ -26,13 +26,11 @@
 //! | `tiering/` | uploads, retention and compaction of tiered partitions |
 //! | `deletion` | deletes records on request, and waits for the replicas |
 //! | `replay` | reads a whole internal partition for its coordinator |
-//! | `peers`, `batcher` | requests of transactions and share groups to the replica listeners of other brokers |
 //! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
 //! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod batcher;
 pub mod canary;
 mod compaction;
 pub mod config;
@@ -50,7 +48,6 @@ mod integrity;
 mod leader;
 pub mod local_partitions;
 pub mod partition;
-pub mod peers;
 pub mod produce;
 mod proposals;
 mod reconcile;

@@ -25,6 +25,9 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+/// The pauses of the first `QUICK_ATTEMPTS` at a task.
+const QUICK_BACKOFF: Backoff = Backoff::from_millis(4, 32);
+/// The pauses after failed writes of dead letters.
 const DEAD_LETTER_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 /// The longest time between two looks at the group's configs and the log's start.
 const TICK: Duration = Duration::from_secs(1);
@@ -284,7 +287,9 @@ impl Driver {
         if attempts.is_multiple_of(QUICK_ATTEMPTS) {
             self.warn(share, task, error);
         }
-        sleep(Duration::from_millis(if *attempts < QUICK_ATTEMPTS { 2 << (*attempts).min(4) } else { 200 })).await;
+        let pause =
+            if *attempts < QUICK_ATTEMPTS { QUICK_BACKOFF.pause(*attempts - 1) } else { Duration::from_millis(200) };
+        sleep(pause).await;
     }
 
     fn warn_of_loss(&self, share: &SharePartition, records: u64, loss: impl Display) {

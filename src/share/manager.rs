@@ -7,6 +7,7 @@ use super::partition::{BrokerUsage, Confirmation, SharePartition};
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
 use super::types::{DeadLetterSink, Rules, ShareStatistics, ShareTotals};
+use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::share::ShareDefaults;
 use highwater_ids::*;
@@ -15,7 +16,6 @@ use highwater_metadata::quorum::Quorum;
 use highwater_platform::log_limit::LogLimit;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::partition::Partition;
-use highwater_replica::peers::Peers;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ struct Manager {
 
 impl Shares {
     pub fn start(ShareParts { config, quorum, local_partitions, dead_letters }: ShareParts) -> Shares {
-        let (defaults, images) = (ShareDefaults::of(&config.kafka), quorum.clone());
-        let states = StateClient::new(Arc::new(Peers::new(quorum.connector().clone(), move || images.image())));
+        let defaults = ShareDefaults::of(&config.kafka);
+        let states = StateClient::new(Arc::new(Peers::of(quorum.clone())));
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());

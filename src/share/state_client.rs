@@ -6,16 +6,16 @@ use super::error::ShareError;
 use super::stored::StoredState;
 use bytes::Bytes;
 use futures::future::join_all;
+use highwater_client::batcher::{Batcher, Question};
+use highwater_client::inter_broker::{PeerError, Peers};
+use highwater_client::messages::text;
 use highwater_ids::*;
 use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
-use highwater_replica::batcher::{Batcher, Question};
-use highwater_replica::peers::{PeerError, Peers};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::read_share_group_state_request::{self as read, ReadStateData};
 use kafka_protocol::messages::read_share_group_state_response::PartitionResult;
 use kafka_protocol::messages::write_share_group_state_request::{self as write, WriteStateData};
 use kafka_protocol::messages::{ReadShareGroupStateRequest, WriteShareGroupStateRequest};
-use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -178,8 +178,4 @@ fn check(code: i16) -> Result<(), StateError> {
         Some(Code::UnknownTopicOrPartition) => Err(StateError::Fenced(ShareError::UnknownPartition)),
         Some(code) => Err(StateError::Refused(code)),
     }
-}
-
-fn text(group: &str) -> StrBytes {
-    StrBytes::from_string(group.to_string())
 }

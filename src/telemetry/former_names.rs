@@ -48,6 +48,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("log::remover", "log::disk::folder::remover"),
     ("log::transactions", "log::partition::transactions"),
     ("metadata::raft::log_store", "metadata::raft::log_writer"),
+    ("replica::batcher", "client::batcher"),
     ("replica::damage", "replica::partition::check"),
     ("replica::damage", "replica::partition::repair"),
     ("replica::fetcher", "replica::fetch::fetcher"),
@@ -58,7 +59,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("replica::opening", "replica::reconcile::opening"),
     ("replica::role", "replica::partition::flush"),
     ("replica::role", "replica::partition::roles"),
-    ("transaction::batcher", "replica::batcher"),
+    ("transaction::batcher", "client::batcher"),
 ];
 
 /// Adds to a filter, for each directive about a former name, the same directives for the present names. They come

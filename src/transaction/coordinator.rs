@@ -8,6 +8,8 @@ use super::producer_ids::ProducerIdSource;
 use super::settings::{BACKOFF, BATCHED_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT};
 use super::state_partition::StatePartition;
 use super::types::{ConnectionNumber, End, PartitionName, Producer, Verification};
+use highwater_client::batcher::Batcher;
+use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
 use highwater_metadata::group_partition::{TRANSACTIONS_TOPIC, partition_for};
@@ -16,9 +18,7 @@ use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::internal_topic::TopicCreator;
 use highwater_metadata::leadership_proof::LeadershipProof;
 use highwater_metadata::quorum::Quorum;
-use highwater_replica::batcher::Batcher;
 use highwater_replica::local_partitions::LocalPartitions;
-use highwater_replica::peers::Peers;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -52,8 +52,7 @@ impl Coordinator {
     /// Starts the coordinator on the current Tokio runtime. Call it before `LocalPartitions::run`, so that no
     /// leadership is missed.
     pub fn start(parts: CoordinatorParts) -> Coordinator {
-        let (broker, quorum) = (parts.config.node_id, parts.quorum.clone());
-        let peers = Arc::new(Peers::new(quorum.connector().clone(), move || quorum.image()));
+        let (broker, peers) = (parts.config.node_id, Arc::new(Peers::of(parts.quorum.clone())));
         let shared = Arc::new(SharedParts {
             settings: Settings::of(&parts.config.kafka),
             quorum: parts.quorum.clone(),

@@ -1,13 +1,14 @@
 //! Brings the markers of a decided transaction to the leaders of its partitions. It never gives up.
 
 use super::machine::Transaction;
-use super::messages::{self, text};
+use super::messages;
 use super::settings::BACKOFF;
 use super::types::{PartitionName, State, by_topic};
 use futures::stream::{FuturesUnordered, StreamExt};
+use highwater_client::batcher::{Batcher, Question};
+use highwater_client::inter_broker::{PeerError, Peers};
+use highwater_client::messages::text;
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
-use highwater_replica::batcher::{Batcher, Question};
-use highwater_replica::peers::{PeerError, Peers};
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::markers::{MarkerFacts, set_leader_epochs};
 use kafka_protocol::messages::WriteTxnMarkersRequest;

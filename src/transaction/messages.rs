@@ -4,7 +4,6 @@ use super::error::TransactionError;
 use highwater_ids::RaftIndex;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::{ListTransactionsResponse, WriteTxnMarkersRequest};
-use kafka_protocol::protocol::StrBytes;
 
 const IMAGE_INDEX_TAG: i32 = 10_011;
 const SEARCHED_TAG: i32 = 10_012;
@@ -61,8 +60,4 @@ pub fn set_searched(response: &mut ListTransactionsResponse, partitions: &[i32])
 pub(super) fn searched(response: &ListTransactionsResponse) -> Vec<i32> {
     let bytes = response.unknown_tagged_fields.get(&SEARCHED_TAG);
     bytes.into_iter().flat_map(|bytes| bytes.as_chunks().0).copied().map(i32::from_be_bytes).collect()
-}
-
-pub(super) fn text(value: &str) -> StrBytes {
-    StrBytes::from_string(value.to_string())
 }

@@ -3,9 +3,10 @@
 use super::coordinator::Coordinator;
 use super::error::TransactionError;
 use super::machine::Transaction;
-use super::messages::{self, result_of, text};
+use super::messages::{self, result_of};
 use super::types::{Counts, Description, Listing, PartitionName, Producer, State};
 use futures::future::join_all;
+use highwater_client::messages::text;
 use highwater_ids::{BrokerId, ProducerId, TopicPartition};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_platform::{clock, threads};

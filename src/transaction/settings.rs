@@ -19,6 +19,7 @@ pub const COMPLETION_WAIT: Duration = Duration::from_secs(2);
 pub const BATCHED_WAIT: Duration = Duration::from_millis(100);
 /// How long a leader tries to get a verification.
 pub const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
+/// The pauses after failed attempts.
 pub const BACKOFF: Backoff = Backoff::from_millis(4, 256);
 
 pub struct Settings {

@@ -1,10 +1,10 @@
 //! A leader's question to another broker's coordinator, as a part of AddPartitionsToTxn.
 
-use super::messages::text;
 use super::types::{Verification, by_topic};
+use highwater_client::batcher::Question;
+use highwater_client::inter_broker::{PeerError, Peers};
+use highwater_client::messages::text;
 use highwater_ids::BrokerId;
-use highwater_replica::batcher::Question;
-use highwater_replica::peers::{PeerError, Peers};
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 

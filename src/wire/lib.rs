@@ -1,5 +1,4 @@
-//! The Kafka protocol on the wire: frames, checked decoding, error codes, and a small client. Also the words for failed
-//! gRPC calls.
+//! The Kafka protocol on the wire: frames, checked decoding, and error codes. Also the words for failed gRPC calls.
 //!
 //! ```text
 //! request    socket ─→ frame: length, then that many bytes ─→ codec: header ─→ guard: are all lengths true?
@@ -7,13 +6,12 @@
 //! response   kafka/connection ←─ codec: one buffer with length, header and body
 //! ```
 //!
-//! `client` sends requests to other brokers. Their responses pass `frame`, `codec` and `guard` in the same way.
+//! The responses that the crate `client` reads pass `frame`, `codec` and `guard` in the same way.
 //! `compaction` has the tagged fields by which brokers agree on deletions, `markers` those of transactions, and
 //! `mirror_origin` that of a link's reversal.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod client;
 pub mod codec;
 pub mod compaction;
 pub mod dead_letters;

@@ -3,7 +3,7 @@
 use crate::support::metrics::sum;
 use crate::support::{Cluster, wait_for};
 use bytes::Bytes;
-use highwater::wire::client::call_once;
+use highwater::client::connection::call_once;
 use highwater::wire::error_code::ErrorCode;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;

@@ -3,10 +3,11 @@
 use super::cluster::{DEADLINE, FixedNodes};
 use super::story::{call, create, records, records_with};
 use crate::support::{shell, wait_for};
+use highwater::client::connection::Connection;
+use highwater::client::login::log_in;
 use highwater::metadata::access::credential::ScramMechanism;
 use highwater::records::batch::BatchHeader;
-use highwater::security::sasl::client::{Login, log_in};
-use highwater::wire::client::Connection;
+use highwater::security::sasl::client::Login;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeLogDirsRequest, MetadataRequest,

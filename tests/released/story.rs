@@ -2,7 +2,7 @@
 
 use super::cluster::{DEADLINE, FixedNodes, Format};
 use crate::support::wait_for;
-use highwater::wire::client::Connection;
+use highwater::client::connection::Connection;
 use kafka_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,

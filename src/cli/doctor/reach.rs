@@ -3,16 +3,18 @@
 use super::verdict::{self, Bootstrap, Reach};
 use crate::cluster_access::ClusterAccess;
 use futures::future::join_all;
+use highwater_client::connection::{ClientError, Connection};
+use highwater_client::login::{LoginError, log_in};
+use highwater_client::messages::metadata_of_cluster;
 use highwater_platform::address::{host_and_port, is_loopback};
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{disk, network};
 use highwater_proto::admin::{AdvertisedListener, FindProblemsResponse, Finding};
 use highwater_security::client_settings::ClientSettings;
-use highwater_security::sasl::client::{Login, LoginError, log_in};
-use highwater_wire::client::{ClientError, Connection};
+use highwater_security::sasl::client::Login;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{DescribeConfigsRequest, MetadataRequest, MetadataResponse};
+use kafka_protocol::messages::{DescribeConfigsRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::io;
 use std::path::Path;
@@ -104,7 +106,7 @@ async fn open(connector: &Connector, login: Option<&Login>, address: &str) -> Re
 }
 
 async fn metadata(connection: &mut Connection) -> Result<MetadataResponse, ClientError> {
-    connection.call(9, &MetadataRequest::default().with_topics(Some(Vec::new())), STEP_TIMEOUT).await
+    connection.call(9, &metadata_of_cluster(), STEP_TIMEOUT).await
 }
 
 /// No response names the broker that sends it. But a broker describes only its own configs.

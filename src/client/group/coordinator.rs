@@ -1,10 +1,10 @@
 //! Calls the present coordinator of one group.
 
+use crate::connection::Connection;
 use crate::errors::{self, Reaction};
 use crate::metadata::Metadata;
 use anyhow::bail;
 use highwater_platform::address::host_and_port;
-use highwater_wire::client::Connection;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::{Request, StrBytes};
@@ -20,8 +20,7 @@ const RETRY_TIME: Duration = Duration::from_secs(60);
 pub struct Coordinator {
     metadata: Metadata,
     group: StrBytes,
-    /// The connection, and the time by which to replace it before its login expires.
-    open: Option<(Connection, Option<Instant>)>,
+    open: Option<Connection>,
     /// Chooses the broker that is asked for the coordinator.
     turn: usize,
 }
@@ -48,11 +47,11 @@ impl Coordinator {
         loop {
             let failure = match self.connect().await? {
                 Err(failure) => failure,
-                Ok((mut connection, replace_at)) => match connection.call(version, request, limit).await {
+                Ok(mut connection) => match connection.call(version, request, limit).await {
                     Err(error) => error.to_string(),
                     Ok(response) if is_passing(code_of(&response)) => errors::code_name(code_of(&response)),
                     Ok(response) => {
-                        self.open = Some((connection, replace_at));
+                        self.open = Some(connection);
                         return Ok(response);
                     }
                 },
@@ -66,25 +65,17 @@ impl Coordinator {
     }
 
     /// Takes the open connection, or makes one. The inner error is worth a retry.
-    async fn connect(&mut self) -> anyhow::Result<Result<(Connection, Option<Instant>), String>> {
-        if let Some(open) = self.open.take().filter(|(_, replace_at)| replace_at.is_none_or(|at| Instant::now() < at)) {
+    async fn connect(&mut self) -> anyhow::Result<Result<Connection, String>> {
+        if let Some(open) = self.open.take().filter(|open| !open.is_login_due()) {
             return Ok(Ok(open));
         }
         self.turn += 1;
-        let (view, dialer) = (self.metadata.view(), &self.metadata.dialer);
-        let Some(broker) = view.brokers.values().nth(self.turn % view.brokers.len().max(1)) else {
-            return Ok(Err("the metadata names no broker".into()));
-        };
         let request = FindCoordinatorRequest::default().with_key(self.group.clone());
-        let find = async {
-            let (mut connection, _) = dialer.open(broker, FIND_TIMEOUT).await?;
-            anyhow::Ok(connection.call(FIND_VERSION, &request, FIND_TIMEOUT).await?)
-        };
-        Ok(match find.await {
+        Ok(match self.metadata.call_in_turn(self.turn, FIND_VERSION, &request, FIND_TIMEOUT).await {
             Err(error) => Err(error.to_string()),
             Ok(found) if found.error_code == 0 => {
                 let address = host_and_port(&found.host, found.port);
-                dialer.open(&address, FIND_TIMEOUT).await.map_err(|error| error.to_string())
+                self.metadata.dialer.open(&address, FIND_TIMEOUT).await.map_err(|error| error.to_string())
             }
             Ok(found) if is_passing(found.error_code) => Err(errors::code_name(found.error_code)),
             Ok(found) => bail!("cannot use group '{}': {}", self.group, errors::code_name(found.error_code)),

@@ -3,13 +3,13 @@
 use super::assignors;
 use super::coordinator::Coordinator;
 use crate::errors::code_name;
+use crate::messages::{metadata_of_topics, text, topic_name};
 use crate::metadata::Metadata;
 use anyhow::{Context, bail};
 use highwater_platform::random;
 use highwater_wire::embedded::{self, CONSUMER};
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -55,7 +55,7 @@ impl Member {
         Member {
             coordinator: Coordinator::new(metadata.clone(), text(group)),
             group: GroupId(text(group)),
-            topic: TopicName(text(&metadata.topic)),
+            topic: topic_name(&metadata.topic),
             id: StrBytes::default(),
             generation: -1,
             divided: None,
@@ -257,18 +257,12 @@ impl Member {
     }
 
     async fn partition_counts(&mut self, topics: &BTreeSet<String>) -> anyhow::Result<BTreeMap<String, usize>> {
-        let wanted = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(text(name)))));
-        let request =
-            MetadataRequest::default().with_topics(Some(wanted.collect())).with_allow_auto_topic_creation(false);
+        let request = metadata_of_topics(topics);
         let response = self.coordinator.call(METADATA_VERSION, &request, CALL_TIMEOUT, |_| 0).await?;
         let counts =
             response.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic.partitions.len())));
         Ok(counts.collect())
     }
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_string())
 }
 
 fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {

@@ -2,6 +2,7 @@
 
 use crate::errors::code_name;
 use crate::group::coordinator::Coordinator;
+use crate::messages::{text, topic_name};
 use crate::metadata::Metadata;
 use anyhow::{bail, ensure};
 use highwater_platform::random;
@@ -34,13 +35,13 @@ pub struct ShareMember {
 
 impl ShareMember {
     pub fn new(metadata: &Metadata, group: &str) -> ShareMember {
-        let group = StrBytes::from_string(group.to_string());
+        let group = text(group);
         ShareMember {
             coordinator: Coordinator::new(metadata.clone(), group.clone()),
             group,
             id: StrBytes::from_string(random::uuid().to_string()),
             assignment: None,
-            topic: TopicName(StrBytes::from_string(metadata.topic.to_string())),
+            topic: topic_name(&metadata.topic),
             epoch: JOIN_EPOCH,
             heartbeat_at: Instant::now(),
         }

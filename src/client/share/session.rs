@@ -1,18 +1,17 @@
 //! A share session with one broker. The broker releases the session's records when its connection closes.
 
 use super::acquired::Acquired;
+use crate::connection::Connection;
 use crate::consumer::read;
 use crate::errors::{Reaction, code_name, reaction};
 use crate::metadata::Metadata;
 use anyhow::{Context, bail};
-use highwater_wire::client::Connection;
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::share::{OPEN_SESSION, RECORD_LIMIT, RENEW, ShareAcknowledgeRequest, ShareFetchRequest};
 use kafka_protocol::messages::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic};
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::protocol::StrBytes;
 use std::time::Duration;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 const VERSION: i16 = 2;
@@ -36,8 +35,6 @@ pub struct ShareSession {
     group: StrBytes,
     member: StrBytes,
     connection: Connection,
-    /// The time by which to replace the connection, before its login expires.
-    replace_at: Option<Instant>,
     epoch: i32,
 }
 
@@ -49,15 +46,15 @@ impl ShareSession {
         member: StrBytes,
         led: LedPartitions,
     ) -> anyhow::Result<Option<ShareSession>> {
-        let Ok((connection, replace_at)) = metadata.dialer.open(&led.address, CONNECT_TIMEOUT).await else {
+        let Ok(connection) = metadata.dialer.open(&led.address, CONNECT_TIMEOUT).await else {
             return metadata.dialer.check().map(|()| None);
         };
         let (epoch, lock_duration) = (OPEN_SESSION, Duration::ZERO);
-        Ok(Some(ShareSession { led, lock_duration, group, member, connection, replace_at, epoch }))
+        Ok(Some(ShareSession { led, lock_duration, group, member, connection, epoch }))
     }
 
     pub fn is_fresh(&self) -> bool {
-        self.replace_at.is_none_or(|at| Instant::now() < at)
+        !self.connection.is_login_due()
     }
 
     /// Acquires at most `records_max` records. Returns `None` if the caller should open a new session.

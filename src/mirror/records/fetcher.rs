@@ -3,20 +3,23 @@
 //! It has one response in memory at a time, and asks for the next only when that one is appended. So its memory does
 //! not depend on the backlog or on the number of partitions.
 
-use super::context::CopyContext;
+use super::context::{CopyContext, RESPONSE_BYTES_MAX};
 use super::copy::PartitionCopy;
 use super::meter::{Contact, ReadReplica};
 use super::receive::Step;
-use super::session::{BY_ID, Session, Wanted};
 use crate::source::client::Source;
-use crate::source::connection::{FETCH_VERSIONS, SourceConnection};
+use crate::source::connection::FETCH_VERSIONS;
 use crate::source::error::SourceError;
 use crate::source::offsets::{LedPartition, OffsetQuery};
+use highwater_client::connection::Connection;
+use highwater_client::fetch_session::FetchSession;
+use highwater_client::messages::{FETCH_BY_ID, fetch_topic};
 use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, threads};
 use highwater_wire::error_code::ErrorCode;
-use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use kafka_protocol::messages::FetchResponse;
+use kafka_protocol::messages::fetch_request::FetchPartition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,6 +57,16 @@ impl PartialEq for Assigned {
 
 pub type Assignment = BTreeMap<TopicPartition, Assigned>;
 
+/// The fetch of one partition.
+#[derive(Clone, PartialEq)]
+struct Wanted {
+    topic: Arc<str>,
+    source_topic_id: TopicId,
+    source_epoch: LeaderEpoch,
+    offset: Offset,
+    last_epoch: Option<LeaderEpoch>,
+}
+
 /// Invariant: each assigned partition is in `session` or in `waiting`, except while its response is taken in.
 pub struct Fetcher {
     context: Arc<CopyContext>,
@@ -65,9 +78,10 @@ pub struct Fetcher {
     /// Our topic ids, by the source's ids and by name.
     by_id: BTreeMap<TopicId, TopicId>,
     by_name: BTreeMap<Arc<str>, TopicId>,
-    session: Session,
+    /// Knows the partitions by their ids in this cluster.
+    session: FetchSession<Wanted>,
     waiting: BTreeMap<TopicPartition, (Instant, Step)>,
-    connection: Option<SourceConnection>,
+    connection: Option<Connection>,
     contact: Contact,
     response_bytes: usize,
 }
@@ -83,7 +97,7 @@ impl Fetcher {
             assigned: Assignment::new(),
             by_id: BTreeMap::new(),
             by_name: BTreeMap::new(),
-            session: Session::default(),
+            session: FetchSession::default(),
             waiting: BTreeMap::new(),
             connection: None,
             contact: Contact::default(),
@@ -192,17 +206,20 @@ impl Fetcher {
             None => self.source.connect(self.broker).await?,
         };
         let has_ids = !self.by_id.contains_key(&TopicId::default());
-        let version = connection.version_of::<FetchRequest>(if has_ids { FETCH_VERSIONS } else { 12..=12 })?;
-        let request = self.session.next_request(version).with_min_bytes(1).with_max_bytes(max_bytes as i32);
-        let request = request.with_max_wait_ms(wait.as_millis() as i32);
+        let versions = if has_ids { FETCH_VERSIONS } else { 12..=12 };
+        let request = |version| {
+            let topic = |_, wanted: &Wanted| fetch_topic(version, &wanted.topic, wanted.source_topic_id.0);
+            let request = self.session.next_request(topic, encode).with_min_bytes(1).with_max_bytes(max_bytes as i32);
+            request.with_max_wait_ms(wait.as_millis() as i32)
+        };
         let began = clock::now();
-        let response = connection.call(version, &request, FETCH_TIMEOUT).await?;
+        let (version, response) = self.source.access.call(&mut connection, versions, request, FETCH_TIMEOUT).await?;
         let took = clock::now().duration_since(began);
         self.connection = Some(connection);
 
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => self.session.note_response(response.session_id),
-            Some(ErrorCode::FetchSessionIdNotFound) => self.session.forget(),
+            Some(ErrorCode::FetchSessionIdNotFound) => self.session.note_response(0),
             Some(ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError) => self.session.restart(),
             _ => return Err(SourceError::code(response.error_code, "a fetch")),
         }
@@ -227,7 +244,7 @@ impl Fetcher {
     async fn take(&mut self, version: i16, response: FetchResponse, is_news: bool) -> usize {
         let (mut received, mut bytes, now_ms) = (BTreeMap::new(), 0, clock::wall_ms());
         for topic in response.responses {
-            let ours = match version >= BY_ID {
+            let ours = match version >= FETCH_BY_ID {
                 true => self.by_id.get(&TopicId(topic.topic_id)),
                 false => self.by_name.get(topic.topic.0.as_str()),
             };
@@ -334,4 +351,12 @@ impl Drop for Fetcher {
     fn drop(&mut self) {
         self.context.fetchers.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+fn encode(wanted: &Wanted) -> FetchPartition {
+    FetchPartition::default()
+        .with_current_leader_epoch(wanted.source_epoch.0)
+        .with_fetch_offset(wanted.offset.0)
+        .with_last_fetched_epoch(wanted.last_epoch.map_or(-1, |epoch| epoch.0))
+        .with_partition_max_bytes(RESPONSE_BYTES_MAX as i32)
 }

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! supervisor: a copy for each led partition ─┬→ link: finds the source's leaders ─→ fetcher: one connection
-//!                                            │                                        ├→ session: the Fetch requests
 //!                                            │                                        └→ receive: compares, appends
 //!                                            └→ upkeep: log starts, seals and faults ─→ reports to the controller
 //! ```
@@ -18,6 +17,5 @@ pub mod keys;
 mod link;
 mod meter;
 mod receive;
-mod session;
 pub(super) mod supervisor;
 mod upkeep;

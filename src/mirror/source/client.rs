@@ -1,15 +1,15 @@
 //! Calls to the brokers of one source, over pooled connections.
 
-use super::connection::{METADATA_VERSIONS, SourceAccess, SourceConnection};
+use super::connection::{METADATA_VERSIONS, SourceAccess};
 use super::credentials::CredentialsDir;
 use super::error::SourceError;
 use super::metadata::SourceMetadata;
+use highwater_client::connection::{Connection, Pool};
+use highwater_client::messages::metadata_of_topics;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_platform::clock;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -32,7 +32,7 @@ pub enum Target {
 /// The client of one source. Cheap to clone.
 #[derive(Clone)]
 pub struct Source {
-    access: Arc<SourceAccess>,
+    pub access: Arc<SourceAccess>,
     known: Arc<Mutex<KnownBrokers>>,
 }
 
@@ -41,8 +41,7 @@ struct KnownBrokers {
     addresses: BTreeMap<BrokerId, String>,
     /// The place among all addresses at which a call to any broker begins.
     turn: usize,
-    /// The oldest comes first.
-    idle: Vec<SourceConnection>,
+    idle: Pool<IDLE_CONNECTIONS_MAX>,
 }
 
 impl Source {
@@ -61,10 +60,8 @@ impl Source {
 
     /// Describes the named topics, or all that the link's user may see.
     pub async fn metadata(&self, names: Option<&[String]>) -> Result<SourceMetadata, SourceError> {
-        let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        let request = MetadataRequest::default()
-            .with_topics(names.map(|names| names.iter().map(topic).collect()))
-            .with_allow_auto_topic_creation(false);
+        let request = metadata_of_topics(names.unwrap_or_default());
+        let request = if names.is_some() { request } else { request.with_topics(None) };
         let (_, response) = self.call_any(METADATA_VERSIONS, &|_| request.clone()).await?;
         let metadata = SourceMetadata::of(response)?;
         self.known.lock().addresses.clone_from(&metadata.brokers);
@@ -100,8 +97,8 @@ impl Source {
     }
 
     /// Opens a connection that belongs to the caller alone.
-    pub async fn connect(&self, broker: BrokerId) -> Result<SourceConnection, SourceError> {
-        SourceConnection::open(&self.access, &self.address_of(broker).await?).await
+    pub async fn connect(&self, broker: BrokerId) -> Result<Connection, SourceError> {
+        self.access.open(&self.address_of(broker).await?).await
     }
 
     async fn address_of(&self, broker: BrokerId) -> Result<String, SourceError> {
@@ -157,18 +154,17 @@ impl Source {
         timeout: Duration,
     ) -> Result<(i16, R::Response), SourceError> {
         let began = clock::now();
-        let mut idle = self.take_idle(address);
+        let mut idle = self.known.lock().idle.take(address);
         loop {
             let was_idle = idle.is_some();
             let mut connection = match idle.take() {
                 Some(connection) => connection,
-                None => SourceConnection::open(&self.access, address).await?,
+                None => self.access.open(address).await?,
             };
-            let version = connection.version_of::<R>(versions.clone())?;
-            match connection.call(version, &request(version), timeout).await {
+            match self.access.call(&mut connection, versions.clone(), request, timeout).await {
                 Ok(response) => {
-                    self.keep_idle(connection);
-                    return Ok((version, response));
+                    self.known.lock().idle.keep(connection);
+                    return Ok(response);
                 }
                 // The broker may have closed the connection while it was idle.
                 Err(SourceError::Unreachable(_)) if was_idle && clock::now().duration_since(began) < timeout => {}
@@ -176,21 +172,4 @@ impl Source {
             }
         }
     }
-
-    fn take_idle(&self, address: &str) -> Option<SourceConnection> {
-        let idle = &mut self.known.lock().idle;
-        idle.iter().rposition(|connection| connection.address() == address).map(|place| idle.remove(place))
-    }
-
-    fn keep_idle(&self, connection: SourceConnection) {
-        let idle = &mut self.known.lock().idle;
-        if idle.len() == IDLE_CONNECTIONS_MAX {
-            idle.remove(0);
-        }
-        idle.push(connection);
-    }
-}
-
-pub fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_string()))
 }

@@ -1,8 +1,8 @@
 //! The errors of calls to a source. None of them holds a secret.
 
-use highwater_security::sasl::client::LoginError;
+use highwater_client::connection::ClientError;
+use highwater_client::login::LoginError;
 use highwater_text::escape::escaped;
-use highwater_wire::client::ClientError;
 use highwater_wire::error_code::ErrorCode;
 use std::fmt::Display;
 

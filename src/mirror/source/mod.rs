@@ -1,7 +1,7 @@
 //! The client of a link's source, a Kafka or Highwater cluster. Its responses are not trusted.
 //!
 //! ```text
-//! client: Source ─→ connection: TLS, versions, login, cluster id ─→ wire::client ─→ wire::guard
+//! client: Source ─→ connection: TLS, versions, login, cluster id ─→ client::connection ─→ wire::guard
 //!   ├─ metadata: brokers, topics and leaders      └─ credentials: a file on this node
 //!   ├─ producers: which partitions have transactions
 //!   └─ offsets: ListOffsets, and single fetches

@@ -1,16 +1,17 @@
 //! Asks the leaders of a source for offsets, and reads single stretches of records.
 
-use super::client::{Source, Target, topic_name};
+use super::client::{Source, Target};
 use super::connection::FETCH_VERSIONS;
 use super::error::SourceError;
 use super::metadata::SourceMetadata;
 use bytes::Bytes;
 use futures::future::join_all;
+use highwater_client::messages::{fetch_one, fetch_topic, fetched_one, topic_name};
 use highwater_ids::*;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{self, FetchRequest, ListOffsetsRequest};
+use kafka_protocol::messages::{self, ListOffsetsRequest};
 use std::collections::BTreeMap;
 
 /// No log gets this far. The bound keeps sums of offsets from overflowing.
@@ -114,30 +115,23 @@ impl Source {
         let asked = FetchPartition::default()
             .with_partition(partition)
             .with_current_leader_epoch(epoch.0)
-            .with_fetch_offset(offset.0)
-            .with_partition_max_bytes(max_bytes);
+            .with_fetch_offset(offset.0);
         let request = |version: i16| {
-            let asked = FetchTopic::default().with_partitions(vec![asked.clone()]);
-            let asked = if version >= 13 { asked.with_topic_id(id) } else { asked.with_topic(topic_name(topic)) };
-            FetchRequest::default()
-                .with_max_bytes(max_bytes)
-                .with_max_wait_ms(500)
-                .with_min_bytes(1)
-                .with_isolation_level(i8::from(read_committed))
-                .with_topics(vec![asked])
+            let request = fetch_one(fetch_topic(version, topic, id), asked.clone(), max_bytes);
+            request.with_isolation_level(i8::from(read_committed))
         };
         let versions = if id.is_nil() { 12..=12 } else { FETCH_VERSIONS };
         let mut broker = leader;
         loop {
             let (_, response) = self.call_with(Target::Broker(broker), versions.clone(), request).await?;
-            let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-            let code = data.as_ref().map_or(response.error_code, |data| data.error_code);
+            let is_throttled = response.throttle_time_ms > 0;
+            let (code, data) = fetched_one(response);
             if code != 0 {
                 return Err(SourceError::code(code, format!("{topic}-{partition}")));
             }
             // The leader may name another replica to read from (KIP-392).
             let preferred = data.as_ref().map_or(-1, |data| data.preferred_read_replica.0);
-            let may_have_more = response.throttle_time_ms > 0 || data.is_none() || preferred >= 0;
+            let may_have_more = is_throttled || data.is_none() || preferred >= 0;
             let data = data.unwrap_or_default();
             let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
             if has_records || preferred < 0 || preferred == leader.0 || broker != leader {

@@ -1,8 +1,9 @@
 //! Asks the leaders of a source which partitions have transactional producers.
 
-use super::client::{Source, Target, topic_name};
+use super::client::{Source, Target};
 use super::metadata::SourceMetadata;
 use futures::future::join_all;
+use highwater_client::messages::topic_name;
 use highwater_ids::BrokerId;
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;

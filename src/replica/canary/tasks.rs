@@ -6,6 +6,7 @@ use super::report::DiskReport;
 use crate::config::untiered_log_config;
 use crate::registry::PartitionRegistry;
 use futures::future::join_all;
+use highwater_client::connection::{ClientError, Connection};
 use highwater_log::disk::folder_set::member::FolderState;
 use highwater_metadata::handicap::{Handicap, Handicaps};
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -13,9 +14,7 @@ use highwater_platform::address::host_and_port;
 use highwater_platform::clock;
 use highwater_quota::counts;
 use highwater_telemetry::traffic::requests::{self, Api};
-use highwater_wire::client::{ClientError, Connection};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::ApiVersionsRequest;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -82,7 +81,7 @@ async fn test_connections(registry: &PartitionRegistry, interval: Duration) {
         sleep(if has_failed { interval.min(RETEST_AFTER) } else { interval }).await;
         let asked = async {
             let mut connection = Connection::open_with(connector, &address, "highwater-canary", TIME_MAX).await?;
-            connection.call(0, &ApiVersionsRequest::default(), TIME_MAX).await
+            connection.negotiate(TIME_MAX).await
         };
         let failure = asked.await.err().as_ref().map(ClientError::to_string);
         let is_repeated = std::mem::replace(&mut has_failed, failure.is_some());

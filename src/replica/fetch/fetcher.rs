@@ -9,7 +9,6 @@
 //! would hear of it only after the fetch's wait, and acks=all would wait as long.
 
 use super::mailbox::{Mailbox, Order};
-use super::session::FetchSession;
 use crate::context::ReplicaContext;
 use crate::error::FollowError;
 use crate::partition::Partition;
@@ -17,13 +16,14 @@ use crate::partition::flush::sync_all;
 use crate::request::{Fetched, Position};
 use crate::throttle;
 use bytes::Bytes;
+use highwater_client::connection::Connection;
 use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
-use highwater_wire::client::Connection;
+use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::LeaderCompaction;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::fetch_request::ReplicaState;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,8 @@ const INTERRUPTION_GAP: Duration = Duration::from_millis(30);
 /// An interruption costs a new session, which names every partition. So it first waits this long for each of them, in
 /// case the answer comes by itself.
 const INTERRUPTION_DELAY: Duration = Duration::from_micros(10);
+
+type FetchSession = highwater_client::fetch_session::FetchSession<Position>;
 
 /// A partition that a fetcher follows.
 struct Followed {
@@ -107,7 +109,7 @@ impl Fetcher {
         let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
         let mut session = FetchSession::default();
         loop {
-            session.start_over();
+            session.clear();
             self.take_orders(&mut session);
             if self.followed.is_empty() {
                 self.mailbox.kicked().await;
@@ -143,6 +145,8 @@ impl Fetcher {
                 return Disconnect::Interrupted;
             }
             if session.is_new() {
+                // A position is an ack, so a new session takes none over from the old one.
+                session.clear();
                 self.changed = self.followed.keys().copied().collect();
             }
             self.resume_postponed();
@@ -180,12 +184,12 @@ impl Fetcher {
                 Some(ResponseError::FetchSessionIdNotFound | ResponseError::InvalidFetchSessionEpoch)
                     if !session.is_new() =>
                 {
-                    session.start_over();
+                    session.clear();
                     continue;
                 }
                 Some(error) => return Disconnect::Broken(format!("the leader refused the fetch: {error:?}")),
             }
-            session.answered(response.session_id);
+            session.note_response(response.session_id);
             let answered_at = clock::now();
             self.node.contacts.heard(self.leader, answered_at);
             self.raise_limit(&response, answered_at.saturating_duration_since(asked_at));
@@ -218,7 +222,7 @@ impl Fetcher {
         self.followed.remove(&id);
         self.changed.remove(&id);
         self.postponed.remove(&id);
-        session.forget(id);
+        session.remove(id);
     }
 
     async fn interruption(&self) {
@@ -291,7 +295,7 @@ impl Fetcher {
                     if position.needs_flush {
                         logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
                         self.postponed.insert(*id, clock::now() + RETRY_MAX);
-                        session.forget(*id);
+                        session.remove(*id);
                     }
                     !position.needs_flush
                 });
@@ -308,7 +312,7 @@ impl Fetcher {
             }
             if let Some(until) = self.throttled_until(id) {
                 self.postponed.insert(id, until);
-                session.forget(id);
+                session.remove(id);
                 continue;
             }
             let Some(followed) = self.followed.get(&id) else { continue };
@@ -349,9 +353,11 @@ impl Fetcher {
     ) -> FetchRequest {
         let bytes = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
         let config = &self.node.config;
-        let mentioned = session.mention(positions, bytes(config.fetch_partition_bytes_max));
+        positions.into_iter().for_each(|(id, position)| session.insert(id, position));
+        let partition = |position: &Position| encode(position, bytes(config.fetch_partition_bytes_max));
         let answer_bytes_max = self.answer_bytes_max.min(config.fetch_bytes_max);
-        FetchRequest::default()
+        session
+            .next_request(|topic, _| FetchTopic::default().with_topic_id(topic.0), partition)
             .with_replica_state(
                 ReplicaState::default()
                     .with_replica_id(kafka_protocol::messages::BrokerId(self.node.broker.0))
@@ -360,10 +366,6 @@ impl Fetcher {
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(1)
             .with_max_bytes(bytes(answer_bytes_max))
-            .with_session_id(mentioned.session_id)
-            .with_session_epoch(mentioned.session_epoch)
-            .with_topics(mentioned.topics)
-            .with_forgotten_topics_data(mentioned.forgotten)
     }
 
     /// Allows larger answers if this one shows that they would come in time.
@@ -458,6 +460,21 @@ impl Fetcher {
         followed.refusals = followed.refusals.saturating_add(1);
         self.changed.remove(&id);
         self.postponed.insert(id, clock::now() + pause);
-        session.forget(id);
+        session.remove(id);
     }
+}
+
+fn encode(position: &Position, bytes_max: i32) -> FetchPartition {
+    // Highwater's own tagged fields, used only between its nodes.
+    let tags = [(position.refused, FETCH_REFUSED_TAG), (position.fills, FETCH_FILLS_TAG)];
+    let tags = tags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, tag)| (tag, Bytes::new()));
+    let mut partition = FetchPartition::default()
+        .with_current_leader_epoch(position.leader_epoch.0)
+        .with_fetch_offset(position.offset.0)
+        .with_last_fetched_epoch(position.last_fetched_epoch.0)
+        .with_log_start_offset(position.log_start.0)
+        .with_partition_max_bytes(bytes_max)
+        .with_unknown_tagged_fields(tags.collect());
+    position.compaction.add_to(&mut partition);
+    partition
 }

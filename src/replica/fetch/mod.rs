@@ -1,11 +1,10 @@
 //! Fetches of followers: one fetcher for each leader and durability keeps a fetch session with it.
 //!
 //! ```text
-//! reconcile ─→ Fetchers ─→ Mailbox ─→ Fetcher ─→ FetchSession ─→ the leader's replica listener
+//! reconcile ─→ Fetchers ─→ Mailbox ─→ Fetcher ─→ client::fetch_session ─→ the leader's replica listener
 //!                                       └─→ partition/follow: append or truncate
 //! ```
 
 mod fetcher;
 pub(super) mod fetchers;
 mod mailbox;
-mod session;

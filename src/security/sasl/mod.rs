@@ -5,8 +5,8 @@
 //!                        └→ bearer ─→ the issuer's keys (jwks, key_set)
 //! ```
 //!
-//! `logins` holds a node's settings. `upkeep` creates the first users and removes expired tokens. `client` is the other
-//! side, for the command line and for links, and gets OAuth tokens from `token_endpoint`. `kafka/login` carries the
+//! `logins` holds a node's settings. `upkeep` creates the first users and removes expired tokens. `client` has the
+//! credentials of the command line and of links, and gets OAuth tokens from `token_endpoint`. `kafka/login` carries the
 //! messages in Kafka's requests.
 
 pub mod bearer;

@@ -6,6 +6,7 @@ use super::target::{Target, TargetError, TargetTopic};
 use crate::types::{DeadLetterSink, DeadRecords, LetterOutcome};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use highwater_client::inter_broker::{PeerError, Peers};
 use highwater_config::node::NodeConfig;
 use highwater_config::share::ACCEPTS_DEAD_LETTERS;
 use highwater_ids::*;
@@ -17,7 +18,6 @@ use highwater_platform::{clock, threads};
 use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
-use highwater_replica::peers::{PeerError, Peers};
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use std::ops::RangeInclusive;
@@ -79,8 +79,7 @@ impl DeadLetterSink for DeadLetterWriter {
 
 impl DeadLetterWriter {
     pub fn new(node: Arc<NodeConfig>, quorum: Quorum, controller: Arc<dyn ControllerChannel>) -> DeadLetterWriter {
-        let images = quorum.clone();
-        let peers = Peers::new(quorum.connector().clone(), move || images.image());
+        let peers = Peers::of(quorum.clone());
         let (batches, reads) = (Semaphore::new(BATCHES_MAX), Arc::new(Semaphore::new(READS_MAX)));
         DeadLetterWriter { node, quorum, controller, peers, batches, reads }
     }

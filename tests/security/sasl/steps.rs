@@ -2,8 +2,9 @@
 
 use crate::security::fixture::*;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use highwater::client::login::{self, LoginError};
 use highwater::metadata::access::credential::ScramMechanism::Sha256;
-use highwater::security::sasl::client::{self, Login, LoginError};
+use highwater::security::sasl::client::Login;
 use highwater::security::sasl::keys;
 use kafka_protocol::messages::*;
 use std::io::{Read, Write};
@@ -21,8 +22,8 @@ pub fn nodes(name: &str, count: u16) -> Nodes {
 /// Logs in with the command line's client, whose mechanisms are rsasl's.
 pub fn log_in(address: &str, login: Login) -> Result<(), LoginError> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
-        let mut connection = highwater::wire::client::Connection::open(address, "test", DEADLINE).await?;
-        client::log_in(&mut connection, &login, DEADLINE).await?;
+        let mut connection = highwater::client::connection::Connection::open(address, "test", DEADLINE).await?;
+        login::log_in(&mut connection, &login, DEADLINE).await?;
         connection.call(12, &MetadataRequest::default(), DEADLINE).await?;
         Ok(())
     })

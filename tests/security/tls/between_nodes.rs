@@ -4,9 +4,9 @@ use super::helpers::*;
 use crate::security::fixture::*;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::wait_for;
+use highwater::client::connection;
 use highwater::platform::tls::{connector::Connector, grpc};
 use highwater::proto::raft::{RaftMessage, raft_client::RaftClient};
-use highwater::wire::client;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use std::path::Path;
@@ -19,7 +19,7 @@ async fn answers(nodes: &Nodes, connector: &Connector) -> [bool; 2] {
     let ping = RaftClient::new(grpc::channel(endpoint, connector, DEADLINE)).ping(RaftMessage::default()).await;
     let fetch = async {
         let mut follower =
-            client::Connection::open_with(connector, &nodes.replica_address(1), "test", DEADLINE).await?;
+            connection::Connection::open_with(connector, &nodes.replica_address(1), "test", DEADLINE).await?;
         follower.call(12, &fetch_request("orders").with_replica_id(2.into()), DEADLINE).await
     };
     [ping.is_ok(), fetch.await.is_ok()]

@@ -4,9 +4,10 @@ use super::helpers::*;
 use crate::security::fixture::*;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::{HIGHWATER, shell, wait_for};
+use highwater::client::connection;
+use highwater::client::login::log_in;
 use highwater::platform::tls::connector::Connector;
-use highwater::security::sasl::client::{Login, log_in};
-use highwater::wire::client;
+use highwater::security::sasl::client::Login;
 use kafka_protocol::ResponseError::TopicAuthorizationFailed;
 use std::net::TcpStream;
 use std::path::Path;
@@ -80,7 +81,7 @@ fn produce_as_alice(nodes: &Nodes) -> (Receiver<String>, JoinHandle<()>) {
     let login = Login::Plain { user: "alice".into(), password: password("alice") };
     let producer = std::thread::spawn(move || {
         let produce = async |address: &str, value: &str| {
-            let mut connection = client::Connection::open_with(&connector, address, "test", DEADLINE).await.ok()?;
+            let mut connection = connection::Connection::open_with(&connector, address, "test", DEADLINE).await.ok()?;
             log_in(&mut connection, &login, DEADLINE).await.ok()?;
             let request = produce_request("payments", batch(value.as_bytes()));
             let answer = connection.call(9, &request, DEADLINE).await.ok()?;

@@ -5,15 +5,14 @@ use anyhow::{Context, bail, ensure};
 use highwater_client::any_broker::AnyBroker;
 use highwater_client::errors::code_name;
 use highwater_client::group::coordinator::Coordinator;
+use highwater_client::messages::{metadata_of_topics, text};
 use highwater_client::metadata::Metadata;
 use highwater_ids::TopicId;
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{DescribeConfigsRequest, GroupId, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{DescribeConfigsRequest, GroupId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,9 +74,7 @@ impl Topics {
         let limit = config_of(&mut self.broker, TOPIC_RESOURCE, name, "max.message.bytes").await?;
         let metadata = Metadata::open(self.access.bootstrap.clone(), self.access.settings.clone(), name);
         let partitions = metadata.partitions(DEADLINE).await?;
-        let wanted = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        let request = MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
-        let response = self.broker.call(METADATA_VERSION, &request).await?;
+        let response = self.broker.call(METADATA_VERSION, &metadata_of_topics([name])).await?;
         let id = response.topics.first().map(|topic| topic.topic_id).filter(|id| !id.is_nil());
         Ok(Some(OpenTopic {
             metadata,
@@ -101,10 +98,6 @@ pub async fn read_by(group: &str, metadata: &Metadata) -> anyhow::Result<BTreeSe
     Ok(response.groups.iter().flat_map(|group| &group.topics).map(|topic| topic.topic_name.to_string()).collect())
 }
 
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_string())
-}
-
 /// Returns one config of a topic or group; `None` if it has no value, or the topic does not exist.
 pub async fn config_of(
     broker: &mut AnyBroker,
@@ -114,8 +107,8 @@ pub async fn config_of(
 ) -> anyhow::Result<Option<String>> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_string(name.to_string()))
-        .with_configuration_keys(Some(vec![StrBytes::from_static_str(config)]));
+        .with_resource_name(text(name))
+        .with_configuration_keys(Some(vec![text(config)]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = broker.call(DESCRIBE_CONFIGS_VERSION, &request).await?;
     let result = response.results.first().context("the broker's response names no config")?;

@@ -1,12 +1,11 @@
 //! Sends requests to the replica ports of brokers, in a version that the broker has said it serves.
 
+use super::connection::{ClientError, Connection, Pool};
 use highwater_ids::{BrokerEpoch, BrokerId};
 use highwater_metadata::image::Image;
+use highwater_metadata::quorum::Quorum;
 use highwater_platform::address::host_and_port;
 use highwater_platform::tls::connector::Connector;
-use highwater_wire::client::{ClientError, Connection};
-use kafka_protocol::messages::ApiVersionsRequest;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -37,18 +36,16 @@ pub enum PeerError {
 pub struct Peers {
     connector: Connector,
     image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
-    idle: Mutex<BTreeMap<BrokerId, Vec<PeerConnection>>>,
-}
-
-struct PeerConnection {
-    connection: Connection,
-    /// Asked for each connection, because a broker may come back as another release (KAFKA-20322).
-    versions: Vec<ApiVersion>,
+    idle: Mutex<BTreeMap<BrokerId, Pool<IDLE_MAX>>>,
 }
 
 impl Peers {
     pub fn new(connector: Connector, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Peers {
         Peers { connector, image: Box::new(image), idle: Mutex::default() }
+    }
+
+    pub fn of(quorum: Quorum) -> Peers {
+        Peers::new(quorum.connector().clone(), move || quorum.image())
     }
 
     pub fn image(&self) -> Arc<Image> {
@@ -64,17 +61,17 @@ impl Peers {
     ) -> Result<T::Response, PeerError> {
         let (epoch, address) = self.registration(broker).ok_or(PeerError::Gone(broker))?;
         let call = async {
-            let idle = self.idle.lock().get_mut(&broker).and_then(Vec::pop);
-            if let Some(peer) = idle.filter(|peer| peer.connection.address() == address) {
-                match self.call_on(broker, peer, &versions, request).await {
+            let idle = self.idle.lock().get_mut(&broker).and_then(|pool| pool.take(&address));
+            if let Some(connection) = idle {
+                match self.call_on(broker, connection, &versions, request).await {
                     outcome @ (Ok(_) | Err(PeerError::Client(ClientError::Timeout { .. }))) => return outcome,
                     // The broker has restarted, or has closed its idle connections.
                     Err(_) => drop(self.idle.lock().remove(&broker)),
                 }
             }
             let mut connection = Connection::open_with(&self.connector, &address, CLIENT_ID, DIAL_TIMEOUT).await?;
-            let served = connection.call(0, &ApiVersionsRequest::default(), DIAL_TIMEOUT).await?.api_keys;
-            self.call_on(broker, PeerConnection { connection, versions: served }, &versions, request).await
+            connection.negotiate(DIAL_TIMEOUT).await?;
+            self.call_on(broker, connection, &versions, request).await
         };
         // A paused broker breaks no connection, but its partitions soon have other leaders.
         let fenced = async {
@@ -94,20 +91,14 @@ impl Peers {
     async fn call_on<T: Request>(
         &self,
         broker: BrokerId,
-        mut peer: PeerConnection,
+        mut connection: Connection,
         versions: &RangeInclusive<i16>,
         request: &T,
     ) -> Result<T::Response, PeerError> {
-        let served = peer.versions.iter().find(|api| api.api_key == T::KEY);
-        let version = served
-            .and_then(|api| versions.clone().rfind(|version| (api.min_version..=api.max_version).contains(version)));
+        let version = connection.highest_version(T::KEY, versions.clone());
         let version = version.ok_or(PeerError::Unsupported { broker, key: T::KEY })?;
-        let response = peer.connection.call(version, request, CALL_TIMEOUT).await?;
-        let mut idle = self.idle.lock();
-        let idle = idle.entry(broker).or_default();
-        if idle.len() < IDLE_MAX {
-            idle.push(peer);
-        }
+        let response = connection.call(version, request, CALL_TIMEOUT).await?;
+        self.idle.lock().entry(broker).or_default().keep(connection);
         Ok(response)
     }
 

@@ -1,26 +1,24 @@
-//! A small Kafka client: one connection, requests pipelined, answers in order.
-//!
-//! Used by the follower's fetcher, by tools and by the command line. It knows nothing of topics or leaders.
+//! One connection to a broker, with one request at a time. It knows nothing of topics or leaders.
 
-use super::codec::{self, CodecError};
-use super::frame::{FrameError, FrameLimits, FrameReader};
 use bytes::Bytes;
+use highwater_platform::clock;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::tls::stream::Stream;
+use highwater_wire::codec::{self, CodecError};
+use highwater_wire::frame::{FrameError, FrameLimits, FrameReader};
+use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Request;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
+use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 
 /// The largest response that is accepted. A Fetch answers with tens of MiB at most.
-pub const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// How long a response may take from its first byte to its last.
 const RESPONSE_DEADLINE: Duration = Duration::from_secs(30);
-
-/// How many requests may wait for their answers.
-pub const IN_FLIGHT_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -36,34 +34,25 @@ pub enum ClientError {
     Timeout { address: String, timeout: Duration },
     #[error("{address} answered request {answered} instead of request {expected}")]
     Correlation { address: String, expected: i32, answered: i32 },
-    #[error("the next answer belongs to API {due}, not to API {awaited}")]
-    WrongApi { awaited: i16, due: i16 },
-    #[error("{IN_FLIGHT_MAX} requests already wait for their answers; read one before sending more")]
-    TooManyInFlight,
     #[error("the connection failed earlier; open a new one")]
     Broken,
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
 
-#[derive(Clone, Copy, Debug)]
-struct InFlight {
-    correlation_id: i32,
-    key: i16,
-    version: i16,
-}
-
-/// One connection to a broker. Invariant: while `broken` is false, no request is half written, and the next bytes to
-/// come in are the answers to `in_flight`, in order. A failed read or write, or a write that is dropped half-way,
-/// leaves `broken` true.
+/// Invariant: while `broken` is false, no request is half written and no response is due. A failed or dropped call
+/// leaves `broken` true, because its response may still come and must not be taken for that of a later request.
 #[derive(Debug)]
 pub struct Connection {
     address: String,
     client_id: String,
     frames: FrameReader<Stream>,
-    in_flight: VecDeque<InFlight>,
-    next_correlation_id: i32,
+    correlation_id: i32,
     broken: bool,
+    /// The versions that the broker serves, by API key. Empty until [`Connection::negotiate`].
+    versions: BTreeMap<i16, RangeInclusive<i16>>,
+    /// Half of the login's session has passed at this time (KIP-368).
+    pub(super) login_due_at: Option<Instant>,
 }
 
 impl Connection {
@@ -88,9 +77,10 @@ impl Connection {
             address: address.to_string(),
             client_id: client_id.to_string(),
             frames: FrameReader::new(stream, limits),
-            in_flight: VecDeque::new(),
-            next_correlation_id: 0,
+            correlation_id: -1,
             broken: false,
+            versions: BTreeMap::new(),
+            login_due_at: None,
         })
     }
 
@@ -103,113 +93,109 @@ impl Connection {
         self.frames
     }
 
-    /// Whether the connection must be opened anew.
-    pub fn is_broken(&self) -> bool {
-        self.broken
+    /// Asks which versions the broker serves. Each connection asks, because a broker may come back as another release
+    /// (KAFKA-20322).
+    pub async fn negotiate(&mut self, timeout: Duration) -> Result<(), ClientError> {
+        let served = self.call(0, &ApiVersionsRequest::default(), timeout).await?.api_keys;
+        self.versions = served.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
+        Ok(())
     }
 
-    /// How many requests wait for their answers.
-    pub fn in_flight(&self) -> usize {
-        self.in_flight.len()
+    /// Returns the highest of `wanted` in which the broker serves the API with this key.
+    pub fn highest_version(&self, key: i16, mut wanted: RangeInclusive<i16>) -> Option<i16> {
+        let served = self.versions.get(&key)?;
+        wanted.rfind(|version| served.contains(version))
     }
 
-    /// Sends `request` and returns its correlation id; the answer is read later, in order.
-    pub async fn send_request<T: Request>(&mut self, version: i16, request: &T) -> Result<i32, ClientError> {
-        let correlation_id = self.send_frame(version, request).await?;
-        self.in_flight.push_back(InFlight { correlation_id, key: T::KEY, version });
-        Ok(correlation_id)
+    /// Whether it is time to log in again, or to replace the connection.
+    pub fn is_login_due(&self) -> bool {
+        self.login_due_at.is_some_and(|at| at <= clock::now())
     }
 
-    /// Sends a request that has no answer (Produce with acks=0).
-    pub async fn send_one_way<T: Request>(&mut self, version: i16, request: &T) -> Result<(), ClientError> {
-        self.send_frame(version, request).await.map(drop)
-    }
-
-    /// Reads the answer to the oldest request in flight, which must be a `T`. Cancel-safe: a dropped read can be
-    /// begun again.
-    pub async fn read_response<T: Request>(&mut self) -> Result<T::Response, ClientError> {
-        let (version, body) = self.read_body(T::KEY).await?;
-        self.break_on_error(codec::decode_response::<T>(version, body).map_err(ClientError::from))
-    }
-
-    /// Sends `request` and reads its answer, all within `timeout`. This fails while other requests are in flight;
-    /// then use [`send_request`](Self::send_request) and [`read_response`](Self::read_response).
+    /// Sends `request` and reads its response, all within `timeout`.
     pub async fn call<T: Request>(
         &mut self,
         version: i16,
         request: &T,
         timeout: Duration,
     ) -> Result<T::Response, ClientError> {
-        if self.broken {
-            return Err(ClientError::Broken);
-        }
-        if let Some(due) = self.in_flight.front() {
-            return Err(ClientError::WrongApi { awaited: T::KEY, due: due.key });
-        }
-        let done = tokio::time::timeout(timeout, async {
-            self.send_request(version, request).await?;
-            self.read_response::<T>().await
-        })
-        .await;
-        done.unwrap_or_else(|_| {
-            // The answer may still come, and must not be taken for that of a later request.
-            self.broken = true;
-            Err(ClientError::Timeout { address: self.address.clone(), timeout })
-        })
+        let frame = self.begin(version, request)?;
+        let body = self.exchange(T::KEY, version, frame, timeout).await?;
+        let response = codec::decode_response::<T>(version, body)?;
+        self.broken = false;
+        Ok(response)
     }
 
-    async fn send_frame<T: Request>(&mut self, version: i16, request: &T) -> Result<i32, ClientError> {
+    /// Sends a request that has no response (Produce with acks=0).
+    pub async fn send_one_way<T: Request>(&mut self, version: i16, request: &T) -> Result<(), ClientError> {
+        let frame = self.begin(version, request)?;
+        self.write(frame).await?;
+        self.broken = false;
+        Ok(())
+    }
+
+    pub fn is_broken(&self) -> bool {
+        self.broken
+    }
+
+    /// Encodes the next request. The connection counts as broken until the caller has completed that request.
+    fn begin<T: Request>(&mut self, version: i16, request: &T) -> Result<Bytes, ClientError> {
         if self.broken {
             return Err(ClientError::Broken);
         }
-        if self.in_flight.len() >= IN_FLIGHT_MAX {
-            return Err(ClientError::TooManyInFlight);
-        }
-        let correlation_id = self.next_correlation_id;
+        let correlation_id = self.correlation_id.wrapping_add(1);
         let frame = codec::encode_request(correlation_id, &self.client_id, version, request)?;
-        self.next_correlation_id = correlation_id.wrapping_add(1);
-        // A write that is dropped before its last byte leaves half a frame behind.
-        self.broken = true;
+        (self.correlation_id, self.broken) = (correlation_id, true);
+        Ok(frame)
+    }
+
+    async fn exchange(
+        &mut self,
+        key: i16,
+        version: i16,
+        frame: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, ClientError> {
+        let read = tokio::time::timeout(timeout, async {
+            self.write(frame).await?;
+            self.frames.next().await.map_err(|source| ClientError::Frame { address: self.address.clone(), source })
+        });
+        let (read, address) = (read.await, || self.address.clone());
+        let frame = read.map_err(|_| ClientError::Timeout { address: address(), timeout })??;
+        let mut frame = frame.ok_or_else(|| ClientError::Closed { address: address() })?;
+        let (answered, expected) = (codec::decode_response_header(key, version, &mut frame)?, self.correlation_id);
+        if answered != expected {
+            return Err(ClientError::Correlation { address: address(), expected, answered });
+        }
+        Ok(frame)
+    }
+
+    async fn write(&mut self, frame: Bytes) -> Result<(), ClientError> {
         let stream = self.frames.get_mut();
         let written = async {
             stream.write_all(&frame).await?;
             stream.flush().await
-        }
-        .await;
-        written.map_err(|source| ClientError::Write { address: self.address.clone(), source })?;
-        self.broken = false;
-        Ok(correlation_id)
+        };
+        written.await.map_err(|source| ClientError::Write { address: self.address.clone(), source })
+    }
+}
+
+/// Idle connections. A caller takes one out for its call, so a dropped call closes its connection.
+#[derive(Default)]
+pub struct Pool<const IDLE_MAX: usize>(Vec<Connection>);
+
+impl<const IDLE_MAX: usize> Pool<IDLE_MAX> {
+    /// Takes the connection to `address` that was used last. The broker may have closed it since.
+    pub fn take(&mut self, address: &str) -> Option<Connection> {
+        self.0.iter().rposition(|connection| connection.address == address).map(|place| self.0.remove(place))
     }
 
-    async fn read_body(&mut self, key: i16) -> Result<(i16, Bytes), ClientError> {
-        if self.broken {
-            return Err(ClientError::Broken);
+    /// Keeps a connection whose call has succeeded. A full pool closes its oldest one.
+    pub fn keep(&mut self, connection: Connection) {
+        if self.0.len() == IDLE_MAX {
+            self.0.remove(0);
         }
-        let due = match self.in_flight.front() {
-            Some(due) if due.key == key => *due,
-            Some(due) => return Err(ClientError::WrongApi { awaited: key, due: due.key }),
-            None => return Err(ClientError::WrongApi { awaited: key, due: -1 }),
-        };
-        let frame = match self.frames.next().await {
-            Ok(Some(frame)) => Ok(frame),
-            Ok(None) => Err(ClientError::Closed { address: self.address.clone() }),
-            Err(source) => Err(ClientError::Frame { address: self.address.clone(), source }),
-        };
-        let mut frame = self.break_on_error(frame)?;
-        self.in_flight.pop_front();
-        let answered = codec::decode_response_header(due.key, due.version, &mut frame).map_err(ClientError::from);
-        let answered = self.break_on_error(answered)?;
-        if answered != due.correlation_id {
-            self.broken = true;
-            let address = self.address.clone();
-            return Err(ClientError::Correlation { address, expected: due.correlation_id, answered });
-        }
-        Ok((due.version, frame))
-    }
-
-    fn break_on_error<V>(&mut self, result: Result<V, ClientError>) -> Result<V, ClientError> {
-        self.broken |= result.is_err();
-        result
+        self.0.push(connection);
     }
 }
 
@@ -262,16 +248,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pipelined_requests_are_answered_in_order() {
+    async fn each_request_gets_its_own_response() {
         let (address, server) = serve(heartbeat_answer).await;
         let mut connection = Connection::open(&address, "test", SECOND).await.unwrap();
         for generation in 0..10 {
             let request = HeartbeatRequest::default().with_generation_id(generation);
-            connection.send_request(4, &request).await.unwrap();
-        }
-        assert_eq!(connection.in_flight(), 10);
-        for generation in 0..10 {
-            let response = connection.read_response::<HeartbeatRequest>().await.unwrap();
+            let response = connection.call(4, &request, SECOND).await.unwrap();
             assert_eq!(response.throttle_time_ms, generation);
         }
         drop(connection);
@@ -294,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_timeout_the_connection_is_not_used_again() {
+    async fn after_a_timeout_or_a_dropped_call_the_connection_is_not_used_again() {
         let listener = network::listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut connection = Connection::open(&address, "test", SECOND).await.unwrap();
@@ -303,6 +285,9 @@ mod tests {
         assert!(matches!(connection.call(4, &request, timeout).await, Err(ClientError::Timeout { .. })));
         assert!(matches!(connection.call(4, &request, timeout).await, Err(ClientError::Broken)));
         assert!(connection.is_broken());
+        let mut connection = Connection::open(&address, "test", SECOND).await.unwrap();
+        assert!(tokio::time::timeout(timeout, connection.call(4, &request, Duration::MAX)).await.is_err());
+        assert!(matches!(connection.call(4, &request, timeout).await, Err(ClientError::Broken)));
     }
 
     #[tokio::test]

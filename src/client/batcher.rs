@@ -3,7 +3,7 @@
 //! A question leaves at once while few requests are under way. Otherwise it leaves with the next request, together with
 //! all others that came meanwhile.
 
-use super::peers::{PeerError, Peers};
+use super::inter_broker::{PeerError, Peers};
 use highwater_ids::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
