@@ -2,7 +2,8 @@
 
 use super::producers::Shortfall;
 use super::tally::{Sample, Tally};
-use highwater_cli::output::{self, Format, Table, thousands};
+use highwater_cli::output::{self, Format, Table};
+use highwater_text::amounts::thousands;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,10 +10,11 @@ use super::topic::{self, OwnTopic};
 use super::workload::{Limits, Workload};
 use anyhow::{Context, anyhow, ensure};
 use highwater_cli::cluster_access::ClusterAccess;
-use highwater_cli::output::{self, Format, thousands};
+use highwater_cli::output::{self, Format};
 use highwater_client::consumer::Start;
 use highwater_client::metadata::Metadata;
 use highwater_platform::{clock, disk};
+use highwater_text::amounts::thousands;
 use std::time::Duration;
 
 const TOPIC_DEADLINE: Duration = Duration::from_secs(10);

@@ -1,10 +1,11 @@
 //! `highwater broker disks`: the log folders of all brokers. Each broker answers for its own.
 
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
-use super::output::{self, Format, Table, or_dash, thousands};
+use super::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{
     DescribeClusterRequest, ListLogFoldersRequest, ListLogFoldersResponse, LogFolder, LogFolderState,
 };
+use highwater_text::amounts;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,13 +36,13 @@ pub async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> 
     }
     let mut table = Table::new(&["broker", "is", "size", "free", "reserve", "replicas", "arriving", "folder"]);
     for (broker, folder) in rows {
-        let mib = |bytes: u64| or_dash((folder.total_bytes > 0).then(|| format!("{} MiB", thousands(bytes >> 20))));
+        let size = |bytes: u64| or_dash((folder.total_bytes > 0).then(|| amounts::bytes(bytes)));
         table.row(vec![
             broker.to_string(),
             state(folder).to_string(),
-            mib(folder.total_bytes),
-            mib(folder.free_bytes),
-            mib(folder.reserve_bytes),
+            size(folder.total_bytes),
+            size(folder.free_bytes),
+            size(folder.reserve_bytes),
             folder.replicas.to_string(),
             folder.arriving.to_string(),
             folder.path.clone(),

@@ -104,7 +104,7 @@ pub struct EventLines {
 
 impl EventLines {
     pub fn new(is_past: bool, now_ms: i64) -> EventLines {
-        EventLines { day: day_and_time(now_ms).0, is_past }
+        EventLines { day: times::day_and_time(now_ms).0, is_past }
     }
 
     pub fn line(&mut self, index: u64, event: &Event, now_ms: i64) -> String {
@@ -113,7 +113,7 @@ impl EventLines {
         let Some(at_ms) = event.at_ms.or((!self.is_past).then_some(now_ms)) else {
             return format!("--:--:-- {index:>6} {words}");
         };
-        let (day, time) = day_and_time(at_ms);
+        let (day, time) = times::day_and_time(at_ms);
         let line = format!("{time} {index:>6} {words}");
         if day == self.day {
             return line;
@@ -126,12 +126,6 @@ impl EventLines {
     pub fn reached_now(&mut self) {
         self.is_past = false;
     }
-}
-
-fn day_and_time(at_ms: i64) -> (String, String) {
-    let shown = times::shown(at_ms);
-    let (day, time) = shown.split_once(' ').unwrap_or_default();
-    (day.to_string(), time.to_string())
 }
 
 /// "FENCE_REASON_SESSION_EXPIRED" → "session_expired".

@@ -1,7 +1,7 @@
 //! Formats a group's lag for `group` and `top`.
 
 use highwater_proto::admin::{GroupLag, GroupSummary};
-use highwater_text::times;
+use highwater_text::amounts;
 
 const UNKNOWN: &str = "unknown";
 
@@ -19,5 +19,5 @@ pub fn cells(group: &GroupSummary, number: impl Fn(i64) -> String) -> [String; 2
 
 /// Returns the age of the oldest record that waits, if it is known.
 pub fn age(lag: &GroupLag) -> Option<String> {
-    (!lag.age_unknown).then(|| times::age(lag.age_ms))
+    (!lag.age_unknown).then(|| amounts::duration(lag.age_ms))
 }

@@ -6,6 +6,8 @@ use clap::ValueEnum;
 use highwater_platform::clock;
 use highwater_text::escape::escaped;
 pub use highwater_text::escape::escaped_json;
+use highwater_text::times;
+use highwater_text::words::joined;
 use serde_json::Value;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -141,29 +143,12 @@ pub fn or_unknown<T: ToString>(value: Option<T>) -> String {
 
 /// Returns numbers as "1,2,3", or "-" if there are none.
 pub fn list(numbers: &[i32]) -> String {
-    if numbers.is_empty() {
-        return "-".to_string();
-    }
-    numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
-/// 12345 → "12,345".
-pub fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut grouped = String::with_capacity(digits.len() + digits.len() / 3);
-    for (position, digit) in digits.chars().enumerate() {
-        if position > 0 && (digits.len() - position).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    grouped
+    if numbers.is_empty() { "-".to_string() } else { joined(numbers, ",") }
 }
 
 /// Returns the time of day in UTC, such as "12:00:01".
 pub fn time_of_day() -> String {
-    let seconds = clock::wall_ms() / 1_000 % 86_400;
-    format!("{:02}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
+    times::day_and_time(clock::wall_ms()).1
 }
 
 #[cfg(test)]
@@ -188,11 +173,5 @@ mod tests {
         table.row(vec!["1→2".into(), "ü".into()]);
         assert_eq!(table.lines()[1], "1→2  ü");
         assert_eq!(table.lines()[0], "x    y");
-    }
-
-    #[test]
-    fn thousands_are_grouped_from_the_right() {
-        let grouped: Vec<String> = [0, 999, 1_000, 12_345, 1_234_567].into_iter().map(thousands).collect();
-        assert_eq!(grouped, ["0", "999", "1,000", "12,345", "1,234,567"]);
     }
 }

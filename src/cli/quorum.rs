@@ -7,6 +7,7 @@ use highwater_proto::admin::{
     AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveVoterRequest, ReplaceLostRequest, Voter,
     VotersResponse,
 };
+use highwater_text::amounts::ago;
 use serde_json::{Value, json};
 
 /// Describe the metadata quorum, and add, remove and replace its voters.
@@ -145,12 +146,6 @@ fn describe(quorum: &DescribeQuorumResponse, format: Format) -> anyhow::Result<(
     Ok(())
 }
 
-/// Formats a time span as "20 ms ago" or "3.1 s ago".
-fn ago(ms: i64) -> String {
-    let ms = ms.max(0);
-    if ms < 1_000 { format!("{ms} ms ago") } else { format!("{}.{} s ago", ms / 1_000, ms % 1_000 / 100) }
-}
-
 fn to_json(quorum: &DescribeQuorumResponse) -> Value {
     let members: Vec<Value> = quorum
         .members
@@ -168,14 +163,4 @@ fn to_json(quorum: &DescribeQuorumResponse) -> Value {
         "last_log_index": quorum.last_log_index, "committed_index": quorum.committed_index,
         "now_ms": quorum.now_ms, "warning": quorum.warning, "members": members,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ages_are_shown_in_ms_or_seconds() {
-        assert_eq!([-5, 20, 3_140].map(ago), ["0 ms ago", "20 ms ago", "3.1 s ago"]);
-    }
 }

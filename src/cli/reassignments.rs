@@ -2,8 +2,8 @@
 //! them.
 
 use super::cluster_access::{ReassignmentsClient, call_error};
-use super::output;
 use highwater_proto::admin::{AlterReassignmentsRequest, Reassignment, ReassignmentChange};
+use highwater_text::amounts;
 use std::fmt;
 
 /// The data that moves still have to copy.
@@ -31,7 +31,7 @@ impl RemainingData {
 
 impl fmt::Display for RemainingData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = |n: i64| output::thousands(u64::try_from(n).unwrap_or(0));
+        let number = |n: i64| amounts::thousands(u64::try_from(n).unwrap_or(0));
         write!(
             f,
             "{} of {} bytes and {} records to copy",

@@ -2,7 +2,7 @@
 
 use super::output;
 use highwater_proto::admin::STALE_HEADER;
-use highwater_text::times;
+use highwater_text::amounts;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -41,12 +41,8 @@ pub fn explanation(node: &str, stale_ms: u64) -> String {
     format!(
         "{node} has no quorum, so its view is at least {} old. Start a majority of the controllers, or ask another \
          node with --admin",
-        age(stale_ms)
+        amounts::duration(stale_ms)
     )
-}
-
-pub fn age(stale_ms: u64) -> String {
-    times::age(i64::try_from(stale_ms).unwrap_or(i64::MAX))
 }
 
 /// A channel that notes for each response whether it is stale.

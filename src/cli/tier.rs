@@ -161,7 +161,7 @@ fn print_verdict(totals: &VerifyTierResponse, problems: &[TierProblem], is_deep:
         "checked {} of {}, with {}{}",
         counted(totals.objects, "object"),
         counted(totals.partitions, "partition"),
-        amounts::bytes(totals.bytes as f64),
+        amounts::bytes(totals.bytes),
         if is_deep { "" } else { "; --deep also reads the records" }
     ))?;
     match totals.unreferenced_objects {

@@ -5,7 +5,7 @@ use super::output::{self, Format, Table, or_dash};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::*;
-use highwater_text::times;
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 /// List and describe transactions; find and abort hanging ones.
@@ -149,8 +149,8 @@ fn table(transactions: &[TransactionSummary]) -> Table {
         table.row(vec![
             one.transactional_id.clone(),
             one.state.clone(),
-            or_dash(one.open_ms.map(|open_ms| times::age(i64::try_from(open_ms).unwrap_or(i64::MAX)))),
-            times::age(one.timeout_ms.into()),
+            or_dash(one.open_ms.map(amounts::duration)),
+            amounts::duration(one.timeout_ms),
             one.producer_id.to_string(),
             one.producer_epoch.to_string(),
             one.coordinator.to_string(),

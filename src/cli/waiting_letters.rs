@@ -2,11 +2,12 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::confirmation;
-use super::output::{self, thousands};
+use super::output;
 use futures::future::join_all;
 use highwater_proto::admin::{
     DeadLetterTopic, DescribeGroupRequest, DescribeGroupResponse, GroupSummary, ListGroupsRequest,
 };
+use highwater_text::amounts::thousands;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use tonic::Code;
 

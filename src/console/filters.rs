@@ -4,16 +4,16 @@ use highwater_admin_api::access::{acl_message, sentence};
 use highwater_platform::clock;
 use highwater_proto::admin as proto;
 use highwater_text::escape::{escaped, escaped_except, escaped_json};
+use highwater_text::{amounts, times};
 use minijinja::{Environment, HtmlEscape, Value};
-use time::OffsetDateTime;
 
 const NONE: &str = "–";
 
 pub fn register(environment: &mut Environment<'static>) {
     let of_number = |show: fn(f64) -> String| move |value: Option<f64>| value.map_or(NONE.to_string(), show);
-    environment.add_filter("size", of_number(size));
-    environment.add_filter("short", of_number(short));
-    environment.add_filter("duration", of_number(duration));
+    environment.add_filter("size", of_number(amounts::bytes));
+    environment.add_filter("short", of_number(amounts::short_count));
+    environment.add_filter("duration", of_number(amounts::duration));
     environment.add_filter("exact", |value: Option<i64>| value.map_or(NONE.to_string(), exact));
     environment.add_filter("utc", |at_ms: Option<i64>| at_ms.and_then(utc).unwrap_or_else(|| NONE.to_string()));
     environment.add_filter("ago", |at_ms: Option<i64>| at_ms.map_or(NONE.to_string(), ago));
@@ -41,53 +41,18 @@ fn escaped_values(map: &Value) -> Value {
     }))
 }
 
-/// Scales a number to at most three digits, and returns them with the unit that fits.
-fn scaled(mut value: f64, base: f64, units: &[&'static str]) -> (String, &'static str) {
-    let mut unit = 0;
-    while value.abs() >= 999.5 && unit + 1 < units.len() {
-        value /= base;
-        unit += 1;
-    }
-    let digits = if value.abs() < 9.95 { format!("{value:.1}") } else { format!("{value:.0}") };
-    (digits.trim_end_matches(".0").to_string(), units[unit])
-}
-
-fn size(bytes: f64) -> String {
-    let (digits, unit) = scaled(bytes.round(), 1_024.0, &["B", "KiB", "MiB", "GiB", "TiB", "PiB"]);
-    format!("{digits} {unit}")
-}
-
-fn short(count: f64) -> String {
-    let (digits, unit) = scaled(count, 1_000.0, &["", "k", "M", "G", "T"]);
-    format!("{digits}{unit}")
-}
-
-fn duration(ms: f64) -> String {
-    let steps =
-        [(86_400_000.0 * 2.0, 86_400_000.0, "d"), (7_200_000.0, 3_600_000.0, "h"), (120_000.0, 60_000.0, "min")];
-    let (value, unit) = match steps.iter().find(|(from, _, _)| ms >= *from) {
-        Some((_, unit_ms, unit)) => ((ms / unit_ms).floor(), *unit),
-        None if ms >= 999.5 => (ms / 1_000.0, "s"),
-        None => (ms, "ms"),
-    };
-    format!("{} {unit}", if value < 0.995 && value > 0.0 { format!("{value:.2}") } else { short(value) })
-}
-
 fn exact(number: i64) -> String {
-    let digits = number.unsigned_abs().to_string();
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-    format!("{}{}", if number < 0 { "-" } else { "" }, groups.join(","))
+    format!("{}{}", if number < 0 { "-" } else { "" }, amounts::thousands(number.unsigned_abs()))
 }
 
 fn utc(at_ms: i64) -> Option<String> {
-    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at_ms) * 1_000_000).ok().filter(|_| at_ms >= 0)?;
-    Some(format!("{} {:02}:{:02}:{:02}.{:03}", at.date(), at.hour(), at.minute(), at.second(), at.millisecond()))
+    (0..=times::YEAR_9999_END_MS).contains(&at_ms).then(|| times::shown_with_ms(at_ms))
 }
 
 fn ago(at_ms: i64) -> String {
     match clock::wall_ms().saturating_sub(at_ms) / 1_000 {
         ..=2 => "just now".to_string(),
-        seconds => format!("{} ago", duration(seconds as f64 * 1_000.0)),
+        seconds => amounts::ago(seconds * 1_000),
     }
 }
 
@@ -168,10 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_three_digits_at_most() {
-        assert_eq!([0.0, 999.0, 1_023.0, 1_536.0, 3e12].map(size), ["0 B", "999 B", "1 KiB", "1.5 KiB", "2.7 TiB"]);
-        assert_eq!([0.4, 10.0, 100.0, 999.9, -1_250_000.0].map(short), ["0.4", "10", "100", "1k", "-1.2M"]);
-        assert_eq!([0.0, 0.25, 96.4, 1_500.0, 2e5].map(duration), ["0 ms", "0.25 ms", "96 ms", "1.5 s", "3 min"]);
+    fn numbers_and_times_are_exact() {
         assert_eq!([0, -1_000, i64::MAX].map(exact), ["0", "-1,000", "9,223,372,036,854,775,807"]);
         assert_eq!([1_001, -1, i64::MAX].map(utc), [Some("1970-01-01 00:00:01.001".into()), None, None]);
     }

@@ -8,6 +8,7 @@ use highwater_metadata::command::{Command, MetadataError, ReassignmentChange};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::intent::{IntentError, ReassignmentWish};
+use highwater_text::words::first_listed;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Topics named in one error message.
@@ -122,16 +123,11 @@ pub fn away(image: &Image, loads: &mut BTreeMap<BrokerId, Load>, broker: BrokerI
 }
 
 fn too_few(broker: BrokerId, takers: usize, stuck: &BTreeMap<String, usize>) -> IntentError {
-    let named: Vec<String> =
-        stuck.iter().take(TOPICS_NAMED_MAX).map(|(name, factor)| format!("{name} ({factor} replicas)")).collect();
-    let more = match stuck.len().saturating_sub(TOPICS_NAMED_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
+    let named =
+        first_listed(stuck.iter().map(|(name, factor)| format!("{name} ({factor} replicas)")), TOPICS_NAMED_MAX);
     IntentError::NotRemovable(format!(
-        "broker {broker} holds replicas that no other broker can take: {}{more}; {takers} other brokers take replicas. \
-         Add a broker, or reassign these topics to fewer replicas first",
-        named.join(", ")
+        "broker {broker} holds replicas that no other broker can take: {named}; {takers} other brokers take replicas. \
+         Add a broker, or reassign these topics to fewer replicas first"
     ))
 }
 

@@ -1,5 +1,9 @@
-//! Parses and formats times and durations for people.
+//! Parses times and durations, and formats times in UTC.
 
+use time::{Date, Duration, Month, OffsetDateTime};
+
+/// The last moment of the year 9999, in milliseconds since 1970.
+pub const YEAR_9999_END_MS: i64 = 253_402_300_799_999;
 const MS_PER_DAY: i64 = 86_400_000;
 
 /// Parses a duration such as "90s", "15m", "1h", "7d", "250ms" or "1d12h". Returns milliseconds.
@@ -37,45 +41,37 @@ pub fn datetime_ms(text: &str) -> Result<i64, String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().map_err(|_| wrong());
     }
-    let (date, time) = match text.find(['T', 't', ' ']) {
-        Some(at) => (&text[..at], Some(&text[at + 1..])),
-        None => (text, None),
-    };
-    let parts: Vec<&str> = date.split('-').collect();
-    let [year, month, day] = parts.as_slice() else { return Err(wrong()) };
-    let (year, month, day) = (digits(year, 4), digits(month, 2), digits(day, 2));
-    let (Some(year), Some(month), Some(day)) = (year, month, day) else { return Err(wrong()) };
-    if !(1..=12).contains(&month) || day < 1 || day > days_of(year, month) {
-        return Err(wrong());
-    }
-    let within = time.map_or(Some(0), time_of_day_ms).ok_or_else(wrong)?;
-    Ok(days_since_1970(year, month, day) * MS_PER_DAY + within)
+    let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00"));
+    Ok(midnight_ms(date).ok_or_else(wrong)? + time_of_day_ms(time).ok_or_else(wrong)?)
 }
 
-/// Formats a time as "2026-11-21 19:00:00", in UTC.
+/// Formats a time as "2026-11-21 19:00:00".
 pub fn shown(at_ms: i64) -> String {
-    let (days, seconds) = (at_ms.div_euclid(MS_PER_DAY), at_ms.rem_euclid(MS_PER_DAY) / 1_000);
-    let mut year = 1970 + days.div_euclid(366);
-    while days_since_1970(year + 1, 1, 1) <= days {
-        year += 1;
-    }
-    let mut month = 1;
-    while month < 12 && days_since_1970(year, month + 1, 1) <= days {
-        month += 1;
-    }
-    let day = days - days_since_1970(year, month, 1) + 1;
-    format!("{year:04}-{month:02}-{day:02} {:02}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
+    let (day, time) = day_and_time(at_ms);
+    format!("{day} {time}")
 }
 
-/// Formats an age with two units at most: "3s", "4m 05s", "2h 03m", "5d 01h".
-pub fn age(age_ms: i64) -> String {
-    let seconds = age_ms / 1_000;
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{}m {:02}s", seconds / 60, seconds % 60),
-        3_600..86_400 => format!("{}h {:02}m", seconds / 3_600, seconds / 60 % 60),
-        _ => format!("{}d {:02}h", seconds / 86_400, seconds / 3_600 % 24),
-    }
+/// Formats a time as "2026-11-21 19:00:00.250".
+pub fn shown_with_ms(at_ms: i64) -> String {
+    format!("{}.{:03}", shown(at_ms), at_ms.rem_euclid(1_000))
+}
+
+/// Formats a time as "2026-11-21" and "19:00:00".
+pub fn day_and_time(at_ms: i64) -> (String, String) {
+    // Producers may send any timestamp, but `time` ends with the year 9999. The calendar repeats every 400 years.
+    const CYCLE_MS: i64 = 146_097 * MS_PER_DAY;
+    let at = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(at_ms % CYCLE_MS);
+    let year = i64::from(at.year()) + at_ms / CYCLE_MS * 400;
+    let day = format!("{year:04}-{:02}-{:02}", u8::from(at.month()), at.day());
+    (day, format!("{:02}:{:02}:{:02}", at.hour(), at.minute(), at.second()))
+}
+
+/// Parses a day such as "2026-11-21", and returns its beginning.
+fn midnight_ms(text: &str) -> Option<i64> {
+    let [year, month, day] = text.split('-').collect::<Vec<_>>()[..] else { return None };
+    let month = Month::try_from(digits(month, 2)? as u8).ok()?;
+    let date = Date::from_calendar_date(digits(year, 4)? as i32, month, digits(day, 2)? as u8).ok()?;
+    Some(date.midnight().assume_utc().unix_timestamp() * 1_000)
 }
 
 fn digits(text: &str, count: usize) -> Option<i64> {
@@ -113,25 +109,6 @@ fn time_of_day_ms(text: &str) -> Option<i64> {
     Some(((hour * 60 + minute - east) * 60 + second) * 1_000 + thousandths)
 }
 
-fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-fn days_of(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let leaps = |before: i64| (before - 1) / 4 - (before - 1) / 100 + (before - 1) / 400;
-    let years = (year - 1970) * 365 + leaps(year) - leaps(1970);
-    years + (1..month).map(|month| days_of(year, month)).sum::<i64>() + day - 1
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -164,15 +141,11 @@ mod tests {
     #[test]
     fn a_formatted_time_parses_to_the_same_time() {
         assert_eq!(shown(1_795_287_600_000), "2026-11-21 19:00:00");
+        assert_eq!(shown_with_ms(i64::MAX), "292278994-08-17 07:12:55.807");
+        assert_eq!(shown_with_ms(-1), "1969-12-31 23:59:59.999");
         for day in (0..30_000).step_by(13) {
             let at_ms = day * MS_PER_DAY + 3_661_000;
             assert_eq!(datetime_ms(&shown(at_ms)), Ok(at_ms));
         }
-    }
-
-    #[test]
-    fn ages_have_two_units_at_most() {
-        let shown = [0, 59_999, 61_000, 7_380_000, 435_600_000].map(age);
-        assert_eq!(shown, ["0s", "59s", "1m 01s", "2h 03m", "5d 01h"]);
     }
 }

@@ -1,4 +1,6 @@
-//! Words lists and counts for sentences.
+//! Words lists, counts, sizes and durations for sentences.
+//!
+//! Many of these sentences are values in JSON, such as the doctor's findings, so their form must stay.
 
 use std::fmt::Display;
 
@@ -16,14 +18,34 @@ pub fn listed<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     }
 }
 
+/// Like [`listed`], but names `named_max` items, and has no "and" before the last: "a, b" or "a, b and 7 more".
+pub fn first_listed<T: Display>(items: impl IntoIterator<Item = T>, named_max: usize) -> String {
+    let mut items = items.into_iter();
+    let named = joined(items.by_ref().take(named_max), ", ");
+    match items.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+/// Returns all items, with the separator between them.
+pub fn joined<T: Display>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
+}
+
 /// Returns "node 1" or "nodes 1 and 2".
 pub fn named<T: Display>(noun: &str, items: &[T]) -> String {
-    format!("{noun}{} {}", if items.len() == 1 { "" } else { "s" }, listed(items))
+    format!("{} {}", plural(items.len(), noun), listed(items))
 }
 
 /// Returns "1 partition" or "2 partitions".
 pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    format!("{count} {}", plural(count as usize, noun))
+}
+
+/// Returns "partition" for one, and else "partitions".
+pub fn plural(count: usize, noun: &str) -> String {
+    format!("{noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Returns a duration in the largest unit of which it has two or more.
@@ -33,6 +55,7 @@ pub fn duration(ms: u64) -> String {
     format!("{} {unit}", ms / size)
 }
 
+/// Returns whole MiB, or GiB with one decimal.
 pub fn size(bytes: u64) -> String {
     if bytes >= 1 << 30 {
         format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30))
@@ -48,5 +71,6 @@ mod tests {
     #[test]
     fn long_lists_are_cut() {
         assert_eq!([listed([1]), listed([1, 2]), listed(1..=12)], ["1", "1 and 2", "1, 2, 3, 4, 5 and 7 more"]);
+        assert_eq!([first_listed(1..=2, 2), first_listed(1..=9, 2)], ["1, 2", "1, 2 and 7 more"]);
     }
 }

@@ -4,7 +4,7 @@ use super::source::Snapshot;
 use super::state::{State, View};
 use super::tables::{self, Listing};
 use highwater_proto::admin::TrafficSample;
-use highwater_text::amounts::{bytes, millis};
+use highwater_text::amounts::{bytes, duration};
 use highwater_text::escape::escaped;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -59,7 +59,7 @@ fn draw_charts(frame: &mut Frame<'_>, area: Rect, snapshot: &Snapshot) {
     let charts: [Chart; 3] = [
         (|sample| sample.rates.unwrap_or_default().bytes_in, bytes, Color::Cyan),
         (|sample| sample.rates.unwrap_or_default().bytes_out, bytes, Color::Blue),
-        (|sample| sample.produce_p99_ms.unwrap_or(0.0), millis, Color::Magenta),
+        (|sample| sample.produce_p99_ms.unwrap_or(0.0), duration, Color::Magenta),
     ];
     let titles = tables::load(snapshot);
     if area.height < 3 {
@@ -75,8 +75,7 @@ fn draw_charts(frame: &mut Frame<'_>, area: Rect, snapshot: &Snapshot) {
         let highest = |values: &[f64]| values.iter().copied().fold(0.0, f64::max);
         let mut columns: Vec<f64> = values.rchunks(per_column).take(width).map(highest).collect();
         columns.resize(width, 0.0);
-        let seconds = (width * per_column) as u64 * step_ms / 1_000;
-        let span = if seconds < 120 { format!("{seconds} s") } else { format!("{} min", (seconds / 60).min(60)) };
+        let span = duration(((width * per_column) as u64 * step_ms / 1_000).min(3_600) * 1_000);
         let scale = Line::from(format!("{span}, peak {}", unit(highest(&columns)))).right_aligned();
         let title = if title.len() > width { title.split(", ").next().unwrap_or_default() } else { title.as_str() };
         let block = Block::bordered().border_style(Style::new().dim()).title(title.not_dim()).title_bottom(scale);

@@ -6,9 +6,8 @@ use highwater_cli::cluster::status;
 use highwater_cli::group_lag;
 use highwater_cli::output::{Table, list, or_dash, or_unknown};
 use highwater_proto::admin::*;
-use highwater_text::amounts::{bytes, count, millis, rate};
+use highwater_text::amounts::{ago, bytes, count, duration, rate};
 use highwater_text::escape::escaped;
-use highwater_text::times;
 
 /// The samples in the trend of a group's lag.
 const TREND_SAMPLES: usize = 12;
@@ -102,7 +101,7 @@ pub fn load(snapshot: &Snapshot) -> [String; 3] {
         format!("in {}/s, {} rec/s", bytes(rates.bytes_in), rate(rates.records_in)),
         format!("out {}/s, {} rec/s", bytes(rates.bytes_out), rate(rates.records_out)),
         match now.produce_p99_ms.zip(now.produce_p50_ms) {
-            Some((p99, p50)) => format!("produce p99 {}, p50 {}", millis(p99), millis(p50)),
+            Some((p99, p50)) => format!("produce p99 {}, p50 {}", duration(p99), duration(p50)),
             None => "no produce requests".into(),
         },
     ]
@@ -137,8 +136,8 @@ fn nodes(snapshot: &Snapshot, query: &Query) -> Listing {
             figure(load.map(|load| bytes(rates_of(load).bytes_in))),
             figure(load.map(|load| bytes(rates_of(load).bytes_out))),
             figure(now.map(|now| rate(now.requests))),
-            figure(now.and_then(|now| now.produce_p99_ms).map(millis)),
-            figure(load.map(|load| bytes(load.size_bytes as f64))),
+            figure(now.and_then(|now| now.produce_p99_ms).map(duration)),
+            figure(load.map(|load| bytes(load.size_bytes))),
             figure(load.map(|_| fullest_disk(folders))),
             figure(load.map(|load| load.connections.to_string())),
             figure(now.map(|now| rate(now.errors))),
@@ -170,7 +169,7 @@ fn fullest_disk(folders: &[LogFolder]) -> String {
     match known.map(|folder| folder.free_bytes).min() {
         _ if has(LogFolderState::Offline) => "offline".into(),
         _ if has(LogFolderState::Full) => "full".into(),
-        free => or_dash(free.map(|free| bytes(free as f64))),
+        free => or_dash(free.map(bytes)),
     }
 }
 
@@ -183,9 +182,9 @@ fn topics(listed: &ListTopicTrafficResponse, query: &Query, now_ms: i64) -> List
             figure(bytes(rates.bytes_in)),
             figure(bytes(rates.bytes_out)),
             figure(rate(rates.records_in)),
-            figure(bytes(traffic.size_bytes as f64)),
+            figure(bytes(traffic.size_bytes)),
             figure(count(traffic.records as f64)),
-            figure(or_dash(traffic.last_write_ms.map(|at_ms| ago(at_ms, now_ms)))),
+            figure(or_dash(traffic.last_write_ms.map(|at_ms| ago(now_ms.saturating_sub(at_ms))))),
             topic.partitions.to_string(),
         ];
         (cells, !traffic.is_complete())
@@ -240,7 +239,7 @@ fn clients(listed: &ListClientsResponse, query: &Query) -> Listing {
             rate(client.requests),
             shortened(&client.principal),
             client.host.clone(),
-            or_dash((client.throttled_ms > 0.0).then(|| millis(client.throttled_ms))),
+            or_dash((client.throttled_ms > 0.0).then(|| duration(client.throttled_ms))),
             client.topics.join(","),
         ];
         (cells, client.throttled_ms > 0.0)
@@ -259,15 +258,14 @@ fn elections(listed: &ListElectionsResponse, now_ms: i64) -> Listing {
             (partitions, offline) => format!("{offline} of {partitions} offline"),
         };
         let leaders = format!("{} → {}", list(&election.old_leaders), list(&election.new_leaders));
-        let took = or_dash(election.duration_ms.map(millis));
-        (vec![ago(election.at_ms, now_ms), subject, leaders, took, election.reason.clone()], election.failure)
+        let took = or_dash(election.duration_ms.map(duration));
+        (
+            vec![ago(now_ms.saturating_sub(election.at_ms)), subject, leaders, took, election.reason.clone()],
+            election.failure,
+        )
     };
     let head = [">when", "of", "leaders", ">took", "reason"];
     Listing::new(View::Elections, "Elections".into(), &head, listed.elections.iter().map(row).collect())
-}
-
-fn ago(at_ms: i64, now_ms: i64) -> String {
-    format!("{} ago", times::age(now_ms.saturating_sub(at_ms).max(0)))
 }
 
 /// Cuts the middle out of a long name, so that one name cannot push all figures off the screen.

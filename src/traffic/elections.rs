@@ -4,6 +4,7 @@ use highwater_ids::BrokerId;
 use highwater_metadata::command::{ElectionReason, FenceReason};
 use highwater_metadata::event::{Event, IndexedEvent};
 use highwater_proto::admin::Election;
+use highwater_text::words::{joined, plural};
 use std::collections::{BTreeMap, BTreeSet};
 
 const ELECTIONS_MAX: usize = 256;
@@ -134,8 +135,7 @@ fn explain(reason: ElectionReason, old: &str, new: &str) -> (String, bool) {
 }
 
 fn nodes(ids: &BTreeSet<BrokerId>) -> String {
-    let listed: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, listed.join(", "))
+    format!("{} {}", plural(ids.len(), "node"), joined(ids, ", "))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use super::query::{Query, Start};
 use highwater_proto::admin::{ListRecordsResponse, Record, RecordCursor};
+use highwater_text::words::{first_listed, plural};
 use prost::Message;
 use std::collections::BTreeMap;
 
@@ -34,7 +35,11 @@ impl Page {
         };
         let started_at: BTreeMap<i32, i64> = partitions.iter().filter_map(cursor).collect();
         let mut page = Page { ended_at: started_at.clone(), started_at, ..Page::default() };
-        page.add_problem(format!("{}: {reason}", named(partitions)));
+        page.add_problem(format!(
+            "{} {}: {reason}",
+            plural(partitions.len(), "partition"),
+            first_listed(partitions, 8)
+        ));
         page
     }
 
@@ -103,16 +108,5 @@ impl Page {
         let Page { records, started_at, ended_at, more, scanned, problems, .. } = self;
         let (older, newer) = if query.forward { (started_at, ended_at) } else { (ended_at, started_at) };
         ListRecordsResponse { records, older: listed(older), newer: listed(newer), more, scanned, problems }
-    }
-}
-
-/// Returns "partition 3" or "partitions 1, 4, 7 and 20 more".
-fn named(partitions: &[i32]) -> String {
-    const NAMED_MAX: usize = 8;
-    let list = partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match partitions.len() {
-        1 => format!("partition {list}"),
-        count if count <= NAMED_MAX => format!("partitions {list}"),
-        count => format!("partitions {list} and {} more", count - NAMED_MAX),
     }
 }

@@ -2,17 +2,14 @@
 
 use crate::output::{self, Format, Table, list};
 use highwater_proto::admin::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
+use highwater_text::words::plural;
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
-fn size(bytes: i64) -> String {
-    amounts::bytes(bytes as f64)
-}
-
 /// Returns a text such as "12 moves with 3.5 GiB to copy".
 pub fn work(moves: u32, bytes: i64) -> String {
-    let noun = if moves == 1 { "move" } else { "moves" };
-    format!("{} {noun} with {} to copy", output::thousands(moves.into()), size(bytes))
+    let noun = plural(moves as usize, "move");
+    format!("{} {noun} with {} to copy", amounts::thousands(moves.into()), amounts::bytes(bytes))
 }
 
 pub fn status(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
@@ -60,7 +57,7 @@ pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Resu
             broker.broker.to_string(),
             change(|load| load.replicas.to_string()),
             change(|load| load.leaders.to_string()),
-            change(|load| size(load.bytes)),
+            change(|load| amounts::bytes(load.bytes)),
         ]);
     }
     table.print()?;
@@ -85,7 +82,7 @@ pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Resu
 
 fn cells(shown: &BalanceMove) -> Vec<String> {
     let name = format!("{}-{}", shown.topic, shown.partition);
-    vec![name, list(&shown.from), list(&shown.to), size(shown.bytes), shown.reason.clone()]
+    vec![name, list(&shown.from), list(&shown.to), amounts::bytes(shown.bytes), shown.reason.clone()]
 }
 
 fn outcome(shown: &BalanceMove) -> &'static str {

@@ -2,8 +2,7 @@
 
 use crate::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{ClientInstance, ListClientInstancesResponse, MetricsSubscription};
-use highwater_text::amounts::millis;
-use highwater_text::times::age;
+use highwater_text::amounts;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,8 +21,8 @@ pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow:
             format!("{} {}", one.software_name, one.software_version),
             or_dash(Some(&one.kind).filter(|kind| !kind.is_empty())),
             one.state.clone(),
-            or_dash(one.latency_avg_ms.map(millis)),
-            or_dash(one.latency_max_ms.map(millis)),
+            or_dash(one.latency_avg_ms.map(amounts::duration)),
+            or_dash(one.latency_max_ms.map(amounts::duration)),
             or_dash(one.errors),
             or_dash(one.retries),
             pushed(one),
@@ -121,7 +120,7 @@ fn instance_json(one: &ClientInstance) -> Value {
 }
 
 fn pushed(one: &ClientInstance) -> String {
-    or_dash(one.pushed_ago_ms.map(|ms| format!("{} ago", age(ms))))
+    or_dash(one.pushed_ago_ms.map(amounts::ago))
 }
 
 fn labels(labels: &HashMap<String, String>) -> String {

@@ -179,7 +179,7 @@ async fn call(client: &mut TierClient, request: RestoreRequest, format: Format) 
 fn describe(summary: &RestoreSummary, restore: &Restore) -> Vec<String> {
     let checkpoint = summary.checkpoint.unwrap_or_default();
     let newest = summary.newest_record_ms.map(|ms| format!("; the newest is from {} UTC", times::shown(ms)));
-    let (time, age) = (times::shown(checkpoint.time_ms), times::age(summary.age_ms));
+    let (time, age) = (times::shown(checkpoint.time_ms), amounts::duration(summary.age_ms));
     let others = [(summary.groups, "group"), (summary.users, "user"), (summary.acls, "ACL"), (summary.quotas, "quota")];
     let lines = [
         format!("bucket      {}", summary.url),
@@ -188,7 +188,7 @@ fn describe(summary: &RestoreSummary, restore: &Restore) -> Vec<String> {
         format!("topics      {}, with {}", summary.topics, counted(summary.partitions, "partition")),
         format!(
             "records     {} in {}{}",
-            amounts::bytes(summary.remote_bytes as f64),
+            amounts::bytes(summary.remote_bytes),
             counted(summary.tiered_topics, "topic"),
             newest.unwrap_or_default()
         ),

@@ -6,6 +6,7 @@ use crate::{doctor, staleness, voters};
 use highwater_proto::admin::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, FindProblemsResponse, Liveness, Node,
 };
+use highwater_text::amounts;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ fn quorum_words(cluster: &DescribeClusterResponse, report: Option<&DescribeQuoru
     let voters: Vec<i32> = cluster.quorum.iter().filter(|member| member.voter).map(|member| member.node).collect();
     let silent = report.map(voters::silent_voters).unwrap_or_default();
     let condition = match cluster.stale_ms {
-        Some(stale_ms) => format!("NO QUORUM, so this view is at least {} old", staleness::age(stale_ms)),
+        Some(stale_ms) => format!("NO QUORUM, so this view is at least {} old", amounts::duration(stale_ms)),
         None if silent.is_empty() => "all answer".to_string(),
         None => format!("NOT ANSWERING: {}", output::list(&silent)),
     };

@@ -3,7 +3,8 @@
 use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use crate::output;
 use anyhow::{Context, ensure};
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use futures::StreamExt;
 use highwater_platform::clock;
 use highwater_platform::disk::{self, private};
@@ -16,7 +17,7 @@ use highwater_proto::admin::{
     DescribeClusterRequest, ListBundleFilesRequest, ListBundleFilesResponse, ListGroupsRequest, ListTopicsRequest,
 };
 use highwater_text::escape::escaped;
-use highwater_text::times;
+use highwater_text::{amounts, times};
 use highwater_wire::grpc_error;
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde_json::Value;
@@ -176,9 +177,9 @@ impl Archive {
         private::create_file(path, &bytes).with_context(|| format!("cannot write {}", path.display()))?;
         missing.iter().for_each(|part| output::note(&format!("the bundle lacks {part}")));
         output::note(&format!(
-            "wrote {} ({} KiB). It has no secrets and no records, but names of hosts, users, topics and groups.",
+            "wrote {} ({}). It has no secrets and no records, but names of hosts, users, topics and groups.",
             path.display(),
-            bytes.len().div_ceil(1_024)
+            amounts::bytes(bytes.len())
         ));
         Ok(())
     }

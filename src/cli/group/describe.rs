@@ -7,7 +7,7 @@ use crate::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{
     DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupMember, GroupPartition, GroupRebalance, TopicSelection,
 };
-use highwater_text::times;
+use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 pub async fn run(name: String, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -66,7 +66,7 @@ fn lag_words(lag: Option<&GroupLag>, unmeasured: usize) -> String {
         Some(lag) if lag.records == 0 => format!("none in {} partitions", lag.partitions),
         Some(lag) => format!(
             "{} records in {} partitions; the oldest has waited for {}",
-            output::thousands(u64::try_from(lag.records).unwrap_or(0)),
+            amounts::thousands(u64::try_from(lag.records).unwrap_or(0)),
             lag.partitions,
             group_lag::age(lag).unwrap_or_else(|| "an unknown time".to_string())
         ),
@@ -144,7 +144,7 @@ fn partitions(group: &DescribeGroupResponse) -> Table {
             or_dash(row.log_start),
             or_dash(row.log_end),
             or_dash(row.lag),
-            or_dash(row.lag_ms.map(times::age)),
+            or_dash(row.lag_ms.map(amounts::duration)),
             or_dash(row.member.as_ref().map(client)),
         ]);
     }

@@ -1,9 +1,9 @@
 //! Shows a share group as a queue, for `group list` and `group describe`.
 
 use crate::group_lag;
-use crate::output::{Table, or_dash, thousands};
+use crate::output::{Table, or_dash};
 use highwater_proto::admin::{DeadLetterTopic, DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
-use highwater_text::times;
+use highwater_text::amounts::{self, thousands};
 use serde_json::{Value, json};
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.
@@ -77,7 +77,7 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
             locked,
             redelivered,
             dead,
-            or_dash(row.lag_ms.map(times::age)),
+            or_dash(row.lag_ms.map(amounts::duration)),
             readers(row).to_string(),
         ]);
     }

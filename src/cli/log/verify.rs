@@ -6,6 +6,7 @@ use highwater_log::inspect::report::{FileReport, Problem};
 use highwater_log::inspect::segment_check::Progress;
 use highwater_log::inspect::verify::{Listener, verify};
 use highwater_platform::clock;
+use highwater_text::amounts;
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -52,8 +53,8 @@ fn tell(progress: &Progress<'_>, told: &mut Instant) {
     }
     *told = clock::now();
     let Progress { path, bytes, bytes_in_all } = progress;
-    let (done, all) = (output::thousands(bytes >> 20), output::thousands(bytes_in_all >> 20));
-    output::note(&format!("checked {done} of {all} MiB of {}", path.display()));
+    let (done, all) = (amounts::bytes(*bytes), amounts::bytes(*bytes_in_all));
+    output::note(&format!("checked {done} of {all} of {}", path.display()));
 }
 
 fn to_lines(report: &FileReport) -> Vec<String> {
@@ -80,7 +81,7 @@ fn to_lines(report: &FileReport) -> Vec<String> {
         lines.push(if place.is_empty() { format!("  {reason}") } else { format!("  {place}: {reason}") });
     }
     if report.more_problems > 0 {
-        lines.push(format!("  and {} more", output::thousands(report.more_problems)));
+        lines.push(format!("  and {} more", amounts::thousands(report.more_problems)));
     }
     lines.push(format!("  to do: {remedy}"));
     lines

@@ -6,7 +6,7 @@ use crate::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{
     DescribeMirrorsRequest, MirrorGroup, MirrorLag, MirrorLink, MirrorPartition, MirrorTopic,
 };
-use highwater_text::{amounts, times};
+use highwater_text::amounts;
 use serde_json::{Value, json};
 
 pub async fn run(
@@ -38,15 +38,15 @@ pub async fn run(
 pub fn summary(lag: MirrorLag) -> String {
     match (lag.records, lag.time_left_ms) {
         (None, _) => "lag unknown".into(),
-        (Some(0), _) if lag.ms.is_some_and(|ms| ms >= 10_000) => format!("in sync {} ago", seconds(lag.ms)),
+        (Some(0), _) if let Some(ms @ 10_000..) = lag.ms => format!("in sync {}", amounts::ago(ms)),
         (Some(0), _) => "in sync".into(),
         (Some(_), left) => {
             let left = match left {
-                Some(ms) => format!("{} left", times::age(ms)),
+                Some(ms) => format!("{} left", amounts::duration(ms)),
                 None if lag.copied_per_second >= lag.written_per_second * 1.1 + 1.0 => "time left not known yet".into(),
                 None => "not catching up".into(),
             };
-            let age = lag.ms.map(|_| format!(" ({})", seconds(lag.ms))).unwrap_or_default();
+            let age = lag.ms.map(|ms| format!(" ({})", amounts::duration(ms))).unwrap_or_default();
             format!("{} records{age} behind, {left}", records(lag))
         }
     }
@@ -81,12 +81,20 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
     for topic in &link.topics {
         let (name, lag) = (&topic.name, topic.lag.unwrap_or_default());
         let (count, rate) = (topic.partition_count.to_string(), amounts::rate(lag.copied_per_second));
-        let left = or_dash(lag.time_left_ms.map(times::age));
-        topics.row(vec![name.clone(), topic_state(topic), count, records(lag), seconds(lag.ms), rate, left]);
+        let left = or_dash(lag.time_left_ms.map(amounts::duration));
+        topics.row(vec![
+            name.clone(),
+            topic_state(topic),
+            count,
+            records(lag),
+            or_dash(lag.ms.map(amounts::duration)),
+            rate,
+            left,
+        ]);
         for MirrorPartition { partition, leader, end, source_end, lag, problem, .. } in &topic.partitions {
             let mut cells = vec![name.clone(), partition.to_string(), or_dash(*leader), or_dash(*end)];
             let lag = lag.unwrap_or_default();
-            cells.extend([or_dash(*source_end), records(lag), seconds(lag.ms), problem.clone()]);
+            cells.extend([or_dash(*source_end), records(lag), or_dash(lag.ms.map(amounts::duration)), problem.clone()]);
             partitions.row(cells);
         }
     }
@@ -116,11 +124,7 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
 }
 
 fn records(lag: MirrorLag) -> String {
-    or_dash(lag.records.map(|records| output::thousands(records.unsigned_abs())))
-}
-
-fn seconds(ms: Option<i64>) -> String {
-    or_dash(ms.map(|ms| if ms < 10_000 { format!("{:.1}s", ms as f64 / 1e3) } else { times::age(ms) }))
+    or_dash(lag.records.map(|records| amounts::thousands(records.unsigned_abs())))
 }
 
 fn topic_state(topic: &MirrorTopic) -> String {

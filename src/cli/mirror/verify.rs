@@ -7,7 +7,7 @@ use self::totals::{Totals, remark};
 use super::args::{Target, Verify};
 use super::calls::{self, client, mirror_error};
 use crate::cluster_access::{AdminChannel, ClusterAccess};
-use crate::output::{self, Format, thousands};
+use crate::output::{self, Format};
 use crate::progress::CountProgress;
 use futures::{StreamExt, stream};
 use highwater_proto::admin::mirrors_client::MirrorsClient;
@@ -15,6 +15,7 @@ use highwater_proto::admin::{
     FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorSourceEnd, VerifyMirrorMetadataRequest,
 };
 use highwater_text::amounts;
+use highwater_text::amounts::thousands;
 use std::cell::{Cell, RefCell};
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -193,7 +194,7 @@ impl Verification<'_> {
         self.bar.show(totals.partitions, self.partition_count);
         if let Some(due) = self.next_line.borrow_mut().as_mut().filter(|due| **due <= Instant::now()) {
             *due = Instant::now() + LINE_INTERVAL;
-            let (done, all, bytes) = (totals.partitions, self.partition_count, amounts::bytes(totals.bytes as f64));
+            let (done, all, bytes) = (totals.partitions, self.partition_count, amounts::bytes(totals.bytes));
             output::note(&format!("{}  compared {done} of {all} partitions, {bytes}", output::time_of_day()));
         }
     }

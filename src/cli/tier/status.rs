@@ -4,7 +4,7 @@ use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
 use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTierRequest, DescribeTierResponse, TierLog, TierNode, TierPartition};
-use highwater_text::{amounts, times};
+use highwater_text::amounts;
 use serde_json::{Value, json};
 
 pub async fn run(topic: Option<String>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -47,7 +47,7 @@ fn print_bucket(status: &DescribeTierResponse) -> anyhow::Result<()> {
     output::line(format!(
         "checkpoint  {}, written {} ago{}",
         checkpoint.number,
-        times::age(clock::wall_ms().saturating_sub(checkpoint.time_ms).max(0)),
+        amounts::duration(clock::wall_ms().saturating_sub(checkpoint.time_ms)),
         if status.has_encryption_key {
             ""
         } else {
@@ -85,10 +85,7 @@ fn size_cells(partitions: &[TierPartition]) -> impl Iterator<Item = String> + us
     let is_silent = partitions.iter().any(|one| one.log.is_none());
     let problem = partitions.iter().map(|one| one.problem.as_str()).find(|problem| !problem.is_empty());
     let problem = problem.unwrap_or(if is_silent { "a leader does not respond" } else { "" });
-    sizes(partitions)
-        .map(|bytes| or_dash(bytes.map(|bytes| amounts::bytes(bytes as f64))))
-        .into_iter()
-        .chain([problem.to_string()])
+    sizes(partitions).map(|bytes| or_dash(bytes.map(amounts::bytes))).into_iter().chain([problem.to_string()])
 }
 
 fn topic_table(partitions: &[TierPartition]) -> Table {

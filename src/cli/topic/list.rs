@@ -31,7 +31,7 @@ pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format)
     let head = [&head[..], if has_tiered { &["remote"] } else { &[] }].concat();
     let mut table = Table::new(&head).align_right(&["size", "remote"]);
     for (topic, size) in rows {
-        let remote = has_tiered.then(|| or_dash(topic.remote_bytes.map(|bytes| amounts::bytes(bytes as f64))));
+        let remote = has_tiered.then(|| or_dash(topic.remote_bytes.map(amounts::bytes)));
         let cells = [
             topic.name.clone(),
             topic.partitions.to_string(),
@@ -39,7 +39,7 @@ pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format)
             or_unknown(is_current.then_some(topic.without_leader)),
             or_unknown(is_current.then_some(topic.under_replicated)),
             or_unknown(size.map(|size| size.records)),
-            or_unknown(size.map(|size| amounts::bytes(size.size_bytes as f64))),
+            or_unknown(size.map(|size| amounts::bytes(size.size_bytes))),
         ];
         table.row(cells.into_iter().chain(remote).collect());
     }

@@ -80,7 +80,7 @@ fn print_totals(plan: &MovePlan) -> anyhow::Result<()> {
         ]);
     }
     table.print()?;
-    let bytes = plan.bytes.map_or("an unknown amount".into(), |bytes| amounts::bytes(bytes as f64));
+    let bytes = plan.bytes.map_or("an unknown amount".into(), amounts::bytes);
     output::line(format!("the plan changes {} partitions, and copies {bytes}", plan.moves.len()))
 }
 

@@ -6,8 +6,10 @@
 
 use highwater_metadata::image::Image;
 use highwater_metadata::streams_group::{InternalTopic, Subtopology, Topology};
+use highwater_text::words::first_listed;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 /// The most topics that a message names.
 const NAMED_TOPICS_MAX: usize = 5;
@@ -72,7 +74,7 @@ fn plan(topology: &Topology, existing: impl Fn(&str) -> Option<i32>) -> Result<P
     for joined in all.iter().flat_map(|subtopology| &subtopology.copartitioned) {
         if joined.iter().map(|name| count_of(&counts, name)).collect::<BTreeSet<_>>().len() > 1 {
             let shown = joined.iter().map(|name| format!("{name} ({})", count_of(&counts, name)));
-            let shown = listed(shown.collect());
+            let shown = listed(shown);
             let message = format!("These topics are joined, and must have the same number of partitions: {shown}.");
             return Err(Obstacle::WronglyPartitioned(message));
         }
@@ -102,7 +104,7 @@ fn plan(topology: &Topology, existing: impl Fn(&str) -> Option<i32>) -> Result<P
     if missing.is_empty() {
         return Ok(Plan { task_counts, partitions, obstacle: None });
     }
-    let message = format!("Internal topics are missing: {}.", listed(missing.keys().collect()));
+    let message = format!("Internal topics are missing: {}.", listed(missing.keys()));
     Ok(Plan { task_counts: Vec::new(), partitions, obstacle: Some(Obstacle::MissingInternalTopics(message, missing)) })
 }
 
@@ -227,10 +229,6 @@ impl<'a> Graph<'a> {
 }
 
 /// Joins the first few items, and counts the others.
-pub fn listed(items: Vec<impl AsRef<str>>) -> String {
-    let named: Vec<&str> = items.iter().take(NAMED_TOPICS_MAX).map(AsRef::as_ref).collect();
-    match items.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
+pub fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
+    first_listed(items, NAMED_TOPICS_MAX)
 }

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use highwater_cli::output;
 use highwater_client::any_broker::AnyBroker;
+use highwater_text::words::joined;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -112,5 +113,5 @@ async fn configs(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<Vec<Desc
 }
 
 fn ids(brokers: &[BrokerId]) -> String {
-    brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",")
+    joined(brokers.iter().map(|id| id.0), ",")
 }

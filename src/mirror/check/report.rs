@@ -1,6 +1,7 @@
 //! The result of a check.
 
 use crate::sync::error::SyncError;
+use highwater_text::words::{first_listed, plural};
 use std::collections::BTreeSet;
 
 /// The most kinds of findings. The first error is always listed.
@@ -36,12 +37,9 @@ pub struct Finding {
 impl Finding {
     /// Returns for example "source", "topic orders" or "topics a, b and 30 more".
     pub fn subject(&self) -> String {
-        let named = Vec::from_iter(self.names.iter().take(NAMED_MAX).map(String::as_str)).join(", ");
         match self.names.len() {
             0 => self.noun.to_string(),
-            1 => format!("{} {named}", self.noun),
-            2..=NAMED_MAX => format!("{}s {named}", self.noun),
-            count => format!("{}s {named} and {} more", self.noun, count - NAMED_MAX),
+            count => format!("{} {}", plural(count, self.noun), first_listed(&self.names, NAMED_MAX)),
         }
     }
 }

@@ -14,6 +14,7 @@ use highwater_config::toml_file;
 use highwater_platform::disk::private;
 use highwater_security::sasl::logins;
 use highwater_security::tls::node::NodeTls;
+use highwater_text::words::counted;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,7 @@ pub fn check(sources: &Sources, format: Format) -> anyhow::Result<ExitCode> {
     lines(&findings).try_for_each(output::line)?;
     let Some(config) = config else {
         let count = findings.of(Severity::Error).count();
-        output::line(format!("the node would not start: {count} error{}", if count == 1 { "" } else { "s" }))?;
+        output::line(format!("the node would not start: {}", counted(count as u64, "error")))?;
         return Ok(code);
     };
     let mut table = Table::new(&["port", "protocol", "bind", "advertised"]);

@@ -2,10 +2,10 @@
 
 use highwater_platform::clock;
 use highwater_text::escape::escaped_json;
+use highwater_text::times;
 use serde::Serialize;
 use serde_json::Value;
 use std::net::SocketAddr;
-use time::OffsetDateTime;
 
 const TEXT_BYTES_MAX: usize = 512;
 
@@ -91,8 +91,7 @@ impl Entry {
 
 /// Returns the time in the form of RFC 3339, with a fixed width so that lines can be sorted as text.
 pub(super) fn time_now() -> String {
-    let now = OffsetDateTime::UNIX_EPOCH.saturating_add(time::Duration::milliseconds(clock::wall_ms()));
-    format!("{}T{:02}:{:02}:{:02}.{:03}Z", now.date(), now.hour(), now.minute(), now.second(), now.millisecond())
+    times::shown_with_ms(clock::wall_ms()).replace(' ', "T") + "Z"
 }
 
 fn shortened(text: &str) -> String {

@@ -19,7 +19,7 @@ play(async (ui) => {
   await ui.sees("#node-2", "down");
   await ui.sees("#node-2 [data-leaders]", /^0$/);
   assert.equal(await page.locator(".cells .leader").count(), 12, "each partition has a leader on a live node");
-  await ui.sees("#part-elections li", /now led by nodes? [^]*node 2[^]*\d m?s/);
+  await ui.sees("#part-elections li", /now led by nodes? [^]*node 2[^]*\dm?s/);
   await ui.sees("#part-findings li", /2/);
   await ui.sees("#status", /Degraded[^]*2/);
   await ui.click("Start", "#node-2");

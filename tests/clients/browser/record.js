@@ -24,7 +24,7 @@ play(async (ui, html) => {
 
   await openUntil("records", { partition: "0", start: "oldest" }, "#record-0-0");
   await ui.page.locator("#record-0-0 summary").click();
-  await ui.sees("#record-0-0 dt", "the first 16 KiB");
+  await ui.sees("#record-0-0 dt", "the first 16.0 KiB");
   await link("Open").click();
   await ui.sees("#part-record pre", String.raw`x\xff\u{0}${html}`);
   assert.equal(String(await download("Download the key", "large-0-0.key")), "k");
@@ -33,7 +33,7 @@ play(async (ui, html) => {
   assert.ok(json.value_hex === value(100_000).toString("hex"));
 
   await openUntil("record", { partition: "1", offset: "1" }, "#part-record pre");
-  await ui.sees("#part-record dt", /the first 1 MiB of 16 MiB\s*Open all/);
+  await ui.sees("#part-record dt", /the first 1\.0 MiB of 16\.2 MiB\s*Open all/);
   assert.ok((await download("Download the value", "large-1-1.value")).equals(value(17_000_000)));
   const opened = await get({ offset: "1", part: "value", inline: "1" });
   assert.equal(opened.headers.get("content-type"), "text/plain; charset=utf-8");

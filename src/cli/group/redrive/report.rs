@@ -1,10 +1,11 @@
 //! Tells what a redrive did or would do, and which other consumers get its records.
 
 use crate::cluster_access::ClusterAccess;
-use crate::output::{self, Format, thousands};
+use crate::output::{self, Format};
 use crate::waiting_letters;
 use highwater_proto::admin::ListLagsRequest;
 use highwater_proto::admin::traffic_client::TrafficClient;
+use highwater_text::amounts::thousands;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 //! The outcome of `highwater mirror verify`, and how it is printed.
 
-use crate::output::{self, Format, thousands};
+use crate::output::{self, Format};
 use highwater_proto::admin::{MirrorCompared, MirrorRemark};
 use highwater_text::amounts;
+use highwater_text::amounts::thousands;
 use highwater_text::words::{counted, listed};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -93,7 +94,7 @@ impl Totals {
             "{}: {} records, {}, in {}; {} live keys; the configs of {}; the offsets of {}; {}",
             if is_equal { "no difference" } else { "compared" },
             thousands(self.records),
-            amounts::bytes(self.bytes as f64),
+            amounts::bytes(self.bytes),
             counted(self.partitions, "partition"),
             thousands(self.live_keys),
             counted(self.compared.configs, "topic"),

@@ -8,11 +8,10 @@
 //! The folder is renamed to `<name>.<ms>-stray`, where `<ms>` is the time of the renaming, so that it is recognised
 //! after restarts. It is never opened or counted as a replica.
 
+use highwater_text::times::{self, YEAR_9999_END_MS};
 use std::collections::BTreeMap;
 
 const SUFFIX: &str = "-stray";
-/// The last moment of the year 9999, in milliseconds since 1970.
-const UTC_MAX: i64 = 253_402_300_799_999;
 
 /// One folder that was set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +58,7 @@ impl Strays {
 pub fn kept_until(since_ms: i64, grace_ms: i64) -> String {
     match until_ms(since_ms, grace_ms) {
         _ if grace_ms < 0 => "for ever".to_string(),
-        until if until > UTC_MAX => "for ever".to_string(),
+        until if until > YEAR_9999_END_MS => "for ever".to_string(),
         until => utc(until),
     }
 }
@@ -85,18 +84,8 @@ pub fn parse(name: &str) -> Option<i64> {
 
 /// "2026-11-21 19:03 UTC".
 fn utc(ms: i64) -> String {
-    let minutes = ms.div_euclid(60_000);
-    let (days, minute) = (minutes.div_euclid(1_440), minutes.rem_euclid(1_440));
-    // Count the days from the first of March of the year 0, so that leap days come last, in cycles of 400 years.
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day_of_year = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    let year = era * 400 + year + next;
-    format!("{year:04}-{month:02}-{day_of_month:02} {:02}:{:02} UTC", minute / 60, minute % 60)
+    let (day, time) = times::day_and_time(ms);
+    format!("{day} {} UTC", &time[..5])
 }
 
 #[cfg(test)]
@@ -133,7 +122,7 @@ mod tests {
         assert_eq!(utc(951_782_399_999), "2000-02-28 23:59 UTC");
         assert_eq!(utc(951_782_400_000), "2000-02-29 00:00 UTC");
         assert_eq!(utc(1_735_689_540_000), "2024-12-31 23:59 UTC");
-        assert_eq!(kept_until(UTC_MAX - 5, 5), "9999-12-31 23:59 UTC");
-        assert_eq!([kept_until(UTC_MAX, 1), kept_until(0, i64::MAX), kept_until(0, -1)], ["for ever"; 3]);
+        assert_eq!(kept_until(YEAR_9999_END_MS - 5, 5), "9999-12-31 23:59 UTC");
+        assert_eq!([kept_until(YEAR_9999_END_MS, 1), kept_until(0, i64::MAX), kept_until(0, -1)], ["for ever"; 3]);
     }
 }
