@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `access` | ACLs as sentences and as messages |
 //! | `can_stop`, `vote`, `moves` | decisions of a service, which a command makes itself if the node runs an older release |
+//! | `messages` | messages as maps of their fields, for templates and JSON |
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
 //! | `ranges` | ranges of offsets, as messages and in words |
 
 pub mod access;
 pub mod can_stop;
+pub mod messages;
 pub mod moves;
 pub mod ranges;
 pub mod role;

@@ -1,6 +1,7 @@
 //! `highwater acl`: adds, lists and removes ACLs, written as sentences.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::json;
 use super::output::{self, Format};
 use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
@@ -113,12 +114,7 @@ fn finish(acls: &[proto::Acl], enforced: Option<bool>, format: Format) -> anyhow
     if format == Format::Table {
         return Ok(());
     }
-    let to_json = |acl: &proto::Acl| {
-        Ok(json!({
-            "sentence": sentence_of(acl)?, "principal": acl.principal, "host": acl.host, "deny": acl.deny,
-            "operation": acl.operation, "resource_type": acl.resource_type, "name": acl.name, "prefixed": acl.prefixed,
-        }))
-    };
+    let to_json = |acl| Ok(json::with(acl, json!({ "sentence": sentence_of(acl)? })));
     let acls: Vec<Value> = acls.iter().map(to_json).collect::<anyhow::Result<_>>()?;
     output::json(&json!({ "acls": acls, "enforced": enforced }))
 }

@@ -3,6 +3,7 @@
 mod views;
 
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::json;
 use super::output::{self, Format};
 use super::progress::CountProgress;
 use clap::{Args, Subcommand, value_parser};
@@ -121,7 +122,7 @@ async fn set_pinned(access: &ClusterAccess, topic: String, pinned: bool, format:
 async fn apply(access: &ClusterAccess, no_wait: bool, format: Format) -> anyhow::Result<()> {
     let begun = client(access).await?.apply(ApplyBalanceRequest {}).await.map_err(balance_error)?.into_inner();
     match format {
-        Format::Json => output::json_line(&json!({ "moves": begun.moves, "bytes": begun.bytes }))?,
+        Format::Json => output::json_line(&json::of(&begun))?,
         Format::Table if begun.moves == 0 => output::line("nothing to move; `highwater balance plan` shows the loads")?,
         Format::Table => output::line(format!("began {}", views::work(begun.moves, begun.bytes)))?,
     }

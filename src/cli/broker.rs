@@ -8,9 +8,8 @@ mod vote;
 
 use self::remove::{Remove, summaries};
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
-use super::dynamic_configs;
 use super::output::{self, Format, Table, or_dash};
-use super::reassignments;
+use super::{dynamic_configs, json, reassignments};
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
 use serde_json::json;
@@ -110,12 +109,7 @@ fn liveness(summary: &BrokerSummary) -> &'static str {
 async fn list(brokers: &mut BrokersClient, format: Format) -> anyhow::Result<()> {
     let found = summaries(brokers).await?;
     if format == Format::Json {
-        let brokers = found.iter().map(|b| {
-            json!({
-                "id": b.id, "liveness": liveness(b), "draining": b.draining, "rack": b.rack, "leaders": b.leaders,
-                "replicas": b.replicas, "arriving": b.arriving, "leaving": b.leaving,
-            })
-        });
+        let brokers = found.iter().map(|broker| json::with(broker, json!({ "liveness": liveness(broker) })));
         return output::json(&json!({ "brokers": brokers.collect::<Vec<_>>() }));
     }
     let mut table = Table::new(&["broker", "is", "drained", "rack", "leaders", "replicas", "arriving", "leaving"]);

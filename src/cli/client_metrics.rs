@@ -3,6 +3,7 @@
 mod views;
 
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::json;
 use super::output::{self, Format};
 use anyhow::{Context, bail};
 use clap::builder::NonEmptyStringValueParser;
@@ -82,7 +83,7 @@ pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> an
             let subscription = MetricsSubscription { name, metrics, interval_ms, matches };
             service.set_subscription(subscription.clone()).await.map_err(error)?;
             match format {
-                Format::Json => output::json(&views::subscription_json(&subscription)),
+                Format::Json => output::json(&json::of(&subscription)),
                 Format::Table => output::line(format!(
                     "set subscription {}; new clients obey it at once, and running ones within 5 minutes",
                     quote(&subscription.name)

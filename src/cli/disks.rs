@@ -1,6 +1,7 @@
 //! `highwater broker disks`: the log folders of all brokers. Each broker answers for its own.
 
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
+use super::json;
 use super::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{
     DescribeClusterRequest, ListLogFoldersRequest, ListLogFoldersResponse, LogFolder, LogFolderState,
@@ -25,13 +26,9 @@ pub async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> 
         }
     }
     if format == Format::Json {
-        let folders = rows.iter().map(|(broker, folder)| {
-            json!({
-                "broker": broker, "path": folder.path, "state": state(folder), "total_bytes": folder.total_bytes,
-                "free_bytes": folder.free_bytes, "reserve_bytes": folder.reserve_bytes, "replicas": folder.replicas,
-                "arriving": folder.arriving,
-            })
-        });
+        let folders = rows
+            .iter()
+            .map(|(broker, folder)| json::with(*folder, json!({ "broker": broker, "state": state(folder) })));
         return output::json(&json!({ "folders": folders.collect::<Vec<_>>(), "unanswered": silent }));
     }
     let mut table = Table::new(&["broker", "is", "size", "free", "reserve", "replicas", "arriving", "folder"]);

@@ -1,6 +1,7 @@
 //! `highwater topic config`, `group config` and `broker config`: list, set, unset.
 
 use super::cluster_access::{AdminChannel, ClusterAccess, call_error};
+use super::json;
 use super::options::name_and_value;
 use super::output::{self, Format, Table};
 use anyhow::ensure;
@@ -8,7 +9,7 @@ use clap::{Args, Subcommand};
 use highwater_config::{broker, definition, group, topic};
 use highwater_proto::admin::configs_client::ConfigsClient;
 use highwater_proto::admin::{AlterConfigsRequest, ConfigEntry, ListConfigsRequest};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::HashMap;
 use std::fmt;
 
@@ -111,7 +112,7 @@ pub async fn run<T: Args + Into<Target>>(
     configs.retain(|config| names.contains(&config.name));
     if format == Format::Json {
         return output::json(
-            &json!({ "changed": names, "validate_only": validate_only, "configs": to_json(&configs) }),
+            &json!({ "changed": names, "validate_only": validate_only, "configs": json::list(&configs) }),
         );
     }
     let verb = if validate_only { "could change" } else { "changed" };
@@ -133,7 +134,7 @@ async fn list(
         |config| if names.is_empty() { all || config.source != "default" } else { names.contains(&config.name) },
     );
     if format == Format::Json {
-        return output::json(&json!({ "configs": to_json(&configs) }));
+        return output::json(&json!({ "configs": json::list(&configs) }));
     }
     table(&configs).print()?;
     if names.is_empty() && configs.len() < count {
@@ -153,16 +154,6 @@ fn table(configs: &[ConfigEntry]) -> Table {
         table.row([config.name.as_str(), config.source.as_str(), read_only, value].map(String::from).into());
     }
     table
-}
-
-fn to_json(configs: &[ConfigEntry]) -> Value {
-    let one = |config: &ConfigEntry| {
-        json!({
-            "name": config.name, "value": config.value, "source": config.source, "read_only": config.read_only,
-            "sensitive": config.sensitive, "doc": config.doc,
-        })
-    };
-    configs.iter().map(one).collect()
 }
 
 fn broker_or_default(text: &str) -> Result<Target, String> {

@@ -1,5 +1,6 @@
 //! Events in words for people and as JSON for programs.
 
+use super::json;
 use super::output::list;
 use highwater_proto::admin::event::Kind;
 use highwater_proto::admin::{ElectionReason, Event, FenceReason};
@@ -128,93 +129,21 @@ impl EventLines {
     }
 }
 
-/// "FENCE_REASON_SESSION_EXPIRED" → "session_expired".
-fn short(name: &str, prefix: &str) -> String {
-    name.strip_prefix(prefix).unwrap_or(name).to_lowercase()
-}
-
-fn fence_name(reason: FenceReason) -> String {
-    short(reason.as_str_name(), "FENCE_REASON_")
-}
-
 /// Returns an object with `index`, `event`, `at_ms` and the event's fields, named as in the admin API.
 pub fn to_json(index: u64, event: &Event) -> Value {
-    let (name, fields) = match &event.kind {
-        None => ("unknown", json!({})),
-        Some(Kind::BrokerRegistered(e)) => {
-            ("broker_registered", json!({"broker": e.broker, "epoch": e.epoch, "restarted": e.restarted}))
+    let kinds = json::of(event);
+    let kind = kinds.as_object().into_iter().flatten().find(|(_, fields)| fields.is_object());
+    let (name, mut object) = kind.map_or(("unknown", json!({})), |(name, fields)| (name, fields.clone()));
+    // A newer node may give a reason that this release lacks.
+    for key in ["reason", "fence_reason"] {
+        if object.get(key).is_some_and(Value::is_null) {
+            object[key] = json!("unspecified");
         }
-        Some(Kind::BrokerFenced(e)) => {
-            ("broker_fenced", json!({"broker": e.broker, "epoch": e.epoch, "reason": fence_name(e.reason())}))
-        }
-        Some(Kind::BrokerUnfenced(e)) => ("broker_unfenced", json!({"broker": e.broker, "epoch": e.epoch})),
-        Some(Kind::BrokerShuttingDown(e)) => ("broker_shutting_down", json!({"broker": e.broker})),
-        Some(Kind::BrokerUnregistered(e)) => ("broker_unregistered", json!({"broker": e.broker})),
-        Some(Kind::TopicCreated(e)) => {
-            ("topic_created", json!({"topic": e.topic, "topic_id": e.topic_id, "partitions": e.partitions}))
-        }
-        Some(Kind::TopicDeleted(e)) => {
-            ("topic_deleted", json!({"topic": e.topic, "topic_id": e.topic_id, "partitions": e.partitions}))
-        }
-        Some(Kind::PartitionsAdded(e)) => {
-            ("partitions_added", json!({"topic": e.topic, "topic_id": e.topic_id, "from": e.from, "to": e.to}))
-        }
-        Some(Kind::LeaderElected(e)) => (
-            "leader_elected",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition,
-                "old_leader": e.old_leader, "new_leader": e.new_leader, "leader_epoch": e.leader_epoch,
-                "reason": short(e.reason().as_str_name(), "ELECTION_REASON_"),
-                "fence_reason": (e.reason() == ElectionReason::Fenced).then(|| fence_name(e.fence_reason())),
-            }),
-        ),
-        Some(Kind::IsrChanged(e)) => (
-            "isr_changed",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition,
-                "old_isr": e.old_isr, "new_isr": e.new_isr, "elr": e.elr, "partition_epoch": e.partition_epoch,
-            }),
-        ),
-        Some(Kind::ConfigChanged(e)) => ("config_changed", json!({"resource": e.resource, "names": e.names})),
-        Some(Kind::GroupChanged(e)) => {
-            ("group_changed", json!({"group": e.group, "generation": e.generation, "members": e.members}))
-        }
-        Some(Kind::FeatureFinalized(e)) => ("feature_finalized", json!({"name": e.name, "level": e.level})),
-        Some(Kind::ReassignmentBegan(e)) => (
-            "reassignment_began",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition, "from": e.from, "to": e.to,
-            }),
-        ),
-        Some(Kind::ReassignmentCompleted(e)) => (
-            "reassignment_completed",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition, "replicas": e.replicas,
-            }),
-        ),
-        Some(Kind::ReassignmentCancelled(e)) => (
-            "reassignment_cancelled",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition, "replicas": e.replicas,
-            }),
-        ),
-        Some(Kind::BrokerDraining(e)) => ("broker_draining", json!({"broker": e.broker, "draining": e.draining})),
-        Some(Kind::ControllerElected(e)) => ("controller_elected", json!({"controller": e.controller, "term": e.term})),
-        Some(Kind::MirrorChanged(e)) => {
-            ("mirror_changed", json!({ "link": e.link, "topic": e.topic, "state": e.state }))
-        }
-        Some(Kind::ReplicaDamaged(e)) => (
-            "replica_damaged",
-            json!({
-                "topic": e.topic, "topic_id": e.topic_id, "partition": e.partition, "broker": e.broker,
-                "from_offset": e.from_offset,
-            }),
-        ),
-    };
-    let mut object = json!({"index": index, "event": name, "at_ms": event.at_ms});
-    if let (Some(object), Value::Object(fields)) = (object.as_object_mut(), fields) {
-        object.extend(fields);
     }
+    if name == "leader_elected" && object["reason"] != "fenced" {
+        object["fence_reason"] = Value::Null;
+    }
+    (object["index"], object["event"], object["at_ms"]) = (json!(index), json!(name), json!(event.at_ms));
     object
 }
 

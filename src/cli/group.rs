@@ -1,11 +1,10 @@
 //! `highwater group`: list, describe, config, reset-offsets, redrive, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
-use super::group_lag;
 use super::output::{self, Format, Table, or_dash};
+use super::{group_lag, json};
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{GroupSummary, ListGroupsRequest};
-use serde_json::{Value, json};
 
 mod config;
 mod delete;
@@ -84,12 +83,7 @@ pub async fn run(group: Group, access: &ClusterAccess, format: Format) -> anyhow
                 );
             }
             match format {
-                Format::Json => {
-                    let groups: Vec<Value> = found.groups.iter().map(to_json).collect();
-                    output::json(
-                        &json!({ "groups": groups, "silent_brokers": found.silent_brokers, "incomplete": found.incomplete }),
-                    )
-                }
+                Format::Json => output::json(&json::of(&found)),
                 Format::Table => {
                     let queues = queue::groups(&found.groups);
                     table(found.groups).print()?;
@@ -122,15 +116,6 @@ fn table(groups: Vec<GroupSummary>) -> Table {
         ]);
     }
     table
-}
-
-fn to_json(group: &GroupSummary) -> Value {
-    json!({
-        "name": group.name, "protocol_type": group.protocol_type, "generation": group.generation,
-        "members": group.members, "state": group.state, "type": group.r#type, "coordinator": group.coordinator,
-        "lag": group.lag.as_ref().map(describe::lag_to_json), "queue": group.queue.as_ref().map(queue::counts_to_json),
-        "lag_unknown_partitions": group.lag_unknown_partitions,
-    })
 }
 
 #[cfg(test)]

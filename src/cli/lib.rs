@@ -35,6 +35,7 @@ pub mod events;
 pub mod group;
 pub mod group_lag;
 pub mod interrupt;
+pub mod json;
 pub mod log;
 pub mod mirror;
 pub mod options;

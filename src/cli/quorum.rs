@@ -1,6 +1,7 @@
 //! `highwater quorum`: shows and changes the voters of the metadata quorum.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::json;
 use super::output::{self, Format, Table, or_dash};
 use clap::{Args, Subcommand, value_parser};
 use highwater_proto::admin::{
@@ -8,7 +9,6 @@ use highwater_proto::admin::{
     VotersResponse,
 };
 use highwater_text::amounts::ago;
-use serde_json::{Value, json};
 
 /// Describe the metadata quorum, and add, remove and replace its voters.
 #[derive(Debug, Args)]
@@ -98,9 +98,7 @@ pub async fn run(quorum: Quorum, access: &ClusterAccess, format: Format) -> anyh
 
 fn tell(changed: &VotersResponse, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        let voters: Vec<Value> =
-            changed.voters.iter().map(|v| json!({ "node": v.node, "directory_id": v.directory_id })).collect();
-        return output::json(&json!({ "voters": voters, "warning": changed.warning }));
+        return output::json(&json::of(changed));
     }
     let voters: Vec<i32> = changed.voters.iter().map(|voter| voter.node).collect();
     output::line(format!("voters: {}", output::list(&voters)))?;
@@ -116,7 +114,7 @@ fn warn(warning: Option<&String>) {
 
 fn describe(quorum: &DescribeQuorumResponse, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        return output::json(&to_json(quorum));
+        return output::json(&json::of(quorum));
     }
     output::line(format!("leader     {} (term {})", quorum.leader, quorum.term))?;
     output::line(format!("log end    {}", quorum.last_log_index))?;
@@ -144,23 +142,4 @@ fn describe(quorum: &DescribeQuorumResponse, format: Format) -> anyhow::Result<(
     table.print()?;
     warn(quorum.warning.as_ref());
     Ok(())
-}
-
-fn to_json(quorum: &DescribeQuorumResponse) -> Value {
-    let members: Vec<Value> = quorum
-        .members
-        .iter()
-        .map(|member| {
-            json!({
-                "node": member.node, "directory_id": member.directory_id, "address": member.address,
-                "voter": member.voter, "matched_index": member.matched_index, "lag": member.lag,
-                "last_fetch_ms": member.last_fetch_ms, "last_caught_up_ms": member.last_caught_up_ms,
-            })
-        })
-        .collect();
-    json!({
-        "leader": quorum.leader, "leader_directory_id": quorum.leader_directory_id, "term": quorum.term,
-        "last_log_index": quorum.last_log_index, "committed_index": quorum.committed_index,
-        "now_ms": quorum.now_ms, "warning": quorum.warning, "members": members,
-    })
 }

@@ -1,6 +1,7 @@
 //! `highwater quota`: sets, lists and removes the quotas of clients.
 
 use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::json;
 use super::options::name_and_value;
 use super::output::{self, Format, Table};
 use anyhow::{Context, bail, ensure};
@@ -9,7 +10,7 @@ use clap::{Args, Subcommand};
 use highwater_proto::admin::quotas_client::QuotasClient;
 use highwater_proto::admin::{AlterQuotasRequest, ListQuotasRequest, Quota, QuotaEntity};
 use highwater_text::quoting::quote;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
@@ -107,7 +108,7 @@ pub async fn run(quotas: Quotas, access: &ClusterAccess, format: Format) -> anyh
     let verb = if remove.is_empty() { "set" } else { "removed" };
     client.alter(AlterQuotasRequest { entity: Some(entity.clone()), set, remove }).await.map_err(call_error)?;
     match format {
-        Format::Json => output::json(&json!({ "entity": entity_json(&entity), verb: changed })),
+        Format::Json => output::json(&json!({ "entity": json::of(&entity), verb: changed })),
         Format::Table => output::line(format!("{verb} {} of {}", changed.join(", "), words(&entity))),
     }
 }
@@ -120,8 +121,7 @@ fn print(quotas: &[Quota], format: Format) -> anyhow::Result<()> {
     let rows =
         quotas.iter().map(|quota| (quota.entity.clone().unwrap_or_default(), BTreeMap::from_iter(&quota.values)));
     if format == Format::Json {
-        let quotas = rows.map(|(entity, values)| json!({ "entity": entity_json(&entity), "values": values }));
-        return output::json(&json!({ "quotas": Value::from_iter(quotas) }));
+        return output::json(&json!({ "quotas": json::list(quotas) }));
     }
     let mut table = Table::new(&["user", "client id", "ip", "quota", "rate"]);
     let cell = |name: &Option<String>| match name.as_deref() {
@@ -135,11 +135,6 @@ fn print(quotas: &[Quota], format: Format) -> anyhow::Result<()> {
         }
     }
     table.print()
-}
-
-/// A part that the entity lacks is null, and the default has the empty name.
-fn entity_json(entity: &QuotaEntity) -> Value {
-    json!({ "user": entity.user, "client_id": entity.client_id, "ip": entity.ip })
 }
 
 fn words(entity: &QuotaEntity) -> String {

@@ -3,13 +3,13 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::options::name_and_value;
 use super::output::{self, Format, Table, list, or_dash, or_unknown};
-use super::{mirror, waiting_letters};
+use super::{json, mirror, waiting_letters};
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 
 mod config;
@@ -127,10 +127,9 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
                 CreateTopicRequest { name: name.clone(), partitions, replication_factor, configs, validate_only };
             let created = topics.create(request).await.map_err(call_error)?.into_inner();
             match format {
-                Format::Json => output::json(&json!({
-                    "name": name, "id": created.id, "partitions": created.partitions,
-                    "replication_factor": created.replication_factor, "validate_only": validate_only,
-                })),
+                Format::Json => {
+                    output::json(&json::with(&created, json!({ "name": name, "validate_only": validate_only })))
+                }
                 Format::Table => output::line(format!(
                     "{} topic {name}: {} partitions with {} replicas each",
                     if validate_only { "could create" } else { "created" },
@@ -143,7 +142,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
             let request = DescribeTopicRequest { name, local_only: false };
             let topic = topics.describe(request).await.map_err(call_error)?.into_inner();
             match format {
-                Format::Json => output::json(&to_json(&topic, access.staleness.is_stale())),
+                Format::Json => output::json(&json::with(&topic, json!({ "stale": access.staleness.is_stale() }))),
                 Format::Table => print(&topic, access.staleness.is_stale()),
             }
         }
@@ -218,33 +217,6 @@ fn replicas(partition: &Partition) -> String {
     let moves = [signed('+', &partition.adding), signed('-', &partition.removing)].concat();
     let all = list(&partition.replicas);
     if moves.is_empty() { all } else { format!("{all} ({})", moves.join(" ")) }
-}
-
-fn to_json(topic: &DescribeTopicResponse, is_stale: bool) -> Value {
-    let partitions: Vec<Value> = topic
-        .partitions
-        .iter()
-        .map(|partition| {
-            let offsets = partition.offsets.as_ref().map(|offsets| {
-                json!({
-                    "told_by": offsets.told_by, "told_by_leader": offsets.told_by_leader,
-                    "log_start": offsets.log_start, "high_watermark": offsets.high_watermark,
-                    "log_end": offsets.log_end, "durable_end": offsets.durable_end,
-                    "size_bytes": offsets.size_bytes,
-                })
-            });
-            json!({
-                "partition": partition.partition, "leader": partition.leader,
-                "leader_epoch": partition.leader_epoch, "partition_epoch": partition.partition_epoch,
-                "replicas": partition.replicas, "isr": partition.isr, "elr": partition.elr, "offsets": offsets,
-                "adding": partition.adding, "removing": partition.removing, "remote_bytes": partition.remote_bytes,
-            })
-        })
-        .collect();
-    json!({
-        "name": topic.name, "id": topic.id, "internal": topic.internal, "configs": topic.configs,
-        "partitions": partitions, "stale": is_stale,
-    })
 }
 
 #[cfg(test)]

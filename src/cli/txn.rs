@@ -1,12 +1,13 @@
 //! `highwater txn`: list, describe, find-hanging, abort.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::json;
 use super::output::{self, Format, Table, or_dash};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::*;
 use highwater_text::{amounts, times};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// List and describe transactions; find and abort hanging ones.
 #[derive(Debug, Args)]
@@ -78,7 +79,7 @@ pub async fn run(txn: Txn, access: &ClusterAccess, format: Format) -> anyhow::Re
             let request = AbortTransactionRequest { topic, partition, start_offset, forwarded: false };
             let aborted = client.abort(request).await.map_err(call_error)?.into_inner().aborted.unwrap_or_default();
             match format {
-                Format::Json => output::json(&json!({ "aborted": hanging_to_json(&aborted) })),
+                Format::Json => output::json(&json!({ "aborted": json::of(&aborted) })),
                 Format::Table => output::line(format!(
                     "aborted the transaction of producer {} that began at offset {start_offset} of {}-{partition}",
                     aborted.producer_id, aborted.topic
@@ -99,10 +100,7 @@ fn print_list(found: &ListTransactionsResponse, format: Format) -> anyhow::Resul
         output::note(&format!("warning: {} more ids are not listed; use --state or --older-than", found.unlisted));
     }
     match format {
-        Format::Json => output::json(&json!({
-            "transactions": found.transactions.iter().map(to_json).collect::<Vec<_>>(),
-            "silent_brokers": found.silent_brokers, "complete": found.complete, "unlisted": found.unlisted,
-        })),
+        Format::Json => output::json(&json::of(found)),
         Format::Table => table(&found.transactions).print(),
     }
 }
@@ -110,9 +108,7 @@ fn print_list(found: &ListTransactionsResponse, format: Format) -> anyhow::Resul
 fn print_description(found: DescribeTransactionResponse, format: Format) -> anyhow::Result<()> {
     let (summary, partitions) = (found.transaction.unwrap_or_default(), found.partitions.iter());
     if format == Format::Json {
-        let mut value = to_json(&summary);
-        value["partitions"] = partitions.map(|one| json!({ "topic": one.topic, "partition": one.partition })).collect();
-        return output::json(&value);
+        return output::json(&json::with(&summary, json!({ "partitions": json::list(&found.partitions) })));
     }
     table(&[summary]).print()?;
     let names: Vec<String> = partitions.map(|one| format!("{}-{}", one.topic, one.partition)).collect();
@@ -128,8 +124,7 @@ fn print_hanging(found: &FindHangingResponse, format: Format) -> anyhow::Result<
         gaps.push(format!("partitions without a leader: {}; start their brokers", found.partitions_without_leader));
     }
     if format == Format::Json {
-        let hanging: Vec<Value> = found.transactions.iter().map(hanging_to_json).collect();
-        output::json(&json!({ "hanging": hanging, "complete": gaps.is_empty() }))?;
+        output::json(&json!({ "hanging": json::list(&found.transactions), "complete": gaps.is_empty() }))?;
     } else if let Some(HangingTransaction { topic, partition, start_offset, .. }) = found.transactions.first() {
         hanging_table(&found.transactions).print()?;
         let command =
@@ -173,20 +168,4 @@ fn hanging_table(transactions: &[HangingTransaction]) -> Table {
         ]);
     }
     table
-}
-
-fn to_json(one: &TransactionSummary) -> Value {
-    json!({
-        "transactional_id": one.transactional_id, "state": one.state, "open_ms": one.open_ms,
-        "timeout_ms": one.timeout_ms, "producer_id": one.producer_id, "producer_epoch": one.producer_epoch,
-        "coordinator": one.coordinator,
-    })
-}
-
-fn hanging_to_json(one: &HangingTransaction) -> Value {
-    json!({
-        "topic": one.topic, "partition": one.partition, "start_offset": one.start_offset,
-        "producer_id": one.producer_id, "producer_epoch": one.producer_epoch,
-        "last_timestamp_ms": one.last_timestamp_ms, "leader": one.leader,
-    })
 }

@@ -1,6 +1,7 @@
 //! `highwater user`: creates, lists and deletes the users that log in with a password.
 
 use super::cluster_access::{ClusterAccess, call_error};
+use super::json;
 use super::output::{self, Format, Table};
 use super::security::client_files::{ClientFiles, ClientLogin};
 use super::security::files::{NewFolder, read_text};
@@ -11,7 +12,7 @@ use highwater_proto::admin::{CreateUserRequest, DeleteUserRequest, ListUsersRequ
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
 use highwater_text::quoting::quote;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 
@@ -133,8 +134,7 @@ fn password(wanted: &Create) -> anyhow::Result<String> {
 async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let users = access.users().await?.list(ListUsersRequest {}).await.map_err(call_error)?.into_inner().users;
     if format == Format::Json {
-        let users = users.iter().map(|user| json!({ "name": user.name, "mechanisms": user.mechanisms }));
-        return output::json(&json!({ "users": Value::from_iter(users) }));
+        return output::json(&json!({ "users": json::list(&users) }));
     }
     let mut table = Table::new(&["user", "mechanisms"]);
     for user in users {

@@ -3,12 +3,9 @@
 use super::source::Snapshot;
 use super::state::Query;
 use super::tables;
-use anyhow::Context;
+use highwater_cli::json::canonical;
 use highwater_cli::output;
 use highwater_platform::clock;
-use highwater_proto::DESCRIPTORS;
-use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -31,18 +28,11 @@ pub fn print_text(snapshot: &Snapshot, query: &Query) -> anyhow::Result<()> {
 /// Prints the messages of the admin API with the names of their fields.
 pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
     let Snapshot { health, cluster, traffic, topics, groups, clients, elections } = snapshot;
-    let pool = DescriptorPool::decode(DESCRIPTORS)?;
-    let options =
-        SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false).skip_default_fields(false);
-    let convert = |name: &str, encoded: Vec<u8>| -> anyhow::Result<Value> {
-        let descriptor = pool.get_message_by_name(&format!("highwater.admin.v1.{name}")).context("unknown message")?;
-        let message = DynamicMessage::decode(descriptor, &encoded[..])?;
-        Ok(message.serialize_with_options(serde_json::value::Serializer, &options)?)
-    };
+
     let silent = [&traffic.silent_nodes, &topics.silent_nodes, &groups.silent_nodes, &clients.silent_nodes];
     let silent: BTreeSet<i32> = silent.into_iter().flatten().copied().collect();
-    let traffic = convert("DescribeTrafficResponse", traffic.encode_to_vec())?;
-    let mut rows = convert("ListTopicTrafficResponse", topics.encode_to_vec())?["topics"].take();
+    let traffic = canonical(traffic)?;
+    let mut rows = canonical(topics)?["topics"].take();
     for (row, _) in rows.as_array_mut().into_iter().flatten().zip(&topics.topics).filter(|(_, one)| !one.is_complete())
     {
         for figure in ["size_bytes", "records", "rates", "last_write_ms"] {
@@ -59,8 +49,8 @@ pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
         "nodes": traffic["nodes"],
         "topics": rows,
         "groups_incomplete": groups.incomplete,
-        "groups": convert("ListLagsResponse", groups.encode_to_vec())?["groups"],
-        "clients": convert("ListClientsResponse", clients.encode_to_vec())?["clients"],
-        "elections": convert("ListElectionsResponse", elections.encode_to_vec())?["elections"],
+        "groups": canonical(groups)?["groups"],
+        "clients": canonical(clients)?["clients"],
+        "elections": canonical(elections)?["elections"],
     }))
 }

@@ -1,7 +1,8 @@
 //! Prints the balancer's status and plans.
 
+use crate::json;
 use crate::output::{self, Format, Table, list};
-use highwater_proto::admin::{BalanceMove, BrokerBalance, BrokerLoad, DescribeBalanceResponse};
+use highwater_proto::admin::{BalanceMove, BrokerLoad, DescribeBalanceResponse};
 use highwater_text::words::plural;
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
@@ -43,7 +44,7 @@ pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Resu
     if format == Format::Json {
         return output::json(&json!({
             "enabled": enabled, "planned_moves": planned_moves, "planned_bytes": planned_bytes, "remarks": remarks,
-            "brokers": Value::from_iter(brokers.iter().map(broker_json)),
+            "brokers": json::list(brokers),
             "planned": Value::from_iter(planned.iter().map(move_json)),
         }));
     }
@@ -95,16 +96,5 @@ fn outcome(shown: &BalanceMove) -> &'static str {
 }
 
 fn move_json(shown: &BalanceMove) -> Value {
-    json!({
-        "topic": shown.topic, "partition": shown.partition, "from": shown.from, "to": shown.to, "bytes": shown.bytes,
-        "reason": shown.reason, "state": outcome(shown), "began_ms": shown.began_ms, "ended_ms": shown.ended_ms,
-    })
-}
-
-fn broker_json(broker: &BrokerBalance) -> Value {
-    let [now, planned] = [broker.now, broker.planned].map(|load| {
-        let BrokerLoad { replicas, leaders, bytes } = load.unwrap_or_default();
-        json!({ "replicas": replicas, "leaders": leaders, "bytes": bytes })
-    });
-    json!({ "broker": broker.broker, "now": now, "planned": planned })
+    json::with(shown, json!({ "state": outcome(shown) }))
 }

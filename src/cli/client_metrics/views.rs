@@ -1,15 +1,15 @@
 //! Prints clients, their metrics and the subscriptions.
 
+use crate::json;
 use crate::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{ClientInstance, ListClientInstancesResponse, MetricsSubscription};
 use highwater_text::amounts;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 
 pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        let clients = Value::from_iter(list.instances.iter().map(instance_json));
-        return output::json(&json!({ "clients": clients, "total": list.total, "silent_nodes": list.silent_nodes }));
+        return output::json(&json::of(list));
     }
     let heads =
         ["instance", "client id", "software", "kind", "state", "latency", "highest", "errors", "retries", "pushed"];
@@ -40,13 +40,8 @@ pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow:
 
 pub fn print_instance(one: &ClientInstance, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        let metrics = one.metrics.iter().map(|metric| {
-            json!({ "name": metric.name, "labels": BTreeMap::from_iter(&metric.labels), "value": metric.value })
-        });
-        let mut described = instance_json(one);
-        described["metrics"] = Value::from_iter(metrics);
-        described["omitted_metrics"] = one.omitted_metrics.into();
-        return output::json(&described);
+        let metrics = json!({ "metrics": json::list(&one.metrics), "omitted_metrics": one.omitted_metrics });
+        return output::json(&json::with(one, metrics));
     }
     for (name, value) in [
         ("instance", one.instance_id.clone()),
@@ -80,9 +75,7 @@ pub fn print_instance(one: &ClientInstance, format: Format) -> anyhow::Result<()
 
 pub fn print_subscriptions(subscriptions: &[MetricsSubscription], format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        return output::json(
-            &json!({ "subscriptions": Value::from_iter(subscriptions.iter().map(subscription_json)) }),
-        );
+        return output::json(&json!({ "subscriptions": json::list(subscriptions) }));
     }
     let mut table = Table::new(&["subscription", "interval ms", "clients", "metrics"]);
     for one in subscriptions {
@@ -90,33 +83,6 @@ pub fn print_subscriptions(subscriptions: &[MetricsSubscription], format: Format
         table.row(vec![one.name.clone(), or_dash(one.interval_ms), clients, one.metrics.join(",")]);
     }
     table.print()
-}
-
-pub fn subscription_json(one: &MetricsSubscription) -> Value {
-    json!({ "name": one.name, "metrics": one.metrics, "interval_ms": one.interval_ms, "match": one.matches })
-}
-
-fn instance_json(one: &ClientInstance) -> Value {
-    json!({
-        "instance_id": one.instance_id,
-        "client_id": one.client_id,
-        "principal": one.principal,
-        "address": one.address,
-        "software_name": one.software_name,
-        "software_version": one.software_version,
-        "node": one.node,
-        "state": one.state,
-        "refusal": Some(&one.refusal).filter(|refusal| !refusal.is_empty()),
-        "interval_ms": one.interval_ms,
-        "pushed_ago_ms": one.pushed_ago_ms,
-        "kind": Some(&one.kind).filter(|kind| !kind.is_empty()),
-        "latency_avg_ms": one.latency_avg_ms,
-        "latency_max_ms": one.latency_max_ms,
-        "errors": one.errors,
-        "retries": one.retries,
-        "connections": one.connections,
-        "labels": BTreeMap::from_iter(&one.labels),
-    })
 }
 
 fn pushed(one: &ClientInstance) -> String {

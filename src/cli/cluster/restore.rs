@@ -1,13 +1,13 @@
 //! `highwater cluster restore`: rebuilds a lost cluster, or a single topic, from the bucket.
 
 use crate::cluster_access::{ClusterAccess, TierClient, call_error};
-use crate::confirmation;
 use crate::output::{self, Format};
 use crate::progress::StepProgress;
+use crate::{confirmation, json};
 use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use highwater_proto::admin::{RestoreDamage, RestoreRequest, RestoreSummary};
+use highwater_proto::admin::{RestoreDamage, RestoreRequest, RestoreSummary, TierCheckpoint};
 use highwater_text::words::counted;
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
@@ -222,24 +222,8 @@ fn findings(summary: &RestoreSummary) -> Vec<String> {
 }
 
 fn to_json(summary: &RestoreSummary, restore: &Restore) -> Value {
-    let checkpoint = summary.checkpoint.unwrap_or_default();
-    let kept = summary.kept_checkpoints.iter().map(|kept| json!({ "number": kept.number, "time_ms": kept.time_ms }));
-    let damage = summary.damage.iter().map(|one| {
-        json!({
-            "topic": one.topic, "partition": one.partition, "start": one.start, "end": one.end, "object": one.object,
-            "problem": one.problem,
-        })
-    });
-    json!({
-        "kept_checkpoints": Value::from_iter(kept),
-        "url": summary.url, "checkpoint": checkpoint.number, "time_ms": checkpoint.time_ms, "age_ms": summary.age_ms,
-        "source_cluster": summary.source_cluster, "topics": summary.topics, "tiered_topics": summary.tiered_topics,
-        "partitions": summary.partitions, "remote_bytes": summary.remote_bytes,
-        "newest_record_ms": summary.newest_record_ms, "users": summary.users, "acls": summary.acls,
-        "quotas": summary.quotas, "groups": summary.groups, "links": summary.links, "warnings": summary.warnings,
-        "refusal": summary.refusal, "restored": summary.restored, "read_only": restore.read_only,
-        "topic": restore.target(), "checked": summary.is_checked, "owner_is_running": summary.is_owner_running,
-        "offsets_ms": summary.offsets_ms, "expired_bytes": summary.expired_bytes, "not_served": summary.not_served,
-        "damaged_objects": summary.damaged_objects, "damage": Value::from_iter(damage),
-    })
+    let TierCheckpoint { number, time_ms } = summary.checkpoint.unwrap_or_default();
+    let more =
+        json!({ "checkpoint": number, "time_ms": time_ms, "read_only": restore.read_only, "topic": restore.target() });
+    json::with(summary, more)
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster_access::{AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{doctor, staleness, voters};
+use crate::{doctor, json, staleness, voters};
 use highwater_proto::admin::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, FindProblemsResponse, Liveness, Node,
 };
@@ -32,11 +32,7 @@ pub async fn run(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
         health = doctor::health(channel).await;
     }
     match format {
-        Format::Json => {
-            let mut json = to_json(&cluster, report.as_ref());
-            (json["health"], json["health_reason"]) = (json!(health.verdict().name()), json!(health.reason()));
-            output::json(&json)?;
-        }
+        Format::Json => output::json(&to_json(&cluster, report.as_ref(), &health))?,
         Format::Table => print(&cluster, report.as_ref(), &health)?,
     }
     // The error below replaces the usual warning.
@@ -139,49 +135,22 @@ fn roles(node: &Node, controller: Option<i32>) -> String {
     }
 }
 
-fn to_json(cluster: &DescribeClusterResponse, report: Option<&DescribeQuorumResponse>) -> Value {
-    let nodes: Vec<Value> = cluster
-        .nodes
-        .iter()
-        .map(|node| {
-            let mut roles = Vec::new();
-            roles.extend(node.broker.then_some("broker"));
-            roles.extend(node.controller.then_some("controller"));
-            let listeners: serde_json::Map<String, Value> =
-                node.kafka_listeners.iter().map(|l| (l.name.clone(), json!(l.address))).collect();
-            json!({
-                "id": node.id, "roles": roles, "state": state(cluster, node), "draining": node.draining,
-                "broker_epoch": node.broker_epoch, "directory_id": node.directory_id, "rack": node.rack,
-                "version": node.version,
-                "kafka_listeners": listeners, "replica_address": node.replica_address,
-                "cluster_address": node.cluster_address, "admin_address": node.admin_address,
-                "leaders": node.leaders, "replicas": node.replicas, "in_sync": node.in_sync,
-            })
-        })
-        .collect();
-    let quorum: Vec<Value> = cluster
-        .quorum
-        .iter()
-        .map(|member| {
-            json!({
-                "node": member.node, "directory_id": member.directory_id, "address": member.address,
-                "voter": member.voter, "matched_index": member.matched_index,
-            })
-        })
-        .collect();
-    let partitions = cluster.partitions.as_ref().map(|partitions| {
-        json!({
-            "total": partitions.total, "without_leader": partitions.without_leader,
-            "under_replicated": partitions.under_replicated, "damaged": partitions.damaged,
-        })
+fn to_json(
+    cluster: &DescribeClusterResponse,
+    report: Option<&DescribeQuorumResponse>,
+    health: &FindProblemsResponse,
+) -> Value {
+    let nodes = cluster.nodes.iter().map(|node| {
+        let roles =
+            Vec::from_iter(node.broker.then_some("broker").into_iter().chain(node.controller.then_some("controller")));
+        let listeners = Value::from_iter(node.kafka_listeners.iter().map(|one| (&one.name, one.address.as_str())));
+        json::with(node, json!({ "roles": roles, "state": state(cluster, node), "kafka_listeners": listeners }))
     });
-    json!({
-        "cluster_id": cluster.cluster_id, "answered_by": cluster.answered_by, "controller_id": controller(cluster),
-        "term": cluster.term, "last_log_index": cluster.last_log_index, "commit_index": cluster.commit_index,
-        "applied_index": cluster.applied_index, "snapshot_index": cluster.snapshot_index,
-        "nodes": nodes, "quorum": quorum, "partitions": partitions,
-        "stale_ms": cluster.stale_ms, "silent_voters": report.map(voters::silent_voters),
-    })
+    let more = json!({
+        "controller_id": controller(cluster), "nodes": Value::from_iter(nodes), "health": health.verdict().name(),
+        "health_reason": health.reason(), "silent_voters": report.map(voters::silent_voters),
+    });
+    json::with(cluster, more)
 }
 
 #[cfg(test)]

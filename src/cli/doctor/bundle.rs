@@ -1,14 +1,13 @@
 //! Writes the archive of `highwater doctor --bundle`. A part that cannot be had is named in `missing.txt`.
 
 use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
-use crate::output;
+use crate::{json, output};
 use anyhow::{Context, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::StreamExt;
 use highwater_platform::clock;
 use highwater_platform::disk::{self, private};
-use highwater_proto::DESCRIPTORS;
 use highwater_proto::admin::cluster_client::ClusterClient;
 use highwater_proto::admin::doctor_client::DoctorClient;
 use highwater_proto::admin::groups_client::GroupsClient;
@@ -19,7 +18,6 @@ use highwater_proto::admin::{
 use highwater_text::escape::escaped;
 use highwater_text::{amounts, times};
 use highwater_wire::grpc_error;
-use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -45,8 +43,8 @@ pub async fn write(
     report: &Value,
 ) -> anyhow::Result<()> {
     let channel = channel.context("no bundle was written, because no node answers; collect the nodes' logs by hand")?;
-    let mut archive = Archive::new()?;
-    archive.add("doctor.json", &output::escaped_json(format!("{report:#}\n")))?;
+    let mut archive = Archive::new();
+    archive.add_json("doctor.json", report)?;
     let (cluster, topics, groups) = (
         ClusterClient::new(channel.clone()).describe(DescribeClusterRequest::default()).await,
         TopicsClient::new(channel.clone())
@@ -59,9 +57,9 @@ pub async fn write(
             .await,
     );
     let nodes: Vec<i32> = cluster.iter().flat_map(|cluster| &cluster.get_ref().nodes).map(|node| node.id).collect();
-    archive.add_response("cluster.json", "DescribeClusterResponse", cluster)?;
-    archive.add_response("topics.json", "ListTopicsResponse", topics)?;
-    archive.add_response("groups.json", "ListGroupsResponse", groups)?;
+    archive.add_response("cluster.json", cluster)?;
+    archive.add_response("topics.json", topics)?;
+    archive.add_response("groups.json", groups)?;
 
     output::note(&format!("collecting the logs, configs and metrics of {} nodes", nodes.len()));
     let calls = nodes.iter().map(|node| {
@@ -100,20 +98,14 @@ async fn files_of(channel: AdminChannel, node: Option<i32>) -> Result<ListBundle
 /// The archive, compressed in memory, so that a failure leaves no half of it on the disk.
 struct Archive {
     tar: tar::Builder<GzEncoder<Vec<u8>>>,
-    descriptors: DescriptorPool,
     nodes: BTreeSet<i32>,
     missing: Vec<String>,
 }
 
 impl Archive {
-    fn new() -> anyhow::Result<Archive> {
+    fn new() -> Archive {
         let tar = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-        Ok(Archive {
-            tar,
-            descriptors: DescriptorPool::decode(DESCRIPTORS)?,
-            nodes: BTreeSet::new(),
-            missing: Vec::new(),
-        })
+        Archive { tar, nodes: BTreeSet::new(), missing: Vec::new() }
     }
 
     fn add(&mut self, name: &str, text: &str) -> anyhow::Result<()> {
@@ -126,27 +118,17 @@ impl Archive {
         Ok(self.tar.append_data(&mut header, format!("{ROOT}/{name}"), text.as_bytes())?)
     }
 
-    /// Adds a message of the admin API as JSON. `kind` is the name of its type.
-    fn add_message(&mut self, name: &str, kind: &str, message: &impl prost::Message) -> anyhow::Result<()> {
-        let descriptor = self.descriptors.get_message_by_name(&format!("highwater.admin.v1.{kind}"));
-        let message =
-            DynamicMessage::decode(descriptor.context("the API lacks a type")?, &message.encode_to_vec()[..])?;
-        let options = SerializeOptions::new()
-            .use_proto_field_name(true)
-            .skip_default_fields(false)
-            .stringify_64_bit_integers(false);
-        let json = message.serialize_with_options(serde_json::value::Serializer, &options)?;
+    fn add_json(&mut self, name: &str, json: &Value) -> anyhow::Result<()> {
         self.add(name, &output::escaped_json(format!("{json:#}\n")))
     }
 
     fn add_response(
         &mut self,
         name: &str,
-        kind: &str,
         response: Result<Response<impl prost::Message>, Status>,
     ) -> anyhow::Result<()> {
         match response {
-            Ok(response) => self.add_message(name, kind, response.get_ref())?,
+            Ok(response) => self.add_json(name, &json::canonical(response.get_ref())?)?,
             Err(status) => self.missing.push(format!("{name}: {}", escaped(&grpc_error::reason(&status)))),
         }
         Ok(())
@@ -165,7 +147,7 @@ impl Archive {
             .clone()
             .map(Response::new)
             .ok_or_else(|| Status::unavailable("the node's disks did not respond"));
-        self.add_response(&path("facts.json"), "NodeFacts", facts)
+        self.add_response(&path("facts.json"), facts)
     }
 
     fn save(mut self, path: &Path) -> anyhow::Result<()> {

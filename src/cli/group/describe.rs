@@ -2,11 +2,9 @@
 
 use super::queue;
 use crate::cluster_access::{ClusterAccess, call_error};
-use crate::group_lag;
 use crate::output::{self, Format, Table, or_dash};
-use highwater_proto::admin::{
-    DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupMember, GroupPartition, GroupRebalance, TopicSelection,
-};
+use crate::{group_lag, json};
+use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupRebalance, TopicSelection};
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
@@ -180,50 +178,12 @@ fn reason(rebalance: &GroupRebalance) -> String {
     words
 }
 
-pub fn lag_to_json(lag: &GroupLag) -> Value {
-    json!({ "partitions": lag.partitions, "records": lag.records, "age_ms": (!lag.age_unknown).then_some(lag.age_ms) })
-}
-
 fn to_json(group: &DescribeGroupResponse) -> Value {
-    json!({
-        "name": group.name, "protocol_type": group.protocol_type, "protocol": group.protocol,
-        "generation": group.generation, "leader": group.leader, "state": group.state, "type": group.r#type,
-        "coordinator": group.coordinator, "lag": group.lag.as_ref().map(lag_to_json),
-        "lag_unknown_partitions": unmeasured(group), "not_ready_reason": group.not_ready_reason,
-        "queue": group.queue.as_ref().map(queue::counts_to_json),
-        "dead_letters": group.dead_letters.as_ref().map(queue::dead_letters_to_json),
-        "members": group.members.iter().map(member_to_json).collect::<Vec<_>>(),
-        "partitions": group.partitions.iter().map(partition_to_json).collect::<Vec<_>>(),
-        "rebalances": group.rebalances.iter().map(rebalance_to_json).collect::<Vec<_>>(),
-    })
-}
-
-fn member_to_json(member: &GroupMember) -> Value {
-    let assignment = member.assignment.iter().map(|topic| (topic.topic.clone(), json!(topic.partitions)));
-    json!({
-        "id": member.id, "instance_id": member.instance_id, "client_id": member.client_id,
-        "client_host": member.client_host, "session_timeout_ms": member.session_timeout_ms,
-        "rebalance_timeout_ms": member.rebalance_timeout_ms, "epoch": member.epoch,
-        "assignment": assignment.collect::<serde_json::Map<_, _>>(),
-        "active_tasks": member.active_tasks, "standby_tasks": member.standby_tasks,
-        "process_id": member.process_id, "endpoint": member.endpoint,
-    })
-}
-
-fn partition_to_json(row: &GroupPartition) -> Value {
-    json!({
-        "topic": row.topic, "partition": row.partition, "member": row.member, "committed": row.committed,
-        "leader_epoch": row.leader_epoch, "metadata": row.metadata, "committed_at_ms": row.committed_at_ms,
-        "log_start": row.log_start, "log_end": row.log_end, "lag": row.lag, "lag_ms": row.lag_ms,
-        "queue": row.queue.as_ref().map(queue::counts_to_json),
-    })
-}
-
-fn rebalance_to_json(rebalance: &GroupRebalance) -> Value {
-    json!({
-        "at_ms": rebalance.at_ms, "generation": rebalance.generation, "members": rebalance.members,
-        "reason": rebalance.reason, "whom": rebalance.whom, "others": rebalance.others, "said": rebalance.said,
-    })
+    let members = group.members.iter().map(|member| {
+        let assignment = Value::from_iter(member.assignment.iter().map(|one| (&one.topic, &one.partitions[..])));
+        json::with(member, json!({ "assignment": assignment }))
+    });
+    json::with(group, json!({ "lag_unknown_partitions": unmeasured(group), "members": Value::from_iter(members) }))
 }
 
 #[cfg(test)]

@@ -2,9 +2,8 @@
 
 use crate::group_lag;
 use crate::output::{Table, or_dash};
-use highwater_proto::admin::{DeadLetterTopic, DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
+use highwater_proto::admin::{DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
 use highwater_text::amounts::{self, thousands};
-use serde_json::{Value, json};
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.
 pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
@@ -84,11 +83,6 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
     table
 }
 
-pub fn counts_to_json(queue: &QueueCounts) -> Value {
-    let [waiting, locked, redelivered, dead, archiving] = known(queue);
-    json!({ "waiting": waiting, "locked": locked, "archiving": archiving, "redelivered": redelivered, "dead": dead })
-}
-
 /// Returns the waiting, locked, redelivered, dead and archiving records; `None` for a number that is unknown.
 fn known(queue: &QueueCounts) -> [Option<u64>; 5] {
     let counts = [
@@ -99,11 +93,4 @@ fn known(queue: &QueueCounts) -> [Option<u64>; 5] {
         (queue.archiving, queue.archiving_unknown),
     ];
     counts.map(|(count, is_unknown)| (!is_unknown).then_some(count))
-}
-
-pub fn dead_letters_to_json(letters: &DeadLetterTopic) -> Value {
-    json!({
-        "topic": letters.topic, "copies_records": letters.copies_records, "records": letters.records,
-        "problem": letters.problem,
-    })
 }

@@ -2,12 +2,12 @@
 
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::waiting_letters;
+use crate::{json, waiting_letters};
 use clap::Args;
 use highwater_proto::admin::reset_offsets_request::To;
 use highwater_proto::admin::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
 use highwater_text::times;
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::Code;
 
 pub const EXAMPLES: &str = "\
@@ -140,13 +140,7 @@ pub async fn run(reset: ResetOffsets, access: &ClusterAccess, format: Format) ->
         output::note(&format!("note: group {} is new; a reset creates it as a consumer group", reset.name));
     }
     match format {
-        Format::Json => {
-            let rows: Vec<Value> = answer.offsets.iter().map(to_json).collect();
-            output::json(&json!({
-                "group": reset.name, "executed": answer.executed, "offsets": rows,
-                "waiting_dead_letters": answer.waiting_dead_letters, "new_group": answer.is_new_group,
-            }))
-        }
+        Format::Json => output::json(&json::with(&answer, json!({ "group": reset.name }))),
         Format::Table => {
             table(&answer.offsets).print()?;
             output::line("")?;
@@ -183,13 +177,6 @@ fn closing_line(group: &str, answer: &ResetOffsetsResponse) -> String {
             format!("nothing was changed, and --execute would be refused, because {problems} partitions have a problem")
         }
     }
-}
-
-fn to_json(row: &ResetOffset) -> Value {
-    json!({
-        "topic": row.topic, "partition": row.partition, "committed": row.current, "new": row.new,
-        "log_start": row.log_start, "log_end": row.log_end, "problem": row.problem,
-    })
 }
 
 #[cfg(test)]

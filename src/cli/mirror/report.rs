@@ -1,5 +1,6 @@
 //! Prints the outcomes of checks and changes.
 
+use crate::json;
 use crate::output::{self, Format};
 use highwater_proto::admin::{ChangeMirrorResponse, MirrorFinding, MirrorReport, MirrorSeverity};
 use highwater_text::words::{counted, named};
@@ -9,15 +10,8 @@ use serde_json::{Value, json};
 pub fn findings(link: &str, report: &MirrorReport, success: &str, format: Format) -> anyhow::Result<()> {
     let MirrorReport { source_cluster_id, topics, groups, findings } = report;
     if format == Format::Json {
-        let finding = |finding: &MirrorFinding| {
-            let MirrorFinding { subject, problem, remedy, .. } = finding;
-            json!({ "severity": severity(finding), "subject": subject, "problem": problem, "remedy": remedy })
-        };
-        let findings = Value::from_iter(findings.iter().map(finding));
-        output::json(&json!({
-            "link": link, "source_cluster_id": source_cluster_id, "topics": topics, "groups": groups,
-            "findings": findings,
-        }))?;
+        let findings = findings.iter().map(|finding| json::with(finding, json!({ "severity": severity(finding) })));
+        output::json(&json::with(report, json!({ "link": link, "findings": Value::from_iter(findings) })))?;
     } else {
         for finding in findings {
             output::line(format!("{:<8}  {}: {}", severity(finding).to_uppercase(), finding.subject, finding.problem))?;
@@ -53,9 +47,7 @@ fn severity(finding: &MirrorFinding) -> &'static str {
 pub fn change(link: &str, changed: &ChangeMirrorResponse, verb: &str, format: Format) -> anyhow::Result<()> {
     let ChangeMirrorResponse { topics, warnings, lag_records } = changed;
     if format == Format::Json {
-        return output::json(
-            &json!({ "link": link, "topics": topics, "warnings": warnings, "lag_records": lag_records }),
-        );
+        return output::json(&json::with(changed, json!({ "link": link })));
     }
     match topics.is_empty() {
         true => output::line(format!("link {link}: no topic needed a change"))?,

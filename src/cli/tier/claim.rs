@@ -2,8 +2,8 @@
 
 use super::ranges;
 use crate::cluster_access::{ClusterAccess, call_error};
-use crate::confirmation;
 use crate::output::{self, Format};
+use crate::{confirmation, json};
 use anyhow::{Context, bail};
 use clap::Args;
 use highwater_admin_api::ranges::in_words;
@@ -85,6 +85,6 @@ fn note_losses(outlook: &TakeBucketResponse) {
 fn print_json(outlook: &TakeBucketResponse) -> anyhow::Result<()> {
     output::json(&json!({
         "url": outlook.url, "claimed": outlook.is_claimed, "other_writer": outlook.other_writer,
-        "missing": ranges::to_json(&outlook.missing), "discarded": ranges::to_json(&outlook.discarded),
+        "missing": json::list(&outlook.missing), "discarded": json::list(&outlook.discarded),
     }))
 }

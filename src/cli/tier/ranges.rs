@@ -2,7 +2,6 @@
 
 use crate::output::Table;
 use highwater_proto::admin::TierRange;
-use serde_json::{Value, json};
 
 /// Returns words such as "0 to 99". The last offset is included.
 pub fn offsets(start: i64, end: i64) -> String {
@@ -23,10 +22,4 @@ pub fn print(head: &'static str, lists: &[(&[TierRange], &str)]) -> anyhow::Resu
         }
     }
     if lists.iter().all(|(ranges, _)| ranges.is_empty()) { Ok(()) } else { table.print() }
-}
-
-pub fn to_json(ranges: &[TierRange]) -> Value {
-    let row =
-        |one: &TierRange| json!({ "topic": one.topic, "partition": one.partition, "start": one.start, "end": one.end });
-    ranges.iter().map(row).collect()
 }

@@ -2,9 +2,9 @@
 
 use super::ranges;
 use crate::cluster_access::{ClusterAccess, call_error};
-use crate::confirmation;
 use crate::output::{self, Format};
 use crate::progress::StepProgress;
+use crate::{confirmation, json};
 use anyhow::ensure;
 use clap::Args;
 use highwater_admin_api::ranges::in_words;
@@ -93,8 +93,8 @@ fn print_total(total: &RepairTierResponse, is_deep: bool, format: Format) -> any
     if format == Format::Json {
         return output::json(&json!({
             "partitions": total.partitions, "repairs": total.revisions, "problems": total.problems,
-            "relisted": ranges::to_json(&total.relisted), "uploaded": ranges::to_json(&total.uploaded),
-            "skipped": ranges::to_json(&total.skipped), "lost": ranges::to_json(&total.lost),
+            "relisted": json::list(&total.relisted), "uploaded": json::list(&total.uploaded),
+            "skipped": json::list(&total.skipped), "lost": json::list(&total.lost),
         }));
     }
     total.problems.iter().for_each(|problem| output::note(problem));

@@ -1,6 +1,7 @@
 //! `highwater tier status`.
 
 use crate::cluster_access::{ClusterAccess, call_error};
+use crate::json;
 use crate::output::{self, Format, Table, or_dash};
 use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTierRequest, DescribeTierResponse, TierLog, TierNode, TierPartition};
@@ -139,7 +140,7 @@ fn to_json(status: &DescribeTierResponse) -> Value {
     });
     json!({
         "url": status.url, "state": status.state, "problem": status.problem,
-        "checkpoint": status.checkpoint.map(|newest| json!({ "number": newest.number, "time_ms": newest.time_ms })),
+        "checkpoint": status.checkpoint.as_ref().map(json::of),
         "has_encryption_key": status.has_encryption_key,
         "nodes": Value::from_iter(nodes), "topics": Value::from_iter(topics),
     })

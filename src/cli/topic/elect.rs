@@ -2,6 +2,7 @@
 //! may lack records.
 
 use crate::cluster_access::{ClusterAccess, TopicsClient, call_error};
+use crate::json;
 use crate::output::{self, Format, Table, or_dash};
 use clap::Args;
 use highwater_proto::admin::{
@@ -49,7 +50,8 @@ pub async fn run(elect: Elect, access: &ClusterAccess, format: Format) -> anyhow
     let results = topics.elect_leaders(request).await.map_err(call_error)?.into_inner().results;
     match format {
         Format::Json => {
-            let rows: Vec<Value> = results.iter().map(to_json).collect();
+            let rows: Vec<Value> =
+                results.iter().map(|result| json::with(result, json!({ "outcome": outcome(result) }))).collect();
             output::json(&json!({"topic": name, "unclean": unclean, "results": rows}))?;
         }
         Format::Table => print(&results)?,
@@ -117,12 +119,6 @@ fn print(results: &[ElectionResult]) -> anyhow::Result<()> {
         ]);
     }
     table.print()
-}
-
-fn to_json(result: &ElectionResult) -> Value {
-    json!({
-        "partition": result.partition, "outcome": outcome(result), "leader": result.leader, "refused": result.refused,
-    })
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::waiting_letters;
+use crate::{json, waiting_letters};
 use anyhow::ensure;
 use clap::Args;
 use highwater_proto::admin::PurgeTopicRequest;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Debug, Args)]
 pub struct Purge {
@@ -31,10 +31,7 @@ pub async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow
     let request = PurgeTopicRequest { name: name.clone(), partitions, before_offset, forwarded: false };
     let results = access.topics().await?.purge(request).await.map_err(call_error)?.into_inner().results;
     if format == Format::Json {
-        let partitions = results
-            .iter()
-            .map(|one| json!({ "partition": one.partition, "log_start": one.log_start, "refused": one.refused }));
-        output::json(&json!({ "name": name, "partitions": Value::from_iter(partitions) }))?;
+        output::json(&json!({ "name": name, "partitions": json::list(&results) }))?;
     } else {
         let mut table = Table::new(&["partition", "log start", "result"]);
         for one in &results {

@@ -2,6 +2,7 @@
 
 use super::move_plan;
 use crate::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
+use crate::json;
 use crate::output::{self, Format, Table, list, or_dash};
 use crate::progress::MoveProgress;
 use crate::reassignments::{alter, change};
@@ -9,7 +10,7 @@ use clap::Args;
 use highwater_proto::admin::{
     DescribeTopicRequest, ListReassignmentsRequest, MoveTopicRequest, Partition, Reassignment,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
@@ -59,7 +60,7 @@ pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> 
     if status {
         let moving = moving(&mut client, &name, partition).await?;
         return match format {
-            Format::Json => output::json(&json!({"reassignments": moving.iter().map(to_json).collect::<Vec<_>>()})),
+            Format::Json => output::json(&json!({"reassignments": json::list(&moving)})),
             Format::Table => print(&moving),
         };
     }
@@ -167,12 +168,4 @@ fn print(moving: &[Reassignment]) -> anyhow::Result<()> {
         ]);
     }
     table.print()
-}
-
-fn to_json(r: &Reassignment) -> Value {
-    json!({
-        "topic": r.topic, "partition": r.partition, "leader": r.leader, "from": r.from, "to": r.to,
-        "adding": r.adding, "removing": r.removing, "isr": r.isr, "bytes_total": r.bytes_total,
-        "bytes_left": r.bytes_left, "records_left": r.records_left,
-    })
 }
