@@ -2,23 +2,19 @@
 
 mod views;
 
-use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::cluster_access::{ClusterAccess, call_error_or_upgrade};
 use super::json;
 use super::output::{self, Format};
-use super::progress::CountProgress;
+use super::progress::{CountProgress, each_second};
 use clap::{Args, Subcommand, value_parser};
-use highwater_proto::admin::balance_client::BalanceClient;
 use highwater_proto::admin::{
     ApplyBalanceRequest, DescribeBalanceRequest, DescribeBalanceResponse, SetBalancerEnabledRequest,
     SetTopicPinnedRequest,
 };
 use serde_json::json;
 use std::io::IsTerminal;
-use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval};
 use tonic::{Code, Status};
 
-const LINE_EVERY: Duration = Duration::from_secs(1);
 /// After this many failed calls in a row, `apply` stops watching.
 const FAILURES_MAX: u32 = 10;
 
@@ -80,28 +76,21 @@ pub async fn run(balance: Balance, access: &ClusterAccess, format: Format) -> an
     }
 }
 
-async fn client(access: &ClusterAccess) -> anyhow::Result<BalanceClient<AdminChannel>> {
-    Ok(BalanceClient::new(access.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-}
-
 fn balance_error(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow::anyhow!("the node runs a release without a balancer; upgrade all nodes first"),
-        // An older controller cannot decode the request. One without a broker has registered no release to tell by.
-        Code::FailedPrecondition if status.message().starts_with("malformed data") => {
-            anyhow::anyhow!("the controller runs a release without a balancer; upgrade all nodes first")
-        }
-        _ => call_error(status),
+    // An older controller cannot decode the request. One without a broker has registered no release to tell by.
+    if status.code() == Code::FailedPrecondition && status.message().starts_with("malformed data") {
+        return anyhow::anyhow!("the controller runs a release without a balancer; upgrade all nodes first");
     }
+    call_error_or_upgrade(status, "the node runs a release without a balancer; upgrade all nodes first")
 }
 
 async fn describe(access: &ClusterAccess, plan: bool, limit: u32) -> anyhow::Result<DescribeBalanceResponse> {
-    let described = client(access).await?.describe(DescribeBalanceRequest { plan, limit }).await;
+    let described = access.balance().await?.describe(DescribeBalanceRequest { plan, limit }).await;
     Ok(described.map_err(balance_error)?.into_inner())
 }
 
 async fn set_enabled(access: &ClusterAccess, enabled: bool, format: Format) -> anyhow::Result<()> {
-    client(access).await?.set_enabled(SetBalancerEnabledRequest { enabled }).await.map_err(balance_error)?;
+    access.balance().await?.set_enabled(SetBalancerEnabledRequest { enabled }).await.map_err(balance_error)?;
     match format {
         Format::Json => output::json(&json!({ "enabled": enabled })),
         Format::Table if enabled => output::line("the balancer is on; `highwater balance status` shows its moves"),
@@ -111,7 +100,7 @@ async fn set_enabled(access: &ClusterAccess, enabled: bool, format: Format) -> a
 
 async fn set_pinned(access: &ClusterAccess, topic: String, pinned: bool, format: Format) -> anyhow::Result<()> {
     let request = SetTopicPinnedRequest { topic: topic.clone(), pinned };
-    client(access).await?.set_pinned(request).await.map_err(balance_error)?;
+    access.balance().await?.set_pinned(request).await.map_err(balance_error)?;
     match format {
         Format::Json => output::json(&json!({ "topic": topic, "pinned": pinned })),
         Format::Table if pinned => output::line(format!("topic {topic} is pinned: the balancer does not move it")),
@@ -120,7 +109,7 @@ async fn set_pinned(access: &ClusterAccess, topic: String, pinned: bool, format:
 }
 
 async fn apply(access: &ClusterAccess, no_wait: bool, format: Format) -> anyhow::Result<()> {
-    let begun = client(access).await?.apply(ApplyBalanceRequest {}).await.map_err(balance_error)?.into_inner();
+    let begun = access.balance().await?.apply(ApplyBalanceRequest {}).await.map_err(balance_error)?.into_inner();
     match format {
         Format::Json => output::json_line(&json::of(&begun))?,
         Format::Table if begun.moves == 0 => output::line("nothing to move; `highwater balance plan` shows the loads")?,
@@ -145,8 +134,7 @@ async fn apply(access: &ClusterAccess, no_wait: bool, format: Format) -> anyhow:
 /// Shows the progress until the controller has ended the request. Each call connects again, because nodes may die.
 async fn wait(access: &ClusterAccess, total: u32, format: Format) -> anyhow::Result<()> {
     let progress = CountProgress::new("balance", "moves", format);
-    let mut ticks = interval(LINE_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = each_second();
     let (mut failures, mut told) = (0, String::new());
     loop {
         ticks.tick().await;

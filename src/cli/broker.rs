@@ -10,6 +10,7 @@ use self::remove::{Remove, summaries};
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::{dynamic_configs, json, reassignments};
+use crate::cells;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{BrokerSummary, Liveness, Reassignment, SetDrainingRequest};
 use serde_json::json;
@@ -114,15 +115,15 @@ async fn list(brokers: &mut BrokersClient, format: Format) -> anyhow::Result<()>
     }
     let mut table = Table::new(&["broker", "is", "drained", "rack", "leaders", "replicas", "arriving", "leaving"]);
     for broker in found {
-        table.row(vec![
-            broker.id.to_string(),
-            liveness(&broker).to_string(),
-            if broker.draining { "yes" } else { "no" }.to_string(),
+        table.row(cells![
+            broker.id,
+            liveness(&broker),
+            if broker.draining { "yes" } else { "no" },
             or_dash(broker.rack),
-            broker.leaders.to_string(),
-            broker.replicas.to_string(),
-            broker.arriving.to_string(),
-            broker.leaving.to_string(),
+            broker.leaders,
+            broker.replicas,
+            broker.arriving,
+            broker.leaving
         ]);
     }
     table.print()

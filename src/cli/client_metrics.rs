@@ -2,20 +2,17 @@
 
 mod views;
 
-use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::cluster_access::{ClientMetricsClient, ClusterAccess, call_error_or_upgrade};
 use super::json;
 use super::output::{self, Format};
 use anyhow::{Context, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use highwater_proto::admin::client_metrics_client::ClientMetricsClient;
 use highwater_proto::admin::*;
 use highwater_text::quoting::quote;
 use highwater_text::times;
 use serde_json::json;
-use tonic::{Code, Status};
-
-type Service = ClientMetricsClient<AdminChannel>;
+use tonic::Status;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -70,7 +67,7 @@ enum Command {
 }
 
 pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let mut service = Service::new(access.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut service = access.client_metrics().await?;
     match clients.command {
         Command::List { filter, sort, limit } => {
             let filter = filter.unwrap_or_default();
@@ -108,7 +105,7 @@ pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> an
 }
 
 async fn list(
-    service: &mut Service,
+    service: &mut ClientMetricsClient,
     request: ListClientInstancesRequest,
 ) -> anyhow::Result<ListClientInstancesResponse> {
     let listed = service.list_instances(request).await.map_err(error)?.into_inner();
@@ -120,7 +117,7 @@ async fn list(
 }
 
 /// Finds a client with all its metrics.
-async fn find(service: &mut Service, client: &str) -> anyhow::Result<ClientInstance> {
+async fn find(service: &mut ClientMetricsClient, client: &str) -> anyhow::Result<ClientInstance> {
     let request = ListClientInstancesRequest { filter: client.to_string(), limit: 1_000, ..Default::default() };
     let mut named = list(service, request).await?.instances;
     named.retain(|one| one.instance_id == client || one.client_id == client);
@@ -135,10 +132,5 @@ async fn find(service: &mut Service, client: &str) -> anyhow::Result<ClientInsta
 }
 
 fn error(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => {
-            anyhow::anyhow!("the node runs a release without client metrics; upgrade all nodes first")
-        }
-        _ => call_error(status),
-    }
+    call_error_or_upgrade(status, "the node runs a release without client metrics; upgrade all nodes first")
 }

@@ -238,51 +238,47 @@ pub fn call_error(status: Status) -> anyhow::Error {
     anyhow::anyhow!("{}{advice}", escaped(&grpc_error::reason(&status)))
 }
 
-pub type ClusterClient = proto::cluster_client::ClusterClient<AdminChannel>;
-pub type TopicsClient = proto::topics_client::TopicsClient<AdminChannel>;
-pub type BrokersClient = proto::brokers_client::BrokersClient<AdminChannel>;
+/// Like [`call_error`], but a node of a release without the method gives the error `advice`.
+pub fn call_error_or_upgrade(status: Status, advice: &'static str) -> anyhow::Error {
+    if status.code() == Code::Unimplemented { anyhow::anyhow!(advice) } else { call_error(status) }
+}
+
+/// Declares for each service the type of its client, and the method of [`ClusterAccess`] that connects one.
+macro_rules! services {
+    ($($method:ident: $module:ident::$client:ident, $response_bytes_max:expr;)*) => {$(
+        pub type $client = proto::$module::$client<AdminChannel>;
+
+        impl ClusterAccess {
+            pub async fn $method(&self) -> anyhow::Result<$client> {
+                Ok($client::new(self.admin().await?).max_decoding_message_size($response_bytes_max))
+            }
+        }
+    )*};
+}
+
+services! {
+    // The list of all ACLs can be longer than any description.
+    acls: acls_client::AclsClient, 16 * MESSAGE_BYTES_MAX;
+    balance: balance_client::BalanceClient, MESSAGE_BYTES_MAX;
+    brokers: brokers_client::BrokersClient, MESSAGE_BYTES_MAX;
+    client_metrics: client_metrics_client::ClientMetricsClient, MESSAGE_BYTES_MAX;
+    cluster: cluster_client::ClusterClient, MESSAGE_BYTES_MAX;
+    groups: groups_client::GroupsClient, MESSAGE_BYTES_MAX;
+    moves: moves_client::MovesClient, MESSAGE_BYTES_MAX;
+    quorum: quorum_client::QuorumClient, MESSAGE_BYTES_MAX;
+    quotas: quotas_client::QuotasClient, MESSAGE_BYTES_MAX;
+    tier: tier_client::TierClient, MESSAGE_BYTES_MAX;
+    topics: topics_client::TopicsClient, MESSAGE_BYTES_MAX;
+    transactions: transactions_client::TransactionsClient, MESSAGE_BYTES_MAX;
+    users: users_client::UsersClient, MESSAGE_BYTES_MAX;
+}
+
 pub type ReassignmentsClient = proto::reassignments_client::ReassignmentsClient<AdminChannel>;
-pub type QuorumClient = proto::quorum_client::QuorumClient<AdminChannel>;
-pub type TransactionsClient = proto::transactions_client::TransactionsClient<AdminChannel>;
-pub type TierClient = proto::tier_client::TierClient<AdminChannel>;
-pub type UsersClient = proto::users_client::UsersClient<AdminChannel>;
-pub type AclsClient = proto::acls_client::AclsClient<AdminChannel>;
-pub type GroupsClient = proto::groups_client::GroupsClient<AdminChannel>;
 
 impl ClusterAccess {
-    pub async fn cluster(&self) -> anyhow::Result<ClusterClient> {
-        Ok(ClusterClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn topics(&self) -> anyhow::Result<TopicsClient> {
-        Ok(TopicsClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn brokers(&self) -> anyhow::Result<BrokersClient> {
-        Ok(BrokersClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
     pub async fn reassignments(&self) -> anyhow::Result<ReassignmentsClient> {
-        let admin = self.admin().await?;
-        Ok(ReassignmentsClient::new(admin)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn quorum(&self) -> anyhow::Result<QuorumClient> {
-        Ok(QuorumClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn transactions(&self) -> anyhow::Result<TransactionsClient> {
-        Ok(TransactionsClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn tier(&self) -> anyhow::Result<TierClient> {
-        Ok(TierClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn users(&self) -> anyhow::Result<UsersClient> {
-        Ok(UsersClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-    }
-    pub async fn acls(&self) -> anyhow::Result<AclsClient> {
-        // The list of all ACLs can be longer than any description.
-        Ok(AclsClient::new(self.admin().await?).max_decoding_message_size(16 * MESSAGE_BYTES_MAX))
-    }
-    pub async fn groups(&self) -> anyhow::Result<GroupsClient> {
-        Ok(GroupsClient::new(self.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        let client = ReassignmentsClient::new(self.admin().await?);
+        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use super::json;
 use super::output::{self, Format, Table, or_dash};
+use crate::cells;
 use highwater_proto::admin::{
     DescribeClusterRequest, ListLogFoldersRequest, ListLogFoldersResponse, LogFolder, LogFolderState,
 };
@@ -34,15 +35,15 @@ pub async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> 
     let mut table = Table::new(&["broker", "is", "size", "free", "reserve", "replicas", "arriving", "folder"]);
     for (broker, folder) in rows {
         let size = |bytes: u64| or_dash((folder.total_bytes > 0).then(|| amounts::bytes(bytes)));
-        table.row(vec![
-            broker.to_string(),
-            state(folder).to_string(),
+        table.row(cells![
+            broker,
+            state(folder),
             size(folder.total_bytes),
             size(folder.free_bytes),
             size(folder.reserve_bytes),
-            folder.replicas.to_string(),
-            folder.arriving.to_string(),
-            folder.path.clone(),
+            folder.replicas,
+            folder.arriving,
+            folder.path
         ]);
     }
     table.print()?;

@@ -2,15 +2,13 @@
 
 use super::cluster_access::{AdminChannel, ClusterAccess, call_error};
 use super::json;
-use super::options::name_and_value;
+use super::options::{by_name, name_and_value};
 use super::output::{self, Format, Table};
-use anyhow::ensure;
 use clap::{Args, Subcommand};
 use highwater_config::{broker, definition, group, topic};
 use highwater_proto::admin::configs_client::ConfigsClient;
 use highwater_proto::admin::{AlterConfigsRequest, ConfigEntry, ListConfigsRequest};
 use serde_json::json;
-use std::collections::HashMap;
 use std::fmt;
 
 #[derive(Debug, Subcommand)]
@@ -94,10 +92,7 @@ pub async fn run<T: Args + Into<Target>>(
         // A node before release 0.4 ignores the group, and would take a broker config for a default of all brokers.
         target.check_names(&names)?;
     }
-    let mut values = HashMap::new();
-    for (name, value) in set {
-        ensure!(values.insert(name.clone(), value).is_none(), "{name} is given more than once");
-    }
+    let values = by_name(set)?;
     if let Target::Topic(topic) = &target {
         super::tier::disable::confirm_deletion(access, topic, &values, &unset, validate_only).await?;
     }

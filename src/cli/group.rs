@@ -3,6 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::{group_lag, json};
+use crate::cells;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{GroupSummary, ListGroupsRequest};
 
@@ -104,15 +105,15 @@ fn table(groups: Vec<GroupSummary>) -> Table {
         Table::new(&["group", "state", "type", "protocol", "members", "lag records", "oldest waits", "coordinator"]);
     for group in groups {
         let [records, age] = group_lag::cells(&group, |records| records.to_string());
-        table.row(vec![
+        table.row(cells![
             group.name,
             or_dash(Some(group.state).filter(|state| !state.is_empty())),
             group.r#type,
             or_dash(Some(group.protocol_type).filter(|kind| !kind.is_empty())),
-            group.members.to_string(),
+            group.members,
             records,
             age,
-            or_dash(group.coordinator),
+            or_dash(group.coordinator)
         ]);
     }
     table

@@ -1,7 +1,7 @@
 //! Derives the JSON of commands from the messages of the admin API.
 //!
-//! Each field of a message becomes a key, as [`FieldMap`] describes. So a new field appears in the output, and a released
-//! key must stay: list a field in [`DIFFERENCES`] if it is internal, or if its key differs.
+//! Each field of a message becomes a key, as [`FieldMap`] describes. So a new field appears in the output, and its
+//! key must stay once it is released. List a field in [`DIFFERENCES`] if it is internal, or if its key differs.
 
 use Difference::{Hidden, NullIf, NullIfEmpty, Renamed};
 use highwater_admin_api::messages::{FieldMap, reflect};

@@ -1,20 +1,23 @@
-//! The command line: `serve` runs a node, `dev` a cluster on this machine; `log` reads files; the rest are clients.
+//! The commands that call a cluster or read its files, and the parts that all commands share. `highwater_program`
+//! parses the command line, and calls a noun's `run`.
 //!
 //! ```text
-//! main ─→ command ─┬→ serve ─→ logging, readiness, broker::run
-//!                  ├→ kafka_tools, if the program has the name of one of Kafka's scripts
-//!                  ├→ dev/args ─→ child processes of this executable
-//!                  ├→ cluster, quorum, topic, broker, group, txn, user, acl ─→ cluster_access ─→ admin port (gRPC)
-//!                  │    cluster watch ─→ events/watcher, which continues at another node if it loses one
-//!                  ├→ top ─→ admin port, again and again
-//!                  ├→ quota, dynamic_configs (of topics, groups, brokers) ─→ admin port; doctor ─→ both ports
-//!                  ├→ produce, consume, bench, group redrive ─→ client ─→ Kafka port
-//!                  └→ log, security, profile ─→ files on this machine
+//! acl, balance, broker, client_metrics, cluster, ─┐
+//! group, mirror, quorum, quota, tier, topic,      ├→ cluster_access ─→ admin port (gRPC)
+//! txn, user; doctor also dials the Kafka ports   ─┘
+//! produce, consume, group redrive ─→ highwater_client ─→ Kafka port
+//! log, security, profile ─→ files on this machine
 //! ```
 //!
-//! Each noun has a file, with a folder for its larger commands. `options` are shared by all commands, and `output`
-//! prints lines, tables and JSON. `client_settings` holds the credentials for both ports. `addresses` decides
-//! which cluster is meant, and `staleness` notices a node without a quorum.
+//! Each noun has a file, and a directory for its larger commands. The crates `bench`, `dev`, `kafka_tools`, `kubernetes`
+//! and `top` use the shared parts too:
+//!
+//! | module | subject |
+//! |---|---|
+//! | `options`, `addresses`, `profile_file`, `dev_cluster` | which cluster a command means |
+//! | `cluster_access`, `staleness` | the first node that responds; the warning if it has no quorum |
+//! | `output`, `json`, `progress` | lines and tables; JSON from the messages of the admin API; progress bars |
+//! | `confirmation`, `interrupt` | the question before a loss; Ctrl-C |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 

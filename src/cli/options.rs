@@ -3,6 +3,7 @@
 use super::output::Format;
 use clap::Args;
 use highwater_config::paths;
+use std::collections::HashMap;
 use std::path::PathBuf;
 
 pub const ADMIN_VARIABLE: &str = "HIGHWATER_ADMIN";
@@ -46,6 +47,15 @@ pub fn name_and_value(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_string(), value.trim().to_string())),
         _ => Err(format!("'{text}' is not of the form NAME=VALUE")),
     }
+}
+
+/// Collects `name=value` pairs, and refuses a name that repeats.
+pub fn by_name<T>(pairs: Vec<(String, T)>) -> anyhow::Result<HashMap<String, T>> {
+    let mut values = HashMap::new();
+    for (name, value) in pairs {
+        anyhow::ensure!(values.insert(name.clone(), value).is_none(), "{name} is given more than once");
+    }
+    Ok(values)
 }
 
 /// Parses a path, and expands a leading `~`. Shells leave that as it is in `--dir=~/cluster`.

@@ -75,6 +75,14 @@ pub fn json_line(value: &Value) -> anyhow::Result<()> {
     write_line(&escaped_json(value.to_string()))
 }
 
+/// Returns the cells of a row from values of any types that can be displayed.
+#[macro_export]
+macro_rules! cells {
+    ($($cell:expr),* $(,)?) => {
+        vec![$($cell.to_string()),*]
+    };
+}
+
 /// A table whose columns are as wide as their widest cell. Numbers are aligned to the right.
 #[derive(Debug)]
 pub struct Table {

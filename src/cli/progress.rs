@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 const BYTES_TEMPLATE: &str = "{prefix} [{wide_bar}] {bytes} of {total_bytes}, {bytes_per_sec}, {eta} to go; {msg}";
 const STEP_TEMPLATE: &str = "{prefix} [{bar:20}] {pos} of {len}  {wide_msg}";
@@ -80,12 +81,6 @@ impl MoveProgress {
     }
 }
 
-impl Drop for MoveProgress {
-    fn drop(&mut self) {
-        self.bar.iter().for_each(ProgressBar::finish_and_clear);
-    }
-}
-
 /// Counts items on a terminal, and shows nothing elsewhere. Dropping it removes the bar.
 pub struct CountProgress(Option<ProgressBar>);
 
@@ -100,12 +95,6 @@ impl CountProgress {
             bar.set_length(total);
             bar.set_position(done);
         }
-    }
-}
-
-impl Drop for CountProgress {
-    fn drop(&mut self) {
-        self.0.iter().for_each(ProgressBar::finish_and_clear);
     }
 }
 
@@ -134,13 +123,14 @@ impl StepProgress {
     }
 }
 
-impl Drop for StepProgress {
-    fn drop(&mut self) {
-        self.bar.iter().for_each(ProgressBar::finish_and_clear);
-    }
+/// Returns the ticks of a loop that reports its progress. The first comes at once.
+pub fn each_second() -> Interval {
+    let mut ticks = interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
-/// Returns a bar if a person watches the output on a terminal that can draw one.
+/// Returns a bar if a person watches the output on a terminal that can draw one. Dropping the bar clears it.
 fn terminal_bar(subject: &str, template: &str, format: Format) -> Option<ProgressBar> {
     let target = ProgressDrawTarget::stdout();
     if format != Format::Table || !io::stdout().is_terminal() || target.is_hidden() {

@@ -3,6 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::json;
 use super::output::{self, Format, Table, or_dash};
+use crate::cells;
 use clap::{Args, Subcommand, value_parser};
 use highwater_proto::admin::{
     AddVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveVoterRequest, ReplaceLostRequest, Voter,
@@ -128,15 +129,15 @@ fn describe(quorum: &DescribeQuorumResponse, format: Format) -> anyhow::Result<(
             true => "voter",
             false => "learner",
         };
-        table.row(vec![
-            member.node.to_string(),
-            role.to_string(),
+        table.row(cells![
+            member.node,
+            role,
             or_dash(member.matched_index),
             or_dash(member.lag),
             or_dash(member.last_fetch_ms.map(|at| ago(quorum.now_ms - at))),
             or_dash(member.last_caught_up_ms.map(|at| ago(quorum.now_ms - at))),
-            member.address.clone(),
-            member.directory_id.clone(),
+            member.address,
+            member.directory_id
         ]);
     }
     table.print()?;

@@ -1,13 +1,12 @@
 //! `highwater quota`: sets, lists and removes the quotas of clients.
 
-use super::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use super::cluster_access::{ClusterAccess, QuotasClient, call_error};
 use super::json;
-use super::options::name_and_value;
+use super::options::{by_name, name_and_value};
 use super::output::{self, Format, Table};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use highwater_proto::admin::quotas_client::QuotasClient;
 use highwater_proto::admin::{AlterQuotasRequest, ListQuotasRequest, Quota, QuotaEntity};
 use highwater_text::quoting::quote;
 use serde_json::json;
@@ -81,16 +80,10 @@ struct EntityOptions {
 }
 
 pub async fn run(quotas: Quotas, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let mut client = QuotasClient::new(access.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut client = access.quotas().await?;
     let (entity, set, remove) = match quotas.command {
         Command::List => return print(&list(&mut client).await?, format),
-        Command::Set { entity, quotas } => {
-            let mut set = HashMap::new();
-            for (name, rate) in quotas {
-                ensure!(set.insert(name.clone(), rate).is_none(), "{name} is given more than once");
-            }
-            (entity.message(), set, Vec::new())
-        }
+        Command::Set { entity, quotas } => (entity.message(), by_name(quotas)?, Vec::new()),
         Command::Remove { entity, quotas } => {
             let entity = entity.message();
             let present = list(&mut client).await?.into_iter().find(|quota| quota.entity.as_ref() == Some(&entity));
@@ -113,7 +106,7 @@ pub async fn run(quotas: Quotas, access: &ClusterAccess, format: Format) -> anyh
     }
 }
 
-async fn list(client: &mut QuotasClient<AdminChannel>) -> anyhow::Result<Vec<Quota>> {
+async fn list(client: &mut QuotasClient) -> anyhow::Result<Vec<Quota>> {
     Ok(client.list(ListQuotasRequest {}).await.map_err(call_error)?.into_inner().quotas)
 }
 

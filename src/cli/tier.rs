@@ -3,6 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::output::{self, Format, Table, or_dash};
 use super::progress::StepProgress;
+use crate::cells;
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use highwater_proto::admin::*;
@@ -146,13 +147,7 @@ fn print_verdict(totals: &VerifyTierResponse, problems: &[TierProblem], is_deep:
         let mut table = Table::new(&["topic", "partition", "offsets", "object", "problem"]);
         for one in problems {
             let offsets = or_dash(one.offsets.as_ref().map(|it| ranges::offsets(it.start, it.end)));
-            table.row(vec![
-                one.topic.clone(),
-                or_dash(one.partition),
-                offsets,
-                one.object.clone(),
-                one.problem.clone(),
-            ]);
+            table.row(cells![one.topic, or_dash(one.partition), offsets, one.object, one.problem]);
         }
         table.print()?;
     }

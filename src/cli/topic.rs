@@ -1,7 +1,7 @@
 //! `highwater topic`: create, list, describe, config, grow, reassign, elect, purge, delete.
 
 use super::cluster_access::{ClusterAccess, call_error};
-use super::options::name_and_value;
+use super::options::{by_name, name_and_value};
 use super::output::{self, Format, Table, list, or_dash, or_unknown};
 use super::{json, mirror, waiting_letters};
 use clap::{Args, Subcommand};
@@ -10,7 +10,7 @@ use highwater_proto::admin::{
     Partition,
 };
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 mod config;
 mod elect;
@@ -108,21 +108,14 @@ Examples:
 }
 
 pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let topic = match topic.command {
-        Command::Reassign(reassign) => return reassign::run(reassign, access, format).await,
-        Command::Elect(elect) => return elect::run(elect, access, format).await,
-        Command::List { internal } => return list::run(internal, access, format).await,
-        Command::Config(command) => return config::run(command, access, format).await,
-        Command::Purge(purge) => return purge::run(purge, access, format).await,
-        command => Topic { command },
-    };
-    let mut topics = access.topics().await?;
     match topic.command {
+        Command::Reassign(reassign) => reassign::run(reassign, access, format).await,
+        Command::Elect(elect) => elect::run(elect, access, format).await,
+        Command::List { internal } => list::run(internal, access, format).await,
+        Command::Config(command) => config::run(command, access, format).await,
+        Command::Purge(purge) => purge::run(purge, access, format).await,
         Command::Create { name, partitions, replication_factor, config, validate_only } => {
-            let mut configs = HashMap::new();
-            for (name, value) in config {
-                anyhow::ensure!(configs.insert(name.clone(), value).is_none(), "{name} is given more than once");
-            }
+            let (mut topics, configs) = (access.topics().await?, by_name(config)?);
             let request =
                 CreateTopicRequest { name: name.clone(), partitions, replication_factor, configs, validate_only };
             let created = topics.create(request).await.map_err(call_error)?.into_inner();
@@ -140,7 +133,7 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         }
         Command::Describe { name } => {
             let request = DescribeTopicRequest { name, local_only: false };
-            let topic = topics.describe(request).await.map_err(call_error)?.into_inner();
+            let topic = access.topics().await?.describe(request).await.map_err(call_error)?.into_inner();
             match format {
                 Format::Json => output::json(&json::with(&topic, json!({ "stale": access.staleness.is_stale() }))),
                 Format::Table => print(&topic, access.staleness.is_stale()),
@@ -148,16 +141,15 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         }
         Command::Grow { name, partitions } => {
             let request = CreatePartitionsRequest { topic: name.clone(), count: partitions, validate_only: false };
-            topics.create_partitions(request).await.map_err(call_error)?;
+            access.topics().await?.create_partitions(request).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({"name": name, "partitions": partitions})),
                 Format::Table => output::line(format!("topic {name} has {partitions} partitions now")),
             }
         }
-        Command::List { .. } | Command::Reassign(_) | Command::Elect(_) | Command::Config(_) | Command::Purge(_) => {
-            unreachable!("handled above")
-        }
+
         Command::Delete { name, yes } => {
+            let mut topics = access.topics().await?;
             waiting_letters::confirm_for_topic(access, &name, yes, |_| Some(i64::MAX)).await?;
             mirror::confirm_deletion(access, &name, yes).await?;
             let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;

@@ -3,6 +3,7 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::json;
 use super::output::{self, Format, Table, or_dash};
+use crate::cells;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::*;
@@ -141,14 +142,14 @@ fn table(transactions: &[TransactionSummary]) -> Table {
     let mut table =
         Table::new(&["transactional id", "state", "open for", "timeout", "producer", "epoch", "coordinator"]);
     for one in transactions {
-        table.row(vec![
-            one.transactional_id.clone(),
-            one.state.clone(),
+        table.row(cells![
+            one.transactional_id,
+            one.state,
             or_dash(one.open_ms.map(amounts::duration)),
             amounts::duration(one.timeout_ms),
-            one.producer_id.to_string(),
-            one.producer_epoch.to_string(),
-            one.coordinator.to_string(),
+            one.producer_id,
+            one.producer_epoch,
+            one.coordinator
         ]);
     }
     table
@@ -157,14 +158,14 @@ fn table(transactions: &[TransactionSummary]) -> Table {
 fn hanging_table(transactions: &[HangingTransaction]) -> Table {
     let mut table = Table::new(&["topic", "partition", "start offset", "producer", "epoch", "last write", "leader"]);
     for one in transactions {
-        table.row(vec![
-            one.topic.clone(),
-            one.partition.to_string(),
-            one.start_offset.to_string(),
-            one.producer_id.to_string(),
-            one.producer_epoch.to_string(),
+        table.row(cells![
+            one.topic,
+            one.partition,
+            one.start_offset,
+            one.producer_id,
+            one.producer_epoch,
             or_dash((one.last_timestamp_ms >= 0).then(|| times::shown(one.last_timestamp_ms))),
-            one.leader.to_string(),
+            one.leader
         ]);
     }
     table

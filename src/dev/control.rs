@@ -5,10 +5,10 @@ use super::process::{self, NodeProcess, RunState};
 use super::ready::{self, Outcome};
 use super::stop::stop_nodes;
 use anyhow::Context;
-use highwater_cli::cluster;
 use highwater_cli::cluster_access::ClusterAccess;
 use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder, Ports, dir_option};
 use highwater_cli::output::{self, Format, Table, or_dash};
+use highwater_cli::{cells, cluster};
 use highwater_platform::disk;
 use highwater_proto::admin::{DescribeClusterResponse, Node};
 use rustix::process::Signal;
@@ -209,18 +209,18 @@ pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
     ]);
     for line in &lines {
         let described = line.described.as_ref();
-        table.row(vec![
-            line.node.to_string(),
-            line.state.to_string(),
+        table.row(cells![
+            line.node,
+            line.state,
             or_dash(line.pid),
-            line.ports.kafka.to_string(),
-            line.ports.cluster.to_string(),
-            line.ports.admin.to_string(),
-            line.ports.replica.to_string(),
+            line.ports.kafka,
+            line.ports.cluster,
+            line.ports.admin,
+            line.ports.replica,
             or_dash(line.in_cluster),
             if line.is_controller { "*".to_string() } else { String::new() },
             or_dash(described.map(|node| node.leaders)),
-            or_dash(described.map(|node| format!("{}/{}", node.in_sync, node.replicas))),
+            or_dash(described.map(|node| format!("{}/{}", node.in_sync, node.replicas)))
         ]);
     }
     table.print()

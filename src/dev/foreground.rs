@@ -5,36 +5,12 @@ use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder};
 use highwater_cli::output;
 use highwater_platform::disk;
 use std::collections::BTreeMap;
-use std::io;
 use std::process::Child;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::interval;
 
 /// How often the foreground checks for ended children and notes.
 const SUPERVISE_EVERY: Duration = Duration::from_millis(100);
-
-/// Waits for Ctrl-C, SIGTERM, or the end of the terminal.
-pub struct StopSignals {
-    signals: [tokio::signal::unix::Signal; 3],
-}
-
-impl StopSignals {
-    pub fn new() -> io::Result<StopSignals> {
-        let signals =
-            [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
-        Ok(StopSignals { signals })
-    }
-
-    pub async fn next(&mut self) {
-        let [interrupt, terminate, hangup] = &mut self.signals;
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-        }
-    }
-}
 
 /// The child processes of the foreground. They must be waited for, or they stay as zombies.
 #[derive(Default)]

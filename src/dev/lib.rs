@@ -1,12 +1,13 @@
 //! `highwater dev`: a cluster on this machine, whose nodes can be killed, paused and started again one by one.
 //!
 //! ```text
-//! dev ──────────────→ args ─→ up ─→ folder (files, ports) ─→ process (children) ─→ ready ─→ foreground ─→ stop
-//!                              └─ --demo ─→ demo: a producer and a consumer
-//! dev kill 2, … ────→ args ─→ control ─→ process, found by pid file and checked by its command line
-//!     start 2, stop ─→ a note in the folder, if a foreground `dev` runs the nodes: they stay its children
-//! dev add ──────────→ args ─→ add ─→ folder: one more node ─→ control: start it
+//! args ─┬→ up ─→ free_ports ─→ process (children) ─→ ready ─→ foreground, and demo with --demo ─→ stop
+//!       ├→ control: status, kill, pause, resume, start, stop ─→ process, found by its pid file
+//!       └→ add: the files of one more node ─→ control: start it
 //! ```
+//!
+//! While a foreground `dev` runs, `start` and `stop` leave it a note in the cluster's directory, so that the nodes stay
+//! its children. `highwater_cli::dev_cluster` describes that directory, because all commands find addresses there.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 

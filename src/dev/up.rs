@@ -1,14 +1,19 @@
 //! `highwater dev` itself: starts all nodes, and in the foreground waits for the end and stops them.
 
-use super::foreground::{Children, StopSignals, supervise};
+use super::foreground::{Children, supervise};
 use super::ready::{self, Outcome};
 use super::stop::stop_nodes;
 use super::{demo, free_ports, process};
+use clap::Args;
+use highwater_cli::cells;
 use highwater_cli::cluster_access::ClusterAccess;
-use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder};
+use highwater_cli::dev_cluster::folder::{self, ClusterFile, DEFAULT_FOLDER, Folder};
 use highwater_cli::dev_cluster::secure;
+use highwater_cli::interrupt::StopSignals;
+use highwater_cli::options::name_and_value;
 use highwater_cli::output::{self, Table};
 use highwater_cli::security::files::NewFolder;
+use highwater_config::broker;
 use highwater_platform::{clock, disk};
 use std::collections::BTreeMap;
 use std::io;
@@ -22,29 +27,63 @@ const DEFAULT_PORT: u16 = 9092;
 /// How long commands that only check the lock may hold it.
 const LOCK_CHECKS_LAST: Duration = Duration::from_millis(200);
 
-/// The options of this start.
+#[derive(Debug, Args)]
 pub struct StartOptions {
+    /// Number of nodes [default: 3, or the number in an existing folder]
+    #[arg(long, short = 'n', value_parser = clap::value_parser!(u16).range(1..=50))]
+    nodes: Option<u16>,
+    /// Kafka port of node 1 [default: 9092, or the port in an existing folder]
+    #[arg(long, short = 'p', value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// Set a broker config by Kafka's name on all nodes; later starts keep it; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = checked_pair)]
+    set: Vec<(String, String)>,
+    /// Racks of the nodes, for example a,b,c; nodes get them in turn; later starts keep them
+    #[arg(long, value_name = "RACK,…", value_delimiter = ',')]
+    racks: Vec<String>,
+    /// Log folders of each node: D/node-1/disk-1, disk-2 … [default: the logs lie in the node's `data`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
+    disks: Option<u16>,
+    /// Use TLS, logins, ACLs and a protected admin port; D/security holds the credentials; later starts keep it
+    #[arg(long)]
+    secure: bool,
+    /// Use D/bucket for tiered storage; later starts keep it
+    #[arg(long)]
+    tiered: bool,
+    /// With --fresh, keep D/bucket, so that `highwater cluster restore` can bring the old cluster back
+    #[arg(long, requires = "fresh", requires = "tiered")]
+    keep_bucket: bool,
+    /// Run the nodes in the background
+    #[arg(long, conflicts_with = "demo")]
+    detach: bool,
+    /// Remove all data in the folder first
+    #[arg(long)]
+    fresh: bool,
+    /// Run a producer and a consumer, and print their progress every second
+    #[arg(long)]
+    demo: bool,
+    #[command(flatten)]
+    folder: FolderArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct FolderArgs {
+    /// Folder of the cluster
+    #[arg(long, short = 'd', value_name = "D", default_value = DEFAULT_FOLDER, value_parser = highwater_cli::options::path)]
     pub dir: PathBuf,
-    pub nodes: Option<u16>,
-    pub port: Option<u16>,
-    pub set: Vec<(String, String)>,
-    /// If empty, the racks stay as they were.
-    pub racks: Vec<String>,
-    /// If `None`, the log folders stay as they were.
-    pub disks: Option<u16>,
-    pub detach: bool,
-    pub fresh: bool,
-    pub demo: bool,
-    pub secure: bool,
-    pub tiered: bool,
-    pub keep_bucket: bool,
+}
+
+fn checked_pair(text: &str) -> Result<(String, String), String> {
+    let (name, value) = name_and_value(text)?;
+    broker::validate(&name, &value).map_err(|error| error.to_string())?;
+    Ok((name, value))
 }
 
 /// Starts the cluster. In the background it returns when all nodes are ready. In the foreground it stops them at the
 /// end.
 pub async fn run(wanted: StartOptions) -> anyhow::Result<()> {
-    let folder = Folder::create(&wanted.dir)?;
-    let dir = wanted.dir.display();
+    let folder = Folder::create(&wanted.folder.dir)?;
+    let dir = wanted.folder.dir.display();
     let lock = lock(&folder).await.map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => anyhow::anyhow!(
             "another `highwater dev` uses {dir}; stop it (highwater dev stop --dir {dir}), or give another --dir and \
@@ -121,7 +160,7 @@ pub async fn run(wanted: StartOptions) -> anyhow::Result<()> {
         return Ok(());
     }
     let demo = async { if wanted.demo { demo::run(access).await } else { std::future::pending().await } };
-    let hint = folder::dir_option(&wanted.dir);
+    let hint = folder::dir_option(&wanted.folder.dir);
     let ended = tokio::select! {
         ended = demo => ended,
         () = stop.next() => Ok(()),
@@ -144,7 +183,7 @@ fn combine_settings(wanted: &StartOptions, held: Option<ClusterFile>) -> anyhow:
             asked == (held.nodes, held.port),
             "{} contains a cluster of {} nodes from port {} on; to start it again, leave out --nodes and --port; \
              to replace it and delete its data, give --fresh",
-            wanted.dir.display(),
+            wanted.folder.dir.display(),
             held.nodes,
             held.port
         );
@@ -162,12 +201,12 @@ fn combine_settings(wanted: &StartOptions, held: Option<ClusterFile>) -> anyhow:
     anyhow::ensure!(
         file.secure || !wanted.secure,
         "{} contains a cluster that was made without --secure; give another --dir, or --fresh to delete its data",
-        wanted.dir.display()
+        wanted.folder.dir.display()
     );
     anyhow::ensure!(
         wanted.disks.is_none() || file.disks.is_some_and(|held| wanted.disks >= Some(held)),
         "--disks can only add folders to a cluster that was made with it; to replace {} and delete its data, give --fresh",
-        wanted.dir.display()
+        wanted.folder.dir.display()
     );
     file.disks = wanted.disks.or(file.disks);
     file.tiered |= wanted.tiered;
@@ -202,23 +241,23 @@ fn print_start_message(
         "\nHighwater {}: {} nodes in {}, ready after {:.1} s\n",
         env!("CARGO_PKG_VERSION"),
         file.nodes,
-        wanted.dir.display(),
+        wanted.folder.dir.display(),
         took.as_secs_f64()
     ))?;
     let mut table = Table::new(&["node", "pid", "kafka", "admin", "log"]);
     for node in file.ids() {
         let ports = file.ports(node);
-        table.row(vec![
-            node.to_string(),
+        table.row(cells![
+            node,
             output::or_dash(process::find(folder, node)?.map(|found| found.pid.as_raw_nonzero())),
             format!("127.0.0.1:{}", ports.kafka),
             format!("127.0.0.1:{}", ports.admin),
-            wanted.dir.join(format!("node-{node}")).join("log").display().to_string(),
+            wanted.folder.dir.join(format!("node-{node}")).join("log").display()
         ]);
     }
     table.print()?;
-    let dir = folder::dir_option(&wanted.dir);
-    let client = secure::client_folder(&wanted.dir);
+    let dir = folder::dir_option(&wanted.folder.dir);
+    let client = secure::client_folder(&wanted.folder.dir);
     if file.secure {
         output::lines(format!(
             "\nClients need SASL_SSL. The settings of the super user are in {}:\n  \
@@ -240,7 +279,10 @@ fn print_start_message(
     }
     let tiered = if file.tiered { " --config remote.storage.enable=true" } else { "" };
     if file.tiered && !file.set.contains_key(highwater_config::tier::URL) {
-        output::line(format!("Bucket:  {}; see `highwater tier status`", wanted.dir.join(folder::BUCKET).display()))?;
+        output::line(format!(
+            "Bucket:  {}; see `highwater tier status`",
+            wanted.folder.dir.join(folder::BUCKET).display()
+        ))?;
     }
     let victim = file.nodes.min(2);
     output::lines(format!(
@@ -264,7 +306,7 @@ mod tests {
     fn wanted(nodes: Option<u16>, fresh: bool) -> StartOptions {
         let set = vec![("num.partitions".to_string(), "6".to_string())];
         StartOptions {
-            dir: "d".into(),
+            folder: FolderArgs { dir: "d".into() },
             nodes,
             port: None,
             set,
@@ -298,5 +340,13 @@ mod tests {
         assert!(refused.contains("5 nodes") && refused.contains("--fresh"), "{refused}");
         let fresh = combine_settings(&wanted(None, true), Some(held)).unwrap();
         assert_eq!((fresh.nodes, fresh.port, fresh.set.len()), (3, 9092, 1));
+    }
+
+    #[test]
+    fn an_unknown_config_is_refused_with_the_nearest_name() {
+        let refused = checked_pair("min.insync.replica=2").unwrap_err();
+        assert!(refused.contains("min.insync.replicas"), "{refused}");
+        assert!(checked_pair("min.insync.replicas=2").is_ok());
+        assert!(checked_pair("min.insync.replicas=many").is_err());
     }
 }

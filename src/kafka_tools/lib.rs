@@ -2,9 +2,9 @@
 //! program is started chooses one, so a link named `kafka-topics.sh` is enough.
 //!
 //! ```text
-//! program ─┬→ topics, cluster ─→ connection ─→ client/any_broker ─→ Kafka port
-//!          ├→ console_producer, console_consumer ─→ connection, properties ─→ client ─→ Kafka port
-//!          └→ storage
+//! program ─┬→ topics, cluster ─→ connection ─→ highwater_client ─→ Kafka port
+//!          ├→ console_producer, console_consumer ─→ properties, connection ─→ highwater_cli's produce, consume
+//!          └→ storage: needs no cluster
 //! ```
 //!
 //! They print the lines of Kafka's scripts, because scripts search for them. They refuse a flag that they cannot honour.

@@ -1,21 +1,16 @@
 //! Parses the command line and runs the command.
 
-use crate::completions;
-use crate::man;
-use crate::{config, serve};
+use crate::{completions, config, man, serve};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use highwater_cli::addresses::Port;
-use highwater_cli::client_metrics;
 use highwater_cli::cluster_access::ClusterAccess;
-use highwater_cli::mirror;
 use highwater_cli::options::GlobalOptions;
-use highwater_cli::output;
-use highwater_cli::profile;
-use highwater_cli::tier;
-use highwater_cli::{acl, balance, broker, cluster, consume, group, log, produce, quorum, security, topic, txn, user};
-use highwater_cli::{doctor, quota};
+use highwater_cli::{
+    acl, balance, broker, client_metrics, cluster, consume, doctor, group, log, mirror, output, produce, profile,
+    quorum, quota, security, tier, topic, txn, user,
+};
 use highwater_kafka_tools::program::Tool;
 use std::io;
 use std::process::ExitCode;
@@ -125,10 +120,9 @@ impl Command {
 
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
 /// or configuration.
-#[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
 pub fn main() -> ExitCode {
     if let Some(tool) = Tool::from_program_name() {
-        return run_tool(tool);
+        return block_on(tool.run());
     }
     let Cli { global, command } = parse();
     if !command.is_endless() {
@@ -145,20 +139,12 @@ pub fn main() -> ExitCode {
         Command::Profile(profile) => return exit_code(profile::run(profile, &global)),
         Command::Completions(shell) => return exit_code(completions::run(&shell, Cli::command())),
         Command::Man(man) => return exit_code(man::run(&man, Cli::command())),
+        // `dev` does not read the client settings, because it may be about to write them.
+        Command::Dev(dev) => return block_on(highwater_dev::run(dev, global.output)),
         command => command,
     };
-    // Use one thread, and make it the main one: nodes that `dev` starts ask the kernel to kill them when the thread
-    // that started them ends.
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&anyhow::Error::new(error).context("cannot start the async runtime")),
-    };
-    let done = runtime.block_on(async move {
+    block_on(async move {
         let format = global.output;
-        // `dev` does not read the client settings, because it may be about to write them.
-        if let Command::Dev(dev) = command {
-            return highwater_dev::run(dev, format).await;
-        }
         let is_kafka_client = matches!(command, Command::Produce(_) | Command::Consume(_) | Command::Bench(_))
             || matches!(&command, Command::Group(group) if group.is_kafka_client());
         let port = if is_kafka_client { Port::Kafka } else { Port::Admin };
@@ -168,16 +154,9 @@ pub fn main() -> ExitCode {
             access.find_moved_admin_port().await;
         }
         let done = match command {
-            Command::Serve(_)
-            | Command::Config(_)
-            | Command::Log(_)
-            | Command::Security(_)
-            | Command::Dev(_)
-            | Command::Kubernetes(_) => {
-                unreachable!("handled above")
-            }
-            Command::Profile(_) | Command::Completions(_) => unreachable!("handled above"),
-            Command::Man(_) => unreachable!("handled above"),
+            Command::Serve(_) | Command::Config(_) | Command::Log(_) | Command::Dev(_) => unreachable!("handled above"),
+            Command::Security(_) | Command::Kubernetes(_) | Command::Profile(_) => unreachable!("handled above"),
+            Command::Completions(_) | Command::Man(_) => unreachable!("handled above"),
             Command::User(user) => user::run(user, &access, format).await,
             Command::Acl(acl) => acl::run(acl, &access, format).await,
             Command::Cluster(cluster) => cluster::run(cluster, &access, format).await,
@@ -199,23 +178,21 @@ pub fn main() -> ExitCode {
         };
         access.staleness.warn();
         done
-    });
+    })
+}
+
+/// Runs a command on the main thread alone, because nodes that `dev` starts ask the kernel to kill them when the thread
+/// that started them ends.
+#[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
+fn block_on(command: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return failed(&anyhow::Error::new(error).context("cannot start the async runtime")),
+    };
+    let done = runtime.block_on(command);
     // Do not wait: a reader of standard input may still be blocked in the kernel.
     runtime.shutdown_background();
     exit_code(done)
-}
-
-/// Runs a stand-in for one of Kafka's scripts.
-#[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
-fn run_tool(tool: Tool) -> ExitCode {
-    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => {
-            let done = runtime.block_on(tool.run());
-            runtime.shutdown_background();
-            exit_code(done)
-        }
-        Err(error) => failed(&anyhow::Error::new(error).context("cannot start the async runtime")),
-    }
 }
 
 /// Parses the command line, and ends the process if it is wrong. The addresses in the result come only from flags.

@@ -1,10 +1,11 @@
 //! The `highwater` program: parses the command line, and runs a node or a command.
 //!
 //! ```text
-//! main ─→ command ─┬→ serve ─→ log_output, readiness, highwater_broker
+//! main ─→ command ─┬→ highwater_kafka_tools, if the program has the name of one of Kafka's scripts
+//!                  ├→ serve ─→ log_output, readiness, highwater_broker
 //!                  ├→ config: checks, converts and writes the files of nodes
 //!                  ├→ man, completions
-//!                  └→ highwater_cli, or a program of its own: bench, dev, kafka_tools, kubernetes, top
+//!                  └→ highwater_cli, or a command with a crate of its own: bench, dev, kubernetes, top
 //! ```
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]

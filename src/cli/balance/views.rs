@@ -1,7 +1,7 @@
 //! Prints the balancer's status and plans.
 
-use crate::json;
 use crate::output::{self, Format, Table, list};
+use crate::{cells, json};
 use highwater_proto::admin::{BalanceMove, BrokerLoad, DescribeBalanceResponse};
 use highwater_text::words::plural;
 use highwater_text::{amounts, times};
@@ -54,11 +54,11 @@ pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Resu
             let [now, then] = [broker.now, broker.planned].map(|load| show(load.unwrap_or_default()));
             if now == then { now } else { format!("{now} → {then}") }
         };
-        table.row(vec![
-            broker.broker.to_string(),
+        table.row(cells![
+            broker.broker,
             change(|load| load.replicas.to_string()),
             change(|load| load.leaders.to_string()),
-            change(|load| amounts::bytes(load.bytes)),
+            change(|load| amounts::bytes(load.bytes))
         ]);
     }
     table.print()?;

@@ -3,7 +3,7 @@
 use super::{stop, vote};
 use crate::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use crate::output::{self, Format};
-use crate::progress::MoveProgress;
+use crate::progress::{MoveProgress, each_second};
 use anyhow::Context;
 use clap::Args;
 use highwater_admin_api::vote::VoteOutcome;
@@ -12,11 +12,8 @@ use highwater_proto::admin::{
     SetDrainingRequest, UnregisterBrokerRequest,
 };
 use serde_json::json;
-use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval};
 use tonic::Code;
 
-const LINE_EVERY: Duration = Duration::from_secs(1);
 /// After this many failures to reach a node, one after the other, the command stops watching.
 const FAILURES_MAX: u32 = 10;
 
@@ -80,8 +77,7 @@ async fn empty_and_unregister(
 ) -> anyhow::Result<()> {
     brokers.set_draining(SetDrainingRequest { broker, draining: true }).await.map_err(call_error)?;
     let mut progress = MoveProgress::new(&format!("broker {broker}"), json!({ "broker": broker }), format);
-    let mut ticks = interval(LINE_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = each_second();
     let (mut told_to_stop, mut failures) = (false, 0);
     loop {
         ticks.tick().await;

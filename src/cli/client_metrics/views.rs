@@ -1,7 +1,7 @@
 //! Prints clients, their metrics and the subscriptions.
 
-use crate::json;
 use crate::output::{self, Format, Table, or_dash};
+use crate::{cells, json};
 use highwater_proto::admin::{ClientInstance, ListClientInstancesResponse, MetricsSubscription};
 use highwater_text::amounts;
 use serde_json::json;
@@ -15,17 +15,17 @@ pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow:
         ["instance", "client id", "software", "kind", "state", "latency", "highest", "errors", "retries", "pushed"];
     let mut table = Table::new(&heads).align_right(&["latency", "highest", "pushed"]);
     for one in &list.instances {
-        table.row(vec![
-            one.instance_id.clone(),
-            one.client_id.clone(),
+        table.row(cells![
+            one.instance_id,
+            one.client_id,
             format!("{} {}", one.software_name, one.software_version),
             or_dash(Some(&one.kind).filter(|kind| !kind.is_empty())),
-            one.state.clone(),
+            one.state,
             or_dash(one.latency_avg_ms.map(amounts::duration)),
             or_dash(one.latency_max_ms.map(amounts::duration)),
             or_dash(one.errors),
             or_dash(one.retries),
-            pushed(one),
+            pushed(one)
         ]);
     }
     table.print()?;

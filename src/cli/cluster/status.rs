@@ -2,7 +2,7 @@
 
 use crate::cluster_access::{AdminChannel, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{doctor, json, staleness, voters};
+use crate::{cells, doctor, json, staleness, voters};
 use highwater_proto::admin::{
     DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumResponse, FindProblemsResponse, Liveness, Node,
 };
@@ -82,17 +82,17 @@ fn print(
         Table::new(&["node", "state", "roles", "leaders", "replicas", "in sync", "kafka", "admin", "epoch", "rack"]);
     for node in &cluster.nodes {
         let kafka: Vec<&str> = node.kafka_listeners.iter().map(|listener| listener.address.as_str()).collect();
-        table.row(vec![
-            node.id.to_string(),
+        table.row(cells![
+            node.id,
             if node.draining { format!("{}, drained", state(cluster, node)) } else { state(cluster, node).to_string() },
             roles(node, controller(cluster)),
-            node.leaders.to_string(),
-            node.replicas.to_string(),
-            node.in_sync.to_string(),
+            node.leaders,
+            node.replicas,
+            node.in_sync,
             kafka.join(" "),
-            node.admin_address.clone(),
+            node.admin_address,
             or_dash(node.broker_epoch),
-            or_dash(node.rack.as_ref()),
+            or_dash(node.rack.as_ref())
         ]);
     }
     table.print()
@@ -160,9 +160,9 @@ mod tests {
     #[test]
     fn json_names_the_controller_by_id_or_null() {
         let mut cluster = DescribeClusterResponse { controller: Some(2), ..DescribeClusterResponse::default() };
-        assert_eq!(to_json(&cluster, None)["controller_id"], 2);
+        assert_eq!(to_json(&cluster, None, &Default::default())["controller_id"], 2);
         cluster.controller = None;
-        assert!(to_json(&cluster, None)["controller_id"].is_null());
+        assert!(to_json(&cluster, None, &Default::default())["controller_id"].is_null());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Prints records as a member of a consumer group. An offset is committed only after its record is printed.
 
 use super::printer::Printer;
+use crate::interrupt::StopSignals;
 use crate::output;
 use anyhow::Context;
 use highwater_client::consumer::{Fetched, OutOfRange, Start, start_offset, start_offsets};
@@ -10,7 +11,6 @@ use highwater_client::readers::Readers;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The member commits and sends its heartbeat this often.
@@ -42,16 +42,12 @@ impl GroupConsumer {
 
     /// Consumes until the end, a signal or `stop`. Then commits and leaves the group, also after a failure.
     pub async fn run_until(mut self, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-        let [interrupt, terminate, hangup] =
-            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
-        let (mut interrupt, mut terminate, mut hangup) = (interrupt?, terminate?, hangup?);
+        let mut signals = StopSignals::new()?;
         let mut offsets = Offsets::default();
         let consumed = tokio::select! {
             consumed = self.consume(&mut offsets) => consumed,
             () = stop => Ok(()),
-            _ = interrupt.recv() => Ok(()),
-            _ = terminate.recv() => Ok(()),
-            _ = hangup.recv() => Ok(()),
+            () = signals.next() => Ok(()),
         };
         let committed = timeout(FAREWELL_TIMEOUT, offsets.commit(&mut self.member)).await;
         // If this fails, the group drops the member when its session ends.

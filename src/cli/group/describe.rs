@@ -3,7 +3,7 @@
 use super::queue;
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{group_lag, json};
+use crate::{cells, group_lag, json};
 use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupRebalance, TopicSelection};
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
@@ -75,14 +75,14 @@ fn members(group: &DescribeGroupResponse) -> Table {
     let mut table = Table::new(&["member", "instance", "client", "host", "session ms", "leads", "assigned"]);
     for member in &group.members {
         let leads = if group.leader.as_ref() == Some(&member.id) { "yes" } else { "" };
-        table.row(vec![
-            member.id.clone(),
+        table.row(cells![
+            member.id,
             or_dash(member.instance_id.as_ref()),
-            member.client_id.clone(),
-            member.client_host.clone(),
-            member.session_timeout_ms.to_string(),
-            leads.to_string(),
-            assigned(&member.assignment),
+            member.client_id,
+            member.client_host,
+            member.session_timeout_ms,
+            leads,
+            assigned(&member.assignment)
         ]);
     }
     table
@@ -92,14 +92,14 @@ fn stream_threads(group: &DescribeGroupResponse) -> Table {
     let mut table = Table::new(&["member", "client", "host", "endpoint", "active tasks", "standby tasks", "instance"]);
     let tasks = |tasks: &[String]| or_dash(Some(tasks.join(" ")).filter(|tasks| !tasks.is_empty()));
     for member in &group.members {
-        table.row(vec![
-            member.id.clone(),
-            member.client_id.clone(),
-            member.client_host.clone(),
+        table.row(cells![
+            member.id,
+            member.client_id,
+            member.client_host,
             or_dash(member.endpoint.as_ref()),
             tasks(&member.active_tasks),
             tasks(&member.standby_tasks),
-            or_dash(member.instance_id.as_ref()),
+            or_dash(member.instance_id.as_ref())
         ]);
     }
     table
@@ -135,15 +135,15 @@ fn partitions(group: &DescribeGroupResponse) -> Table {
     let mut table =
         Table::new(&["topic", "partition", "committed", "log start", "log end", "lag", "oldest waits", "member"]);
     for row in &group.partitions {
-        table.row(vec![
-            row.topic.clone(),
-            row.partition.to_string(),
+        table.row(cells![
+            row.topic,
+            row.partition,
             or_dash(row.committed),
             or_dash(row.log_start),
             or_dash(row.log_end),
             or_dash(row.lag),
             or_dash(row.lag_ms.map(amounts::duration)),
-            or_dash(row.member.as_ref().map(client)),
+            or_dash(row.member.as_ref().map(client))
         ]);
     }
     table
@@ -153,12 +153,7 @@ fn partitions(group: &DescribeGroupResponse) -> Table {
 fn rebalances(rebalances: &[GroupRebalance]) -> Table {
     let mut table = Table::new(&["rebalanced at (UTC)", "generation", "members", "reason"]);
     for rebalance in rebalances.iter().rev() {
-        table.row(vec![
-            times::shown(rebalance.at_ms),
-            rebalance.generation.to_string(),
-            rebalance.members.to_string(),
-            reason(rebalance),
-        ]);
+        table.row(cells![times::shown(rebalance.at_ms), rebalance.generation, rebalance.members, reason(rebalance)]);
     }
     table
 }

@@ -1,7 +1,7 @@
 //! Shows a share group as a queue, for `group list` and `group describe`.
 
-use crate::group_lag;
 use crate::output::{Table, or_dash};
+use crate::{cells, group_lag};
 use highwater_proto::admin::{DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
 use highwater_text::amounts::{self, thousands};
 
@@ -67,9 +67,9 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
     ]);
     for row in &group.partitions {
         let [waiting, locked, redelivered, dead, _] = row.queue.as_ref().map(known).unwrap_or_default().map(or_dash);
-        table.row(vec![
-            row.topic.clone(),
-            row.partition.to_string(),
+        table.row(cells![
+            row.topic,
+            row.partition,
             or_dash(row.committed),
             or_dash(row.log_end),
             waiting,
@@ -77,7 +77,7 @@ pub fn partitions(group: &DescribeGroupResponse) -> Table {
             redelivered,
             dead,
             or_dash(row.lag_ms.map(amounts::duration)),
-            readers(row).to_string(),
+            readers(row)
         ]);
     }
     table

@@ -2,7 +2,7 @@
 
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{json, waiting_letters};
+use crate::{cells, json, waiting_letters};
 use clap::Args;
 use highwater_proto::admin::reset_offsets_request::To;
 use highwater_proto::admin::{ResetOffset, ResetOffsetsRequest, ResetOffsetsResponse, TopicSelection};
@@ -154,15 +154,15 @@ fn table(rows: &[ResetOffset]) -> Table {
         Table::new(&["topic", "partition", "committed", "new", "change", "log start", "log end", "problem"]);
     for row in rows {
         let change = row.new.zip(row.current).map(|(new, current)| format!("{:+}", new - current));
-        table.row(vec![
-            row.topic.clone(),
-            row.partition.to_string(),
+        table.row(cells![
+            row.topic,
+            row.partition,
             or_dash(row.current),
             or_dash(row.new),
             or_dash(change),
             or_dash(row.log_start),
             or_dash(row.log_end),
-            row.problem.clone().unwrap_or_default(),
+            row.problem.clone().unwrap_or_default()
         ]);
     }
     table

@@ -1,9 +1,9 @@
 //! Calls the `Mirrors` service.
 
-use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error_or_upgrade};
 use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::{DescribeMirrorsRequest, DescribeMirrorsResponse};
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Returns a client without a deadline of its own, because checks and promotions wait for the source.
 pub async fn client(access: &ClusterAccess) -> anyhow::Result<MirrorsClient<AdminChannel>> {
@@ -29,8 +29,5 @@ pub async fn describe(
 }
 
 pub fn mirror_error(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow::anyhow!("the node runs a release without links; upgrade all nodes first"),
-        _ => call_error(status),
-    }
+    call_error_or_upgrade(status, "the node runs a release without links; upgrade all nodes first")
 }

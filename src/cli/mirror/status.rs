@@ -1,6 +1,7 @@
 //! `highwater mirror status`.
 
 use super::calls;
+use crate::cells;
 use crate::cluster_access::ClusterAccess;
 use crate::output::{self, Format, Table, or_dash};
 use highwater_proto::admin::{
@@ -82,14 +83,14 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
         let (name, lag) = (&topic.name, topic.lag.unwrap_or_default());
         let (count, rate) = (topic.partition_count.to_string(), amounts::rate(lag.copied_per_second));
         let left = or_dash(lag.time_left_ms.map(amounts::duration));
-        topics.row(vec![
-            name.clone(),
+        topics.row(cells![
+            name,
             topic_state(topic),
             count,
             records(lag),
             or_dash(lag.ms.map(amounts::duration)),
             rate,
-            left,
+            left
         ]);
         for MirrorPartition { partition, leader, end, source_end, lag, problem, .. } in &topic.partitions {
             let mut cells = vec![name.clone(), partition.to_string(), or_dash(*leader), or_dash(*end)];

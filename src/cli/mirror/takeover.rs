@@ -4,6 +4,7 @@ use super::args::{Promote, Target};
 use super::calls::{self, client, mirror_error};
 use super::{report, status};
 use crate::cluster_access::ClusterAccess;
+use crate::confirmation;
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use highwater_proto::admin::{
@@ -12,7 +13,6 @@ use highwater_proto::admin::{
 use highwater_text::escape::escaped;
 use highwater_text::words::named;
 use std::convert::Infallible;
-use std::io::{self, BufRead, IsTerminal};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -45,15 +45,7 @@ pub async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format
         let state = progress(access, &target).await?;
         output::note(&format!("Records that are not copied yet stay behind at the source. The link is: {state}."));
         output::note("Groups go on from older offsets, so their jobs may repeat work.");
-        let stdin = io::stdin();
-        anyhow::ensure!(
-            stdin.is_terminal(),
-            "nothing was changed: standard input is no terminal, so confirm with --yes"
-        );
-        output::note("Type the link's name to confirm:");
-        let mut typed = String::new();
-        stdin.lock().read_line(&mut typed)?;
-        anyhow::ensure!(typed.trim() == target.name, "nothing was changed: this is not the link's name");
+        confirmation::ask_name("link", &target.name, "nothing was changed", "confirm")?;
     }
     let request = ChangeMirrorRequest { name: target.name.clone(), topics: target.topics };
     let done = timeout(GRACE, client(access).await?.failover(request)).await;

@@ -1,5 +1,6 @@
 //! Shows records by their partition and offsets.
 
+use crate::cells;
 use crate::output::Table;
 use highwater_proto::admin::TierRange;
 
@@ -13,12 +14,7 @@ pub fn print(head: &'static str, lists: &[(&[TierRange], &str)]) -> anyhow::Resu
     let mut table = Table::new(&["topic", "partition", "offsets", head]);
     for (ranges, words) in lists {
         for one in *ranges {
-            table.row(vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                offsets(one.start, one.end),
-                words.to_string(),
-            ]);
+            table.row(cells![one.topic, one.partition, offsets(one.start, one.end), words]);
         }
     }
     if lists.iter().all(|(ranges, _)| ranges.is_empty()) { Ok(()) } else { table.print() }

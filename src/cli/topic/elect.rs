@@ -2,14 +2,13 @@
 //! may lack records.
 
 use crate::cluster_access::{ClusterAccess, TopicsClient, call_error};
-use crate::json;
 use crate::output::{self, Format, Table, or_dash};
+use crate::{cells, confirmation, json};
 use clap::Args;
 use highwater_proto::admin::{
     DescribeTopicRequest, DescribeTopicResponse, ElectLeadersRequest, ElectionOutcome, ElectionResult,
 };
 use serde_json::{Value, json};
-use std::io::{self, BufRead, IsTerminal};
 
 #[derive(Debug, Args)]
 pub struct Elect {
@@ -41,7 +40,7 @@ pub async fn run(elect: Elect, access: &ClusterAccess, format: Format) -> anyhow
         }
         output::note(&warning(&name, &leaderless));
         if !yes {
-            confirm(&name)?;
+            confirmation::ask_name("topic", &name, "no leader was elected", "confirm the unclean election")?;
         }
         // Elect only in the partitions that were confirmed, not in those that lost their leader meanwhile.
         partition = leaderless;
@@ -85,20 +84,6 @@ fn warning(name: &str, partitions: &[i32]) -> String {
     )
 }
 
-/// Asks the person at the terminal to confirm. Scripts use --yes.
-fn confirm(name: &str) -> anyhow::Result<()> {
-    let stdin = io::stdin();
-    anyhow::ensure!(
-        stdin.is_terminal(),
-        "no leader was elected: standard input is no terminal, so confirm the unclean election with --yes"
-    );
-    output::note("Type the topic's name to confirm:");
-    let mut typed = String::new();
-    stdin.lock().read_line(&mut typed)?;
-    anyhow::ensure!(typed.trim() == name, "no leader was elected: this is not the topic's name");
-    Ok(())
-}
-
 fn outcome(result: &ElectionResult) -> &'static str {
     match result.outcome() {
         ElectionOutcome::Unspecified => "-",
@@ -111,12 +96,7 @@ fn outcome(result: &ElectionResult) -> &'static str {
 fn print(results: &[ElectionResult]) -> anyhow::Result<()> {
     let mut table = Table::new(&["partition", "outcome", "leader", "why not"]);
     for result in results {
-        table.row(vec![
-            result.partition.to_string(),
-            outcome(result).to_string(),
-            or_dash(result.leader),
-            or_dash(result.refused.as_ref()),
-        ]);
+        table.row(cells![result.partition, outcome(result), or_dash(result.leader), or_dash(result.refused.as_ref())]);
     }
     table.print()
 }

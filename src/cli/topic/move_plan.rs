@@ -1,12 +1,12 @@
 //! Lets a node plan the moves of `topic reassign`, and shows the plan or begins it.
 
-use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
+use crate::cells;
+use crate::cluster_access::{ClusterAccess, call_error, call_error_or_upgrade};
 use crate::output::{self, Format, Table, list, or_dash};
 use crate::progress::StepProgress;
 use crate::reassignments::{alter, change};
 use anyhow::Context;
 use highwater_admin_api::moves::named_replicas;
-use highwater_proto::admin::moves_client::MovesClient;
 use highwater_proto::admin::{MovePlan, MoveTopicRequest};
 use highwater_text::amounts;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 pub async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: Format) -> anyhow::Result<()> {
     let topic = request.topic.clone();
-    let plan = client(access).await?.describe_topic_plan(request).await.map_err(failure)?.into_inner();
+    let plan = access.moves().await?.describe_topic_plan(request).await.map_err(failure)?.into_inner();
     if format == Format::Json {
         let moves = plan.moves.iter().map(|one| json!({"partition": one.partition, "from": one.from, "to": one.to}));
         let brokers =
@@ -42,7 +42,7 @@ pub async fn begin(
     format: Format,
 ) -> anyhow::Result<usize> {
     let names_brokers = request.replication_factor.is_none();
-    let mut stream = match client(access).await?.move_topic(request.clone()).await {
+    let mut stream = match access.moves().await?.move_topic(request.clone()).await {
         // A node before 0.5.0 lacks the method, and refuses unknown methods to all but admins.
         Err(status) if names_brokers && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
             let changes =
@@ -72,25 +72,13 @@ pub async fn begin(
 fn print_totals(plan: &MovePlan) -> anyhow::Result<()> {
     let mut table = Table::new(&["broker", "rack", "replicas now", "planned"]);
     for one in &plan.brokers {
-        table.row(vec![
-            one.broker.to_string(),
-            or_dash(one.rack.as_ref()),
-            one.now.to_string(),
-            one.planned.to_string(),
-        ]);
+        table.row(cells![one.broker, or_dash(one.rack.as_ref()), one.now, one.planned]);
     }
     table.print()?;
     let bytes = plan.bytes.map_or("an unknown amount".into(), amounts::bytes);
     output::line(format!("the plan changes {} partitions, and copies {bytes}", plan.moves.len()))
 }
 
-async fn client(access: &ClusterAccess) -> anyhow::Result<MovesClient<AdminChannel>> {
-    Ok(MovesClient::new(access.admin().await?).max_decoding_message_size(MESSAGE_BYTES_MAX))
-}
-
 fn failure(status: Status) -> anyhow::Error {
-    match status.code() {
-        Code::Unimplemented => anyhow::anyhow!("the node is too old to plan moves; name an upgraded one with --admin"),
-        _ => call_error(status),
-    }
+    call_error_or_upgrade(status, "the node is too old to plan moves; name an upgraded one with --admin")
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{json, waiting_letters};
+use crate::{cells, json, waiting_letters};
 use anyhow::ensure;
 use clap::Args;
 use highwater_proto::admin::PurgeTopicRequest;
@@ -35,11 +35,7 @@ pub async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow
     } else {
         let mut table = Table::new(&["partition", "log start", "result"]);
         for one in &results {
-            table.row(vec![
-                one.partition.to_string(),
-                or_dash(one.log_start),
-                one.refused.as_deref().unwrap_or("purged").into(),
-            ]);
+            table.row(cells![one.partition, or_dash(one.log_start), one.refused.as_deref().unwrap_or("purged")]);
         }
         table.print()?;
     }

@@ -2,20 +2,16 @@
 
 use super::move_plan;
 use crate::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
-use crate::json;
 use crate::output::{self, Format, Table, list, or_dash};
-use crate::progress::MoveProgress;
+use crate::progress::{MoveProgress, each_second};
 use crate::reassignments::{alter, change};
+use crate::{cells, json};
 use clap::Args;
 use highwater_proto::admin::{
     DescribeTopicRequest, ListReassignmentsRequest, MoveTopicRequest, Partition, Reassignment,
 };
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval};
-
-const LINE_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct Reassign {
@@ -128,8 +124,7 @@ async fn wait(
     partition: Option<i32>,
     format: Format,
 ) -> anyhow::Result<()> {
-    let mut ticks = interval(LINE_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = each_second();
     let mut progress = MoveProgress::new(&format!("topic {name}"), json!({"topic": name}), format);
     loop {
         ticks.tick().await;
@@ -155,8 +150,8 @@ fn print(moving: &[Reassignment]) -> anyhow::Result<()> {
     let head = &["partition", "leader", "from", "to", "adding", "removing", "in sync", "bytes left", "records left"];
     let mut table = Table::new(head);
     for r in moving {
-        table.row(vec![
-            r.partition.to_string(),
+        table.row(cells![
+            r.partition,
             or_dash(r.leader),
             list(&r.from),
             list(&r.to),
@@ -164,7 +159,7 @@ fn print(moving: &[Reassignment]) -> anyhow::Result<()> {
             list(&r.removing),
             list(&r.isr),
             or_dash(r.bytes_left),
-            or_dash(r.records_left),
+            or_dash(r.records_left)
         ]);
     }
     table.print()
