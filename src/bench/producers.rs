@@ -261,7 +261,7 @@ impl State {
         let name = errors::code_name(code);
         self.tally.count_errors(&name, 1);
         if errors::reaction(code) == Reaction::Final {
-            let advice = match ErrorCode::from_code(code) {
+            let advice = match ErrorCode::try_from_code(code) {
                 Some(ErrorCode::MessageTooLarge) => {
                     "; lower --batch-records or --record-size, or raise max.message.bytes"
                 }

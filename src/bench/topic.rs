@@ -61,9 +61,9 @@ impl OwnTopic {
         self.may_exist = true;
         let response = self.broker.call(CREATE_TOPICS_VERSION, &request).await?;
         let result = response.topics.first().context("the response names no topic")?;
-        match ErrorCode::from_code(result.error_code) {
+        match ErrorCode::try_from_code(result.error_code) {
             // The name is random, so only a repeated request finds it taken. After a timeout the creation goes on.
-            Some(ErrorCode::None | ErrorCode::TopicAlreadyExists | ErrorCode::RequestTimedOut) => Ok(()),
+            None | Some(ErrorCode::TopicAlreadyExists | ErrorCode::RequestTimedOut) => Ok(()),
             _ => {
                 self.may_exist = false;
                 let message = result.error_message.as_ref().map(|text| format!(": {}", text.as_str()));
@@ -83,8 +83,8 @@ impl OwnTopic {
             .with_timeout_ms(BROKER_TIMEOUT_MS);
         let response = self.broker.call(DELETE_TOPICS_VERSION, &request).await?;
         let code = response.responses.first().context("the response names no topic")?.error_code;
-        match ErrorCode::from_code(code) {
-            Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => Ok(()),
+        match ErrorCode::try_from_code(code) {
+            None | Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
             _ => bail!("{}", errors::code_name(code)),
         }
     }

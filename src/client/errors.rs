@@ -1,6 +1,6 @@
 //! Decides how to react to a Kafka error code.
 
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reaction {
@@ -16,9 +16,9 @@ pub enum Reaction {
 
 pub fn reaction(code: i16) -> Reaction {
     use ErrorCode::*;
-    match ErrorCode::from_code(code) {
+    match ErrorCode::try_from_code(code) {
         // A duplicate is a batch that an earlier attempt had already written.
-        Some(None | DuplicateSequenceNumber) => Reaction::Done,
+        None | Some(DuplicateSequenceNumber) => Reaction::Done,
         Some(OffsetOutOfRange) => Reaction::OutOfRange,
         Some(
             UnknownTopicOrPartition
@@ -47,16 +47,13 @@ pub fn reaction(code: i16) -> Reaction {
 
 /// Returns the name of an error code, with advice if rights are missing.
 pub fn code_name(code: i16) -> String {
-    match ErrorCode::from_code(code) {
-        None => format!("error {code}"),
-        Some(
-            denied @ (ErrorCode::TopicAuthorizationFailed
-            | ErrorCode::GroupAuthorizationFailed
-            | ErrorCode::ClusterAuthorizationFailed),
-        ) => {
-            format!("{denied}; the ACLs do not allow it (see `highwater acl list USER` and `highwater acl add`)")
+    use ErrorCode::*;
+    let name = error_code::name(code).unwrap_or_else(|| format!("error {code}"));
+    match ErrorCode::try_from_code(code) {
+        Some(TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed) => {
+            format!("{name}; the ACLs do not allow it (see `highwater acl list USER` and `highwater acl add`)")
         }
-        Some(known) => known.to_string(),
+        _ => name,
     }
 }
 

@@ -123,7 +123,7 @@ impl Metadata {
                 return Ok(view.topic.partitions.len());
             }
             self.dialer.check()?;
-            let is_denied = ErrorCode::from_code(view.topic.error) == Some(ErrorCode::TopicAuthorizationFailed);
+            let is_denied = ErrorCode::try_from_code(view.topic.error) == Some(ErrorCode::TopicAuthorizationFailed);
             if Instant::now() >= until || (is_denied && view.version >= DENIALS_MAX) {
                 match view.topic.error {
                     _ if view.version == 0 => anyhow::bail!(

@@ -5,7 +5,7 @@ use highwater_client::any_broker::AnyBroker;
 use highwater_client::messages::{metadata_of_cluster, metadata_of_topics};
 use highwater_metadata::topic_names::check_name;
 use highwater_security::client_settings::ClientSettings;
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,7 @@ pub async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<
     let response =
         broker.call(METADATA_VERSION, &metadata_of_topics([topic]).with_allow_auto_topic_creation(true)).await?;
     let code = response.topics.first().map_or(0, |topic| topic.error_code);
-    match ErrorCode::from_code(code) {
+    match ErrorCode::try_from_code(code) {
         Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable) => Ok(false),
         _ => check(code, None).map(|()| true).map_err(|error| error.context(format!("cannot use topic '{topic}'"))),
     }
@@ -78,7 +78,7 @@ pub async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<
 
 /// Turns the error of a response into the broker's message, or the name of the code.
 pub fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
-    let name = ErrorCode::from_code(code).map_or_else(|| format!("error {code}"), |known| known.to_string());
+    let name = error_code::name(code).unwrap_or_else(|| format!("error {code}"));
     match message.filter(|message| !message.is_empty()) {
         _ if code == 0 => Ok(()),
         Some(message) => anyhow::bail!("{} ({name})", message.as_str()),

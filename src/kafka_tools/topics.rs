@@ -143,7 +143,7 @@ async fn create(broker: &mut AnyBroker, name: &str, flags: &Topics) -> anyhow::R
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = broker.call(CREATE_TOPICS_VERSION, &request).await?;
     let result = response.topics.first().context("the response names no topic")?;
-    if ErrorCode::from_code(result.error_code) == Some(ErrorCode::TopicAlreadyExists) {
+    if ErrorCode::try_from_code(result.error_code) == Some(ErrorCode::TopicAlreadyExists) {
         ensure!(flags.if_not_exists, "Topic '{name}' already exists.");
         return Ok(());
     }

@@ -9,7 +9,7 @@ use highwater_client::batcher::{Batcher, Question};
 use highwater_client::inter_broker::{PeerError, Peers};
 use highwater_client::messages::text;
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, RaftIndex};
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 use highwater_wire::markers::{MarkerFacts, set_leader_epochs};
 use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -94,12 +94,12 @@ impl MarkerSender {
         let codes = answer.filter(|codes| codes.len() == partitions.len());
         let codes = codes.unwrap_or_else(|| vec![ErrorCode::LeaderNotAvailable.code(); partitions.len()]);
         // A partition that knows a higher epoch has nothing of this transaction open (KAFKA-19999).
-        let done = [ErrorCode::None.code(), ErrorCode::InvalidProducerEpoch.code()];
+        let done = [0, ErrorCode::InvalidProducerEpoch.code()];
         let (missing, codes): (Vec<_>, Vec<_>) =
             partitions.into_iter().zip(codes).filter(|(_, code)| !done.contains(code)).unzip();
         if let Some((name, code)) = missing.first().zip(codes.first()) {
             if attempt == LOGGED_ATTEMPT {
-                let error = ErrorCode::from_code(*code).unwrap_or(ErrorCode::UnknownServerError);
+                let error = error_code::name_or_unknown(*code);
                 logging::warn!(
                     producer_id, topic = &*name.topic, partition = name.partition, %error,
                     "a transaction cannot complete until this partition takes its marker; check its replicas"

@@ -6,7 +6,7 @@ use highwater_telemetry::metrics_page::Page;
 use highwater_telemetry::timings;
 use highwater_telemetry::traffic::requests::{self, Api, Stage};
 use highwater_telemetry::traffic::totals;
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code;
 
 pub fn write(page: &Page) {
     write_totals(page);
@@ -40,7 +40,7 @@ fn write_api(page: &Page, api: Api) {
         page.set_histogram(&names::REQUEST_DURATION, [&name], &latency);
     }
     for (code, count) in requests::errors(api) {
-        let code = ErrorCode::from_code(code).map_or_else(|| code.to_string(), |code| code.name().to_string());
+        let code = error_code::name(code).unwrap_or_else(|| code.to_string());
         page.set_with_labels(&names::REQUEST_ERRORS, [&name, &code], count);
     }
 }

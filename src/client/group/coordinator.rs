@@ -85,5 +85,5 @@ impl Coordinator {
 
 fn is_passing(code: i16) -> bool {
     errors::reaction(code) == Reaction::Retry
-        || matches!(ErrorCode::from_code(code), Some(ErrorCode::NotCoordinator | ErrorCode::UnstableOffsetCommit))
+        || matches!(ErrorCode::try_from_code(code), Some(ErrorCode::NotCoordinator | ErrorCode::UnstableOffsetCommit))
 }

@@ -76,7 +76,7 @@ impl Member {
                 .with_protocol_type(text(CONSUMER))
                 .with_protocols(assignors::NAMES.map(protocol).to_vec());
             let joined = self.coordinator.call(JOIN_VERSION, &request, JOIN_TIMEOUT, |r| r.error_code).await?;
-            if ErrorCode::from_code(joined.error_code) == Some(ErrorCode::MemberIdRequired) {
+            if ErrorCode::try_from_code(joined.error_code) == Some(ErrorCode::MemberIdRequired) {
                 self.id = joined.member_id;
                 continue;
             }
@@ -117,7 +117,7 @@ impl Member {
                 .with_protocol_type(text(CONSUMER))
                 .with_protocols(vec![protocol.clone()]);
             let joined = self.coordinator.call(JOIN_VERSION, &request, JOIN_TIMEOUT, |r| r.error_code).await?;
-            match ErrorCode::from_code(joined.error_code) {
+            match ErrorCode::try_from_code(joined.error_code) {
                 Some(ErrorCode::MemberIdRequired) => self.id = joined.member_id,
                 Some(ErrorCode::InvalidSessionTimeout) if session_ms != SESSION_TIMEOUT_MS => {
                     session_ms = SESSION_TIMEOUT_MS;
@@ -224,8 +224,8 @@ impl Member {
 
     /// Returns false for the codes after which a member joins again.
     fn is_accepted(&mut self, action: &str, code: i16) -> anyhow::Result<bool> {
-        match ErrorCode::from_code(code) {
-            Some(ErrorCode::None) => return Ok(true),
+        match ErrorCode::try_from_code(code) {
+            None => return Ok(true),
             Some(ErrorCode::UnknownMemberId) => self.id = StrBytes::default(),
             Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => {}
             Some(ErrorCode::InconsistentGroupProtocol) => bail!(

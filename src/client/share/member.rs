@@ -59,8 +59,8 @@ impl ShareMember {
     pub async fn stay(&mut self) -> anyhow::Result<()> {
         while Instant::now() >= self.heartbeat_at {
             let response = self.heartbeat(self.epoch).await?;
-            match ErrorCode::from_code(response.error_code) {
-                Some(ErrorCode::None) => {}
+            match ErrorCode::try_from_code(response.error_code) {
+                None => {}
                 Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) if self.epoch != JOIN_EPOCH => {
                     self.epoch = JOIN_EPOCH;
                     continue;

@@ -130,7 +130,7 @@ impl ShareSession {
 /// Returns false for an error that passes, and fails for any other.
 fn check(code: i16) -> anyhow::Result<bool> {
     use ErrorCode::*;
-    match (ErrorCode::from_code(code), reaction(code)) {
+    match (ErrorCode::try_from_code(code), reaction(code)) {
         (_, Reaction::Done) => Ok(true),
         (_, Reaction::AskMetadata | Reaction::Retry)
         | (Some(ShareSessionNotFound | InvalidShareSessionEpoch | NotCoordinator | FencedStateEpoch), _) => Ok(false),

@@ -217,8 +217,8 @@ impl Fetcher {
         let took = clock::now().duration_since(began);
         self.connection = Some(connection);
 
-        match ErrorCode::from_code(response.error_code) {
-            Some(ErrorCode::None) => self.session.note_response(response.session_id),
+        match ErrorCode::try_from_code(response.error_code) {
+            None => self.session.note_response(response.session_id),
             Some(ErrorCode::FetchSessionIdNotFound) => self.session.note_response(0),
             Some(ErrorCode::InvalidFetchSessionEpoch | ErrorCode::FetchSessionTopicIdError) => self.session.restart(),
             _ => return Err(SourceError::code(response.error_code, "a fetch")),

@@ -3,7 +3,7 @@
 use highwater_client::connection::ClientError;
 use highwater_client::login::LoginError;
 use highwater_text::escape::escaped;
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 use std::fmt::Display;
 
 /// Characters that are kept of a text that the source chose.
@@ -58,11 +58,11 @@ impl From<LoginError> for SourceError {
 }
 
 fn describe(code: i16) -> String {
-    match ErrorCode::from_code(code) {
-        Some(known @ ErrorCode::TopicAuthorizationFailed) => {
+    match error_code::name(code) {
+        Some(known) if code == ErrorCode::TopicAuthorizationFailed.code() => {
             format!("{known}; allow the link's user to read and describe the topic")
         }
-        Some(known) => known.to_string(),
+        Some(known) => known,
         None => format!("error code {code}"),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::source::error::SourceError;
 use highwater_metadata::intent::SubmitError;
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SyncError {
@@ -30,10 +30,12 @@ impl SyncError {
             SyncError::Refused { code, .. } | SyncError::Source(SourceError::Code { code, .. }) => *code,
             _ => return false,
         };
-        [ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed].map(i16::from).contains(&code)
+        [ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed]
+            .map(|it| it.code())
+            .contains(&code)
     }
 }
 
 fn code_name(code: i16) -> String {
-    ErrorCode::from_code(code).map_or_else(|| format!("error code {code}"), |known| known.to_string())
+    error_code::name(code).unwrap_or_else(|| format!("error code {code}"))
 }

@@ -18,7 +18,7 @@ use highwater_platform::{clock, threads};
 use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
-use highwater_wire::error_code::ErrorCode;
+use highwater_wire::error_code::{self, ErrorCode};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ enum WriteError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("the leader of the dead-letter partition refuses the letters with {0}")]
-    Refused(ErrorCode),
+    Refused(String),
     /// No failure: the records need no letters any more.
     #[error("{0}")]
     Needless(&'static str),
@@ -177,9 +177,9 @@ impl DeadLetterWriter {
             .with_topic_data(vec![data]);
         let response = self.peers.call(leader.ok_or(WriteError::NoLeader(index))?, PRODUCE_VERSIONS, &request).await?;
         let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
-        match result.and_then(|result| ErrorCode::from_code(result.error_code)) {
-            Some(ErrorCode::None) => Ok(()),
-            code => Err(WriteError::Refused(code.unwrap_or(ErrorCode::UnknownServerError))),
+        match result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code) {
+            0 => Ok(()),
+            code => Err(WriteError::Refused(error_code::name_or_unknown(code))),
         }
     }
 }

@@ -40,7 +40,7 @@ async fn serve(stream: TcpStream, leader: Arc<Mutex<Leader>>) {
             assert_eq!(leader_epoch(&asked[0].topics[0], 0), LeaderEpoch(7));
             let count = asked.len();
             leader.lock().requests.push((version, count));
-            let code = leader.lock().codes.pop_front().map_or(0, ErrorCode::code);
+            let code = leader.lock().codes.pop_front().map_or(0, |code| code.code());
             let partition = WritableTxnMarkerPartitionResult::default().with_error_code(code);
             let topic = WritableTxnMarkerTopicResult::default().with_partitions(vec![partition]);
             let markers = vec![WritableTxnMarkerResult::default().with_topics(vec![topic]); count];

@@ -112,8 +112,8 @@ pub async fn config_of(
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let response = broker.call(DESCRIBE_CONFIGS_VERSION, &request).await?;
     let result = response.results.first().context("the broker's response names no config")?;
-    match ErrorCode::from_code(result.error_code) {
-        Some(ErrorCode::None) => {
+    match ErrorCode::try_from_code(result.error_code) {
+        None => {
             let found = result.configs.iter().find(|found| found.name.as_str() == config);
             Ok(found.and_then(|found| found.value.as_ref()).map(ToString::to_string))
         }

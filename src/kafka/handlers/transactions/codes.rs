@@ -8,7 +8,7 @@ use highwater_transaction::messages::code_of;
 pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
     match error {
         TransactionError::Fenced if !knows_fenced => Code::InvalidProducerEpoch,
-        _ => Code::try_from_code(code_of(error).code()).unwrap_or(Code::UnknownServerError),
+        _ => code_of(error),
     }
 }
 
