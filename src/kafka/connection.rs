@@ -16,15 +16,16 @@ use super::dispatch;
 use super::login;
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::Outbox;
+use super::throttle;
 use super::throttle_state::ThrottleState;
 use super::timers::RequestTimers;
-use super::{throttle, versions};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
+use highwater_wire::apis;
 use highwater_wire::codec::{self, Header};
 use highwater_wire::frame::{FrameLimits, FrameReader};
 use std::future::Future;
@@ -139,7 +140,7 @@ where
         tokio::select! {
             biased;
             Some(ended) = in_flight.next(), if !in_flight.is_empty() => state.finish_in_flight(ended),
-            (started, lease) = appended(appending, timers) => state.go_on(versions::PRODUCE, started, lease),
+            (started, lease) = appended(appending, timers) => state.go_on(apis::PRODUCE, started, lease),
             written = write_some(&mut writer, outbox, is_unflushed), if had_bytes => {
                 outbox.advance(written.map_err(CloseReason::Write)?);
                 let now = Instant::now();
@@ -295,10 +296,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let lease = self.frames.get_mut().frame_done(4 + frame.len());
         match codec::decode_header(&mut frame).inspect(|header| self.timers.arrived(header, clock::now())) {
             // The pause before a handshake's answer must begin after the earlier answers; see `login/session.rs`.
-            Ok(header) if header.api_key == versions::SASL_HANDSHAKE && !self.in_flight.is_empty() => {
+            Ok(header) if header.api_key == apis::SASL_HANDSHAKE && !self.in_flight.is_empty() => {
                 self.held_back = Some(HeldBack { header, body: frame, lease, until: Until::AllEnd });
             }
-            Ok(header) if header.api_key != versions::PRODUCE && self.serial > 0 => {
+            Ok(header) if header.api_key != apis::PRODUCE && self.serial > 0 => {
                 self.held_back = Some(HeldBack { header, body: frame, lease, until: Until::OthersEnd });
             }
             Ok(header) => self.begin(header, frame, lease),
@@ -332,7 +333,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         match work {
             Work::Ready(Some(outcome)) if self.in_flight.is_empty() => self.finish_request(outcome, None),
             work => {
-                let is_serial = api_key != versions::PRODUCE;
+                let is_serial = api_key != apis::PRODUCE;
                 self.serial += usize::from(is_serial);
                 // A produce's bytes are in the log by now. Other requests keep their lease while they run.
                 // So does a produce behind one of them, because its reply may wait for long.

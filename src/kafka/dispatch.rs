@@ -11,23 +11,17 @@ use super::handlers::{acls, cluster, configs, credentials, fetch, groups, produc
 use super::login::without_sasl;
 use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::{HandlerTiming, Reply};
-use super::versions::{self, *};
 use super::wording::responses::KafkaWording;
 use bytes::Bytes;
 use highwater_telemetry::traffic::requests::Api as CountedApi;
-use highwater_wire::codec::{Header, decode_request as decode};
-use highwater_wire::share::offsets::DescribeShareGroupOffsetsRequest;
-use highwater_wire::share::{ShareAcknowledgeRequest, ShareFetchRequest, encode_fetch_response};
-use highwater_wire::streams::describe::StreamsGroupDescribeRequest;
-use highwater_wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
-use highwater_wire::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
-use kafka_protocol::messages::*;
+use highwater_wire::apis::{self, *};
+use highwater_wire::codec::{Header, decode_request as decode, encode_reply};
 use std::sync::atomic::Ordering;
 
 /// Decodes one request, and returns its handler's future.
 pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<Started, CloseReason> {
     let (key, version) = (header.api_key, header.version);
-    let api = versions::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
+    let api = apis::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
     if !api.serves(version) {
         count_code(CountedApi { key, is_from_broker: context.is_replica_listener }, Code::UnsupportedVersion);
         return unserved_version(context.is_replica_listener, header, &body);
@@ -35,56 +29,48 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
     let mut context = context.clone();
     (context.api_key, context.version) = (key, version);
     context.client_id = header.client_id.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut header = Header { client_id: None, ..*header };
+    let header = Header { client_id: None, ..*header };
     if matches!(key, PRODUCE | INIT_PRODUCER_ID) {
         context.is_producers.store(true, Ordering::Relaxed);
     }
 
-    macro_rules! later {
-        ($request:ty, $handler:path) => {
-            later_decoded!(decode::<$request>(key, version, body)?, $handler)
-        };
-    }
-    macro_rules! later_decoded {
-        ($request:expr, $handler:path) => {
-            respond!($request, |request| $handler(&context, request))
-        };
-    }
-    // For admin calls, whose error messages programs match.
-    macro_rules! worded {
-        ($request:ty, $handler:path) => {
-            respond!(decode::<$request>(key, version, body)?, |request| $handler(&context, request), in_kafkas_words)
-        };
-    }
-    // For changes that do not go through the controller, whose channel audits all others.
-    macro_rules! audited {
-        ($request:ty, $handler:path) => {
-            audited_decoded!(decode::<$request>(key, version, body)?, $handler)
-        };
-    }
-    macro_rules! audited_decoded {
-        ($request:expr, $handler:path) => {
-            respond!($request, |request| audited(&context, request, |request| $handler(&context, request)))
-        };
-    }
+    // The handler's parameter decides which type is decoded.
     macro_rules! respond {
-        ($request:expr, $handler:expr $(, $finish:ident)?) => {{
-            let request = $request;
+        ($handler:expr $(, $finish:path)?) => {{
+            let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
-                let response = verdict::answer(&context, request, $handler).await$(.$finish())?;
+                let response = verdict::answer(&context, request, $handler).await;
+                $(let response = $finish(response);)?
                 count_errors(context.api(), &response);
                 Outcome::reply(&header, &response)
             }))
         }};
     }
+    macro_rules! later {
+        ($handler:path $(, $finish:path)?) => {
+            respond!(|request| $handler(&context, request) $(, $finish)?)
+        };
+    }
+    // For admin calls, whose error messages programs match.
+    macro_rules! worded {
+        ($handler:path) => {
+            later!($handler, KafkaWording::in_kafkas_words)
+        };
+    }
+    // For changes that do not go through the controller, whose channel audits all others.
+    macro_rules! audited {
+        ($handler:path $(, $finish:path)?) => {
+            respond!(|request| audited(&context, request, |request| $handler(&context, request)) $(, $finish)?)
+        };
+    }
 
     Ok(match key {
         PRODUCE => {
-            let request = decode::<ProduceRequest>(key, version, body)?;
+            let request = decode(key, version, body)?;
             Started::Appending(Box::pin(produce::handler::produce(context, header, request)))
         }
         FETCH => {
-            let request = decode::<FetchRequest>(key, version, body)?;
+            let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
                 let mut timing = HandlerTiming::default();
                 let (response, held) = fetch::handler::handle(&context, request, &mut timing).await;
@@ -96,7 +82,7 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
             }))
         }
         SHARE_FETCH => {
-            let request = decode::<ShareFetchRequest>(key, version, body)?;
+            let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
                 let mut timing = HandlerTiming::default();
                 let (context, noted) = (&context, &mut timing);
@@ -105,7 +91,7 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
                 })
                 .await;
                 count_errors(context.api(), &response);
-                match encode_fetch_response(header.correlation_id, version, &response) {
+                match encode_reply(header.correlation_id, version, &response) {
                     Ok(segments) => {
                         let held = context.services.state.reply_bytes.lease(segments.iter().map(Bytes::len).sum());
                         Outcome::Reply(Reply::counted(segments, held)).with_timing(timing)
@@ -114,47 +100,30 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
                 }
             }))
         }
-        SHARE_ACKNOWLEDGE => later!(ShareAcknowledgeRequest, share_records::acknowledge::handle),
-        LIST_OFFSETS => {
-            let header = Header { version: version.min(fetch::list_offsets::NEWEST_LAYOUT), ..header };
-            let request = decode::<ListOffsetsRequest>(key, header.version, body)?;
-            Started::Later(Box::pin(async move {
-                let response =
-                    verdict::answer(&context, request, |request| fetch::list_offsets::handle(&context, request)).await;
-                count_errors(context.api(), &response);
-                Outcome::reply(&header, &response)
-            }))
-        }
-        METADATA => later!(MetadataRequest, topics::metadata::handle),
-        OFFSET_COMMIT if version == groups::offset_requests::BY_ID => {
-            audited_decoded!(groups::offset_requests::decode_commit_v10(&body)?, groups::offsets::commit)
-        }
-        OFFSET_COMMIT => audited!(OffsetCommitRequest, groups::offsets::commit),
-        OFFSET_FETCH if version == groups::offset_requests::BY_ID => {
-            later_decoded!(groups::offset_requests::decode_fetch_v10(&body)?, groups::offsets::fetch)
-        }
-        OFFSET_FETCH => later!(OffsetFetchRequest, groups::offsets::fetch),
-        FIND_COORDINATOR => later!(FindCoordinatorRequest, groups::find_coordinator::handle),
-        JOIN_GROUP => later!(JoinGroupRequest, groups::classic::join),
-        HEARTBEAT => later!(HeartbeatRequest, groups::classic::heartbeat),
-        LEAVE_GROUP => later!(LeaveGroupRequest, groups::classic::leave),
-        SYNC_GROUP => later!(SyncGroupRequest, groups::classic::sync),
-        STREAMS_GROUP_HEARTBEAT => later!(StreamsGroupHeartbeatRequest, groups::streams::heartbeat::handle),
-        STREAMS_GROUP_DESCRIBE => worded!(StreamsGroupDescribeRequest, groups::streams::describe::handle),
-        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => {
-            later!(StreamsGroupTopologyDescriptionUpdateRequest, groups::streams::topology_description::handle)
-        }
-        DESCRIBE_GROUPS => worded!(DescribeGroupsRequest, groups::classic::describe),
-        LIST_GROUPS => later!(ListGroupsRequest, groups::classic::list),
-        API_VERSIONS => later!(ApiVersionsRequest, cluster::api_versions::handle),
-        CREATE_TOPICS => worded!(CreateTopicsRequest, topics::create_delete::create),
-        DELETE_TOPICS => worded!(DeleteTopicsRequest, topics::create_delete::delete),
-        DELETE_RECORDS => audited!(DeleteRecordsRequest, topics::delete_records::delete),
-        INIT_PRODUCER_ID => later!(InitProducerIdRequest, produce::init_producer_id::handle),
-        ADD_PARTITIONS_TO_TXN => later!(AddPartitionsToTxnRequest, transactions::add::partitions),
-        ADD_OFFSETS_TO_TXN => later!(AddOffsetsToTxnRequest, transactions::add::offsets),
+        SHARE_ACKNOWLEDGE => later!(share_records::acknowledge::handle),
+        LIST_OFFSETS => later!(fetch::list_offsets::handle),
+        METADATA => later!(topics::metadata::handle),
+        OFFSET_COMMIT => audited!(groups::offsets::commit),
+        OFFSET_FETCH => later!(groups::offsets::fetch),
+        FIND_COORDINATOR => later!(groups::find_coordinator::handle),
+        JOIN_GROUP => later!(groups::classic::join),
+        HEARTBEAT => later!(groups::classic::heartbeat),
+        LEAVE_GROUP => later!(groups::classic::leave),
+        SYNC_GROUP => later!(groups::classic::sync),
+        STREAMS_GROUP_HEARTBEAT => later!(groups::streams::heartbeat::handle),
+        STREAMS_GROUP_DESCRIBE => worded!(groups::streams::describe::handle),
+        STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE => later!(groups::streams::topology_description::handle),
+        DESCRIBE_GROUPS => worded!(groups::classic::describe),
+        LIST_GROUPS => later!(groups::classic::list),
+        API_VERSIONS => later!(cluster::api_versions::handle),
+        CREATE_TOPICS => worded!(topics::create_delete::create),
+        DELETE_TOPICS => worded!(topics::create_delete::delete),
+        DELETE_RECORDS => audited!(topics::delete_records::delete),
+        INIT_PRODUCER_ID => later!(produce::init_producer_id::handle),
+        ADD_PARTITIONS_TO_TXN => later!(transactions::add::partitions),
+        ADD_OFFSETS_TO_TXN => later!(transactions::add::offsets),
         END_TXN => {
-            let request = decode::<EndTxnRequest>(key, version, body)?;
+            let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
                 let ended =
                     verdict::try_answer(&context, request, |request| transactions::end::handle(&context, request));
@@ -162,89 +131,58 @@ pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<S
                 ended.map_or_else(Outcome::Close, |response| Outcome::reply(&header, &response))
             }))
         }
-        OFFSET_FOR_LEADER_EPOCH => later!(OffsetForLeaderEpochRequest, fetch::epochs::handle),
-        DESCRIBE_ACLS => worded!(DescribeAclsRequest, acls::requests::describe),
-        CREATE_ACLS => worded!(CreateAclsRequest, acls::requests::create),
-        DELETE_ACLS => worded!(DeleteAclsRequest, acls::requests::delete),
-        DESCRIBE_CONFIGS => worded!(DescribeConfigsRequest, configs::describe::handle),
-        ALTER_CONFIGS => worded!(AlterConfigsRequest, configs::replace::handle),
-        ALTER_REPLICA_LOG_DIRS => audited!(AlterReplicaLogDirsRequest, cluster::alter_log_dirs::handle),
-        DESCRIBE_LOG_DIRS if version == cluster::log_dirs::WITH_CORDONED => {
-            let request = decode::<DescribeLogDirsRequest>(key, version - 1, body)?;
-            Started::Later(Box::pin(async move {
-                let response =
-                    verdict::answer(&context, request, |request| cluster::log_dirs::describe(&context, request)).await;
-                count_errors(context.api(), &response);
-                match cluster::log_dirs::encode_with_cordoned(header.correlation_id, &response) {
-                    Ok(frame) => Outcome::Reply(Reply::of(frame)),
-                    Err(error) => Outcome::Close(error.into()),
-                }
-            }))
-        }
-        DESCRIBE_LOG_DIRS => later!(DescribeLogDirsRequest, cluster::log_dirs::describe),
-        CREATE_PARTITIONS => worded!(CreatePartitionsRequest, topics::create_delete::create_partitions),
-        DELETE_GROUPS => audited!(DeleteGroupsRequest, groups::classic::delete),
-        ELECT_LEADERS => worded!(ElectLeadersRequest, topics::elections::elect),
-        ALTER_PARTITION_REASSIGNMENTS => worded!(AlterPartitionReassignmentsRequest, topics::reassignments::alter),
-        LIST_PARTITION_REASSIGNMENTS => worded!(ListPartitionReassignmentsRequest, topics::reassignments::list),
-        INCREMENTAL_ALTER_CONFIGS => respond!(
-            decode::<IncrementalAlterConfigsRequest>(key, version, body)?,
-            |request| audited(&context, request, |request| configs::alter::handle(&context, request)),
-            in_kafkas_words
-        ),
-        TXN_OFFSET_COMMIT => later!(TxnOffsetCommitRequest, groups::txn_offset_commit::handle),
-        OFFSET_DELETE => audited!(OffsetDeleteRequest, groups::offset_delete::delete),
-        DESCRIBE_CLIENT_QUOTAS => worded!(DescribeClientQuotasRequest, quotas::describe),
-        ALTER_CLIENT_QUOTAS => worded!(AlterClientQuotasRequest, quotas::alter),
-        SASL_HANDSHAKE => later!(SaslHandshakeRequest, without_sasl::handshake),
-        SASL_AUTHENTICATE => later!(SaslAuthenticateRequest, without_sasl::authenticate),
-        CREATE_DELEGATION_TOKEN => later!(CreateDelegationTokenRequest, credentials::tokens::create),
-        RENEW_DELEGATION_TOKEN => later!(RenewDelegationTokenRequest, credentials::tokens::renew),
-        EXPIRE_DELEGATION_TOKEN => later!(ExpireDelegationTokenRequest, credentials::tokens::expire),
-        DESCRIBE_DELEGATION_TOKEN => later!(DescribeDelegationTokenRequest, credentials::tokens::describe),
-        DESCRIBE_USER_SCRAM_CREDENTIALS => worded!(DescribeUserScramCredentialsRequest, credentials::users::describe),
-        ALTER_USER_SCRAM_CREDENTIALS => worded!(AlterUserScramCredentialsRequest, credentials::users::alter),
-        DESCRIBE_QUORUM => worded!(DescribeQuorumRequest, cluster::quorum::describe),
-        UPDATE_FEATURES => worded!(UpdateFeaturesRequest, cluster::update_features::update),
-        DESCRIBE_CLUSTER => later!(DescribeClusterRequest, cluster::brokers::describe),
-        WRITE_TXN_MARKERS if version == transactions::markers_v2::VERSION => {
-            // The response is the same as in version 1.
-            header.version = 1;
-            audited_decoded!(transactions::markers_v2::decode(&body)?, transactions::markers::write)
-        }
-        WRITE_TXN_MARKERS => audited!(WriteTxnMarkersRequest, transactions::markers::write),
-        DESCRIBE_PRODUCERS => later!(DescribeProducersRequest, transactions::producers::describe),
-        UNREGISTER_BROKER => worded!(UnregisterBrokerRequest, cluster::brokers::unregister),
-        DESCRIBE_TRANSACTIONS => later!(DescribeTransactionsRequest, transactions::describe::describe),
-        LIST_TRANSACTIONS => later!(ListTransactionsRequest, transactions::describe::list),
-        CONSUMER_GROUP_HEARTBEAT => later!(ConsumerGroupHeartbeatRequest, groups::consumer::heartbeat),
-        CONSUMER_GROUP_DESCRIBE => worded!(ConsumerGroupDescribeRequest, groups::consumer::describe),
+        OFFSET_FOR_LEADER_EPOCH => later!(fetch::epochs::handle),
+        DESCRIBE_ACLS => worded!(acls::requests::describe),
+        CREATE_ACLS => worded!(acls::requests::create),
+        DELETE_ACLS => worded!(acls::requests::delete),
+        DESCRIBE_CONFIGS => worded!(configs::describe::handle),
+        ALTER_CONFIGS => worded!(configs::replace::handle),
+        ALTER_REPLICA_LOG_DIRS => audited!(cluster::alter_log_dirs::handle),
+        DESCRIBE_LOG_DIRS => later!(cluster::log_dirs::describe),
+        CREATE_PARTITIONS => worded!(topics::create_delete::create_partitions),
+        DELETE_GROUPS => audited!(groups::classic::delete),
+        ELECT_LEADERS => worded!(topics::elections::elect),
+        ALTER_PARTITION_REASSIGNMENTS => worded!(topics::reassignments::alter),
+        LIST_PARTITION_REASSIGNMENTS => worded!(topics::reassignments::list),
+        INCREMENTAL_ALTER_CONFIGS => audited!(configs::alter::handle, KafkaWording::in_kafkas_words),
+        TXN_OFFSET_COMMIT => later!(groups::txn_offset_commit::handle),
+        OFFSET_DELETE => audited!(groups::offset_delete::delete),
+        DESCRIBE_CLIENT_QUOTAS => worded!(quotas::describe),
+        ALTER_CLIENT_QUOTAS => worded!(quotas::alter),
+        SASL_HANDSHAKE => later!(without_sasl::handshake),
+        SASL_AUTHENTICATE => later!(without_sasl::authenticate),
+        CREATE_DELEGATION_TOKEN => later!(credentials::tokens::create),
+        RENEW_DELEGATION_TOKEN => later!(credentials::tokens::renew),
+        EXPIRE_DELEGATION_TOKEN => later!(credentials::tokens::expire),
+        DESCRIBE_DELEGATION_TOKEN => later!(credentials::tokens::describe),
+        DESCRIBE_USER_SCRAM_CREDENTIALS => worded!(credentials::users::describe),
+        ALTER_USER_SCRAM_CREDENTIALS => worded!(credentials::users::alter),
+        DESCRIBE_QUORUM => worded!(cluster::quorum::describe),
+        UPDATE_FEATURES => worded!(cluster::update_features::update),
+        DESCRIBE_CLUSTER => later!(cluster::brokers::describe),
+        WRITE_TXN_MARKERS => audited!(transactions::markers::write),
+        DESCRIBE_PRODUCERS => later!(transactions::producers::describe),
+        UNREGISTER_BROKER => worded!(cluster::brokers::unregister),
+        DESCRIBE_TRANSACTIONS => later!(transactions::describe::describe),
+        LIST_TRANSACTIONS => later!(transactions::describe::list),
+        CONSUMER_GROUP_HEARTBEAT => later!(groups::consumer::heartbeat),
+        CONSUMER_GROUP_DESCRIBE => worded!(groups::consumer::describe),
         GET_TELEMETRY_SUBSCRIPTIONS | PUSH_TELEMETRY if !context.services.client_metrics.is_enabled => {
             return Err(CloseReason::UnknownApi(key));
         }
-        GET_TELEMETRY_SUBSCRIPTIONS => later!(GetTelemetrySubscriptionsRequest, client_metrics::subscribe),
-        PUSH_TELEMETRY => later!(PushTelemetryRequest, client_metrics::push),
-        SHARE_GROUP_HEARTBEAT => later!(ShareGroupHeartbeatRequest, groups::share::heartbeat),
-        SHARE_GROUP_DESCRIBE => worded!(ShareGroupDescribeRequest, groups::share::describe),
-        READ_SHARE_GROUP_STATE => later!(ReadShareGroupStateRequest, groups::share_state::read),
-        WRITE_SHARE_GROUP_STATE => later!(WriteShareGroupStateRequest, groups::share_state::write),
-        DESCRIBE_SHARE_GROUP_OFFSETS => later!(DescribeShareGroupOffsetsRequest, groups::share_offsets::describe),
-        ALTER_SHARE_GROUP_OFFSETS => audited!(AlterShareGroupOffsetsRequest, groups::share_offsets::alter),
-        DELETE_SHARE_GROUP_OFFSETS => audited!(DeleteShareGroupOffsetsRequest, groups::share_offsets::delete),
-        LIST_CONFIG_RESOURCES => later!(ListConfigResourcesRequest, configs::list::handle),
-        DESCRIBE_TOPIC_PARTITIONS => later!(DescribeTopicPartitionsRequest, topics::describe::handle),
-        ADD_RAFT_VOTER => {
-            let request = cluster::quorum::decode_add(version, body)?;
-            // The answer is the same in both versions, but the codec knows only version 0.
-            let header = Header { version: 0, ..header };
-            Started::Later(Box::pin(async move {
-                let response =
-                    verdict::answer(&context, request, |request| cluster::quorum::add(&context, request)).await;
-                count_errors(context.api(), &response);
-                Outcome::reply(&header, &response)
-            }))
-        }
-        REMOVE_RAFT_VOTER => worded!(RemoveRaftVoterRequest, cluster::quorum::remove),
+        GET_TELEMETRY_SUBSCRIPTIONS => later!(client_metrics::subscribe),
+        PUSH_TELEMETRY => later!(client_metrics::push),
+        SHARE_GROUP_HEARTBEAT => later!(groups::share::heartbeat),
+        SHARE_GROUP_DESCRIBE => worded!(groups::share::describe),
+        READ_SHARE_GROUP_STATE => later!(groups::share_state::read),
+        WRITE_SHARE_GROUP_STATE => later!(groups::share_state::write),
+        DESCRIBE_SHARE_GROUP_OFFSETS => later!(groups::share_offsets::describe),
+        ALTER_SHARE_GROUP_OFFSETS => audited!(groups::share_offsets::alter),
+        DELETE_SHARE_GROUP_OFFSETS => audited!(groups::share_offsets::delete),
+        LIST_CONFIG_RESOURCES => later!(configs::list::handle),
+        DESCRIBE_TOPIC_PARTITIONS => later!(topics::describe::handle),
+        ADD_RAFT_VOTER => later!(cluster::quorum::add),
+        REMOVE_RAFT_VOTER => worded!(cluster::quorum::remove),
         other => return Err(CloseReason::UnknownApi(other)),
     })
 }

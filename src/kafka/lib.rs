@@ -6,7 +6,7 @@
 //!
 //! - `connection` begins requests in order and within bounds, and writes their answers in the same order.
 //! - `login` lets a client of a SASL listener prove its user before any other request.
-//! - `dispatch` decodes a request and calls its handler. `versions` lists the APIs and versions that are served.
+//! - `dispatch` decodes a request and calls its handler. `wire/apis` declares the served APIs and versions.
 //! - `authorize` checks a request against the ACLs before its handler runs. Its types are the proof of that.
 //! - `audit` puts changes, denials and failed logins into the audit log.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
@@ -21,7 +21,6 @@
 
 pub mod audit;
 mod authorize;
-mod body_reader;
 mod budget;
 mod catch_up;
 mod connection;
@@ -45,14 +44,8 @@ pub mod state;
 mod throttle;
 mod throttle_state;
 mod timers;
-pub mod versions;
 mod wording;
 
 // For the fuzz targets.
 #[doc(hidden)]
-pub use handlers::{
-    cluster::quorum::decode_add as decode_add_voter,
-    groups::offset_requests::{decode_commit_v10, decode_fetch_v10},
-    produce::legacy::refuse as refuse_old_produce,
-    transactions::markers_v2::decode as decode_markers_v2,
-};
+pub use handlers::produce::legacy::refuse as refuse_old_produce;

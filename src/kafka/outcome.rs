@@ -1,12 +1,13 @@
 //! The outcomes of a request: an answer, silence, or the end of the connection.
 
-use super::body_reader::BodyError;
 use super::login::error::LoginFailure;
 use super::reply::{HandlerTiming, Reply};
+use bytes::Bytes;
 use futures::future::BoxFuture;
+use highwater_wire::apis::Declared;
 use highwater_wire::codec::{self, CodecError, Header};
 use highwater_wire::frame::FrameError;
-use kafka_protocol::protocol::Encodable;
+use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
@@ -22,10 +23,14 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Encodes an answer. An answer that cannot be encoded is a bug here, and closes the connection.
-    pub fn reply(header: &Header, response: &impl Encodable) -> Outcome {
-        match codec::encode_response(header.correlation_id, header.api_key, header.version, response) {
-            Ok(frame) => Outcome::Reply(Reply::of(frame)),
+    pub fn reply(header: &Header, response: &impl Declared) -> Outcome {
+        Outcome::encoded(codec::encode_reply(header.correlation_id, header.version, response))
+    }
+
+    /// A response that cannot be encoded is a bug here, and closes the connection.
+    fn encoded(frame: Result<VecDeque<Bytes>, CodecError>) -> Outcome {
+        match frame {
+            Ok(segments) => Outcome::Reply(Reply::of_segments(segments)),
             Err(error) => Outcome::Close(error.into()),
         }
     }
@@ -53,8 +58,6 @@ pub enum CloseReason {
     Frame(#[from] FrameError),
     #[error(transparent)]
     Codec(#[from] CodecError),
-    #[error(transparent)]
-    Body(#[from] BodyError),
     #[error(transparent)]
     Login(#[from] LoginFailure),
     #[error("cannot write a reply: {0}")]

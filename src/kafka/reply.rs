@@ -34,7 +34,11 @@ pub struct HandlerTiming {
 
 impl Reply {
     pub fn of(frame: Bytes) -> Reply {
-        Reply { segments: VecDeque::from([frame]), ..Reply::default() }
+        Reply::of_segments(VecDeque::from([frame]))
+    }
+
+    pub fn of_segments(segments: VecDeque<Bytes>) -> Reply {
+        Reply { segments, ..Reply::default() }
     }
 
     /// Returns a reply whose bytes count in the node's budget until the kernel has taken the last one.
@@ -57,7 +61,7 @@ impl Reply {
 
     /// Overwrites the throttle time, if this version of the response has one.
     pub fn set_throttle_time(&mut self, key: i16, version: i16, time_ms: i32) {
-        // In a Fetch answer the length is a piece of its own, and the second piece holds the field.
+        // The length may be a piece of its own. The second piece then holds the field.
         let front: Vec<Bytes> = self.segments.drain(..self.segments.len().min(2)).collect();
         let mut front = Bytes::from(front.concat());
         codec::set_throttle_time(key, version, &mut front, time_ms);

@@ -9,6 +9,7 @@ use highwater_platform::stop::stopped;
 use highwater_telemetry::traffic::client_table::ClientKey;
 use highwater_telemetry::traffic::requests::{self, Api, Stage, StageTimes};
 use highwater_telemetry::traffic::topics;
+use highwater_wire::apis;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -75,7 +76,7 @@ impl SlowLog {
         let ms = |time: Duration| time.as_micros() as f64 / 1e3;
         let of = |wanted| request.times.iter().find(|(stage, _)| *stage == wanted).map(|(_, time)| ms(time));
         logging::warn!(
-            api = %request.api.name(),
+            api = %apis::metric_name(request.api.key, request.api.is_from_broker),
             took_ms = ms(request.latency),
             stage = %stage.name(),
             partition = request.partition.map(name).map(logging::field::display),

@@ -8,12 +8,12 @@
 use super::context::{RequestContext, Services};
 use super::outcome::{CloseReason, Outcome, Started};
 use super::throttle_state::{ThrottleState, throttle_time_ms};
-use super::versions::{self, FETCH, PRODUCE, SHARE_FETCH};
 use futures::future::BoxFuture;
 use highwater_platform::clock;
 use highwater_quota::clients::ClientLimits;
 use highwater_quota::counts;
 use highwater_quota::kind::QuotaKind;
+use highwater_wire::apis::{self, FETCH, PRODUCE, SHARE_FETCH};
 use highwater_wire::codec::Header;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -168,7 +168,7 @@ impl Meter {
             }
             let told_ms = throttle_time_ms(wait.max(muted));
             // The refusal of a version that is not served has another shape.
-            if told_ms > 0 && versions::find(key, false).is_some_and(|api| api.serves(version)) {
+            if told_ms > 0 && apis::find(key, false).is_some_and(|api| api.serves(version)) {
                 reply.set_throttle_time(key, version, told_ms);
             }
         }

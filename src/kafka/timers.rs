@@ -8,11 +8,11 @@
 
 use super::reply::HandlerTiming;
 use super::slow_log::{SlowLog, SlowRequest};
-use super::versions::{self, JOIN_GROUP, PRODUCE, SYNC_GROUP};
 use highwater_ids::TopicPartition;
 use highwater_platform::clock;
 use highwater_telemetry::traffic::clients::ConnectionTraffic;
 use highwater_telemetry::traffic::requests::{self, Api, Stage, StageTimes};
+use highwater_wire::apis::{self, JOIN_GROUP, PRODUCE, SYNC_GROUP};
 use highwater_wire::codec::Header;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -120,7 +120,7 @@ impl Drop for RequestTimers {
     fn drop(&mut self) {
         let now = clock::now();
         // A request that was refused unread has no API to be counted for.
-        let arrived = self.arrived.take().filter(|timer| versions::find(timer.key, self.is_from_broker).is_some());
+        let arrived = self.arrived.take().filter(|timer| apis::find(timer.key, self.is_from_broker).is_some());
         let sending = std::mem::take(&mut self.sending).into_iter().map(|timer| (timer, Stage::Send));
         let running = std::mem::take(&mut self.running).into_iter().map(|timer| (timer, Stage::Replicas));
         for (mut timer, stage) in sending.chain(running).chain(arrived.map(|timer| (timer, Stage::Queue))) {
@@ -170,7 +170,7 @@ impl Timer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::versions::FETCH;
+    use highwater_wire::apis::FETCH;
 
     /// Plays a request that is held back for 1 ms, starts in 2 ms and ends 100 ms later. Returns its stages in ms.
     fn stages(key: i16, synced_after_ms: Option<u64>, waited_ms: u64) -> Vec<(&'static str, u128)> {

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use highwater_cli::output;
 use highwater_client::any_broker::AnyBroker;
 use highwater_platform::address::host_and_port;
-use highwater_telemetry::api_names::api_name;
+use highwater_wire::apis;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use std::path::PathBuf;
@@ -81,7 +81,7 @@ pub async fn api_versions(flags: ApiVersions) -> anyhow::Result<()> {
 
 fn api_line(api: &ApiVersion) -> String {
     let (key, min, max) = (api.api_key, api.min_version, api.max_version);
-    let name = api_name(key).unwrap_or_else(|| "UNKNOWN".to_string());
+    let name = apis::name(key).unwrap_or_else(|| "UNKNOWN".to_string());
     let range = if min == max { max.to_string() } else { format!("{min} to {max}") };
     format!("{name}({key}): {range} [usable: {max}]")
 }

@@ -2,7 +2,6 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod api_names;
 pub mod former_names;
 pub mod health;
 pub mod histogram;

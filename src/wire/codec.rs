@@ -6,10 +6,13 @@
 //! response frame: correlation id i32 · [tagged fields] · body
 //! ```
 
+use super::apis::{self, Api, Declared};
 use super::guard::{self, GuardError};
+use super::structs::Output;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
+use std::collections::VecDeque;
 
 /// A tagged field of our own in a Fetch's partition. A follower sets it to say that records which it was sent from
 /// this offset were damaged. The number is far above any tag in Kafka's schemas.
@@ -20,10 +23,6 @@ pub const FETCH_FILLS_TAG: i32 = 10_001;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;
-
-/// Versions of ListOffsets, OffsetCommit, OffsetFetch, WriteTxnMarkers, DescribeLogDirs and AddRaftVoter that the
-/// generated decoders and the guard do not know. Their bodies are decoded elsewhere, and their headers are flexible.
-pub const DECODED_BY_HAND: [(i16, i16); 6] = [(2, 11), (8, 10), (9, 10), (27, 2), (35, 5), (80, 1)];
 
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
@@ -72,20 +71,31 @@ pub fn decode_header(frame: &mut Bytes) -> Result<Header, CodecError> {
             Some(id.map_err(|_| CodecError::BadHeader("the client id is not UTF-8"))?)
         }
     };
-    let is_by_hand = DECODED_BY_HAND.contains(&(api_key, version));
-    if is_by_hand || guard::request_api(api_key).is_some_and(|api| api.knows(version) && api.is_flexible(version)) {
+    if apis::get(api_key).is_some_and(|api| api.serves(version) && api.is_flexible(version)) {
         skip_tagged_fields(frame)?;
     }
     Ok(Header { api_key, version, correlation_id, client_id })
 }
 
 /// Decodes a whole request body. `key` is the header's and must be that of `T`.
-pub fn decode_request<T: Request>(key: i16, version: i16, body: Bytes) -> Result<T, CodecError> {
+pub fn decode_request<T: Declared + Request>(key: i16, version: i16, mut body: Bytes) -> Result<T, CodecError> {
     if key != T::KEY {
         return Err(CodecError::UnknownKey(key));
     }
+    let version = if T::OWN_CODEC.is_some() { version } else { known_version(T::API, version, T::VERSIONS.max) };
     guard::check_request(key, version, &body)?;
-    decode_whole(key, version, body)
+    let decoded = match T::OWN_CODEC {
+        Some(own) if version >= own.since => (own.take)(&mut body, version),
+        _ => T::decode(&mut body, version),
+    };
+    match decoded {
+        // Only the versions that extend a message of the protocol crate are this strict.
+        Ok(_) if version > T::VERSIONS.max && !body.is_empty() => {
+            Err(decode_error(key, version, anyhow::anyhow!("{} bytes are left over after the request", body.len())))
+        }
+        Ok(request) => Ok(request),
+        Err(error) => Err(decode_error(key, version, error)),
+    }
 }
 
 /// Takes the response header off `frame`, which then holds the body. Returns the correlation id.
@@ -101,26 +111,36 @@ pub fn decode_response_header(key: i16, version: i16, frame: &mut Bytes) -> Resu
 }
 
 /// Decodes a whole response body. Bytes inside it, such as a Fetch answer's records, are slices of `body`.
-pub fn decode_response<T: Request>(version: i16, body: Bytes) -> Result<T::Response, CodecError> {
+pub fn decode_response<T: Request>(version: i16, mut body: Bytes) -> Result<T::Response, CodecError> {
     guard::check_response(T::KEY, version, &body)?;
-    decode_whole(T::KEY, version, body)
+    T::Response::decode(&mut body, version).map_err(|error| decode_error(T::KEY, version, error))
 }
 
-/// Encodes a whole response frame, including its 4-byte length.
+/// Encodes a whole response frame in any served version. Large records stay pieces of their own and are not copied.
+pub fn encode_reply<R: Declared>(correlation_id: i32, version: i16, body: &R) -> Result<VecDeque<Bytes>, CodecError> {
+    match R::OWN_CODEC {
+        Some(own) if version >= own.since => {
+            let mut out = Output::for_response(correlation_id);
+            (own.put)(body, &mut out, version);
+            with_length(out.into_pieces(), R::API.key, version)
+        }
+        _ => {
+            let version = known_version(R::API, version, R::VERSIONS.max);
+            Ok(VecDeque::from([encode_response(correlation_id, R::API.key, version, body)?]))
+        }
+    }
+}
+
+/// Encodes a whole response frame, including its 4-byte length, in a version that `R` itself knows.
 pub fn encode_response<R: Encodable>(
     correlation_id: i32,
     key: i16,
     version: i16,
     body: &R,
 ) -> Result<Bytes, CodecError> {
-    let header = usize::from(response_header_version(key, version)? >= 1);
-    let mut frame = start_frame(4 + header, key, version, body)?;
-    frame.put_i32(correlation_id);
-    if header == 1 {
-        // No tagged fields.
-        frame.put_u8(0);
-    }
-    encode_body(frame, key, version, body)
+    let mut frame = start_response(correlation_id, key, version, body.compute_size(version))?;
+    let encoded = body.encode(&mut frame, version);
+    finish_frame(frame, key, version, encoded)
 }
 
 /// Overwrites the throttle time of an encoded response, if it has one. `frame` begins with the 4-byte length, and may
@@ -142,18 +162,10 @@ pub fn encode_request<T: Request>(
     version: i16,
     request: &T,
 ) -> Result<Bytes, CodecError> {
-    let id_length = i16::try_from(client_id.len()).map_err(|_| CodecError::BadHeader("the client id is too long"))?;
     let flexible = T::header_version(version) >= 2;
-    let mut frame = start_frame(10 + client_id.len() + usize::from(flexible), T::KEY, version, request)?;
-    frame.put_i16(T::KEY);
-    frame.put_i16(version);
-    frame.put_i32(correlation_id);
-    frame.put_i16(id_length);
-    frame.put_slice(client_id.as_bytes());
-    if flexible {
-        frame.put_u8(0);
-    }
-    encode_body(frame, T::KEY, version, request)
+    let mut frame = start_request(correlation_id, client_id, T::KEY, version, flexible, request.compute_size(version))?;
+    let encoded = request.encode(&mut frame, version);
+    finish_frame(frame, T::KEY, version, encoded)
 }
 
 /// Returns 1 if tagged fields follow the correlation id, else 0. It is always 0 for ApiVersions, because the client
@@ -162,25 +174,65 @@ pub fn response_header_version(key: i16, version: i16) -> Result<i16, CodecError
     match ApiKey::try_from(key) {
         Ok(api) => Ok(api.response_header_version(version)),
         // The protocol crate lacks the keys of streams groups.
-        Err(()) => {
-            guard::response_api(key).map(|api| i16::from(api.is_flexible(version))).ok_or(CodecError::UnknownKey(key))
-        }
+        Err(()) => apis::get(key).map(|api| i16::from(api.is_flexible(version))).ok_or(CodecError::UnknownKey(key)),
     }
 }
 
-fn start_frame<R: Encodable>(header: usize, key: i16, version: i16, body: &R) -> Result<BytesMut, CodecError> {
-    let encode = |reason: String| CodecError::Encode { key, version, reason };
-    let size = header + body.compute_size(version).map_err(|error| encode(error.to_string()))?;
-    let length =
-        i32::try_from(size).map_err(|_| encode(format!("a message of {size} bytes does not fit into a frame")))?;
+/// Returns the version to use with the protocol crate. A served version beyond its `newest` has the fields of that one.
+fn known_version(api: &Api, version: i16, newest: i16) -> i16 {
+    if api.serves(version) { version.min(newest) } else { version }
+}
+
+// The functions below take the results of a message's methods, so that they are not compiled again for each message.
+
+fn start_request(
+    correlation_id: i32,
+    client_id: &str,
+    key: i16,
+    version: i16,
+    flexible: bool,
+    body_size: anyhow::Result<usize>,
+) -> Result<BytesMut, CodecError> {
+    let id_length = i16::try_from(client_id.len()).map_err(|_| CodecError::BadHeader("the client id is too long"))?;
+    let mut frame = start_frame(10 + client_id.len() + usize::from(flexible), key, version, body_size)?;
+    frame.put_i16(key);
+    frame.put_i16(version);
+    frame.put_i32(correlation_id);
+    frame.put_i16(id_length);
+    frame.put_slice(client_id.as_bytes());
+    if flexible {
+        frame.put_u8(0);
+    }
+    Ok(frame)
+}
+
+fn start_response(id: i32, key: i16, version: i16, body_size: anyhow::Result<usize>) -> Result<BytesMut, CodecError> {
+    let flexible = response_header_version(key, version)? >= 1;
+    let mut frame = start_frame(4 + usize::from(flexible), key, version, body_size)?;
+    frame.put_i32(id);
+    if flexible {
+        // No tagged fields.
+        frame.put_u8(0);
+    }
+    Ok(frame)
+}
+
+fn start_frame(
+    header: usize,
+    key: i16,
+    version: i16,
+    body_size: anyhow::Result<usize>,
+) -> Result<BytesMut, CodecError> {
+    let size = header + body_size.map_err(|error| CodecError::Encode { key, version, reason: error.to_string() })?;
+    let length = frame_length(size, key, version)?;
     let mut frame = BytesMut::with_capacity(4 + size);
     frame.put_i32(length);
     Ok(frame)
 }
 
-fn encode_body<R: Encodable>(mut frame: BytesMut, key: i16, version: i16, body: &R) -> Result<Bytes, CodecError> {
+fn finish_frame(frame: BytesMut, key: i16, version: i16, encoded: anyhow::Result<()>) -> Result<Bytes, CodecError> {
     let encode = |reason: String| CodecError::Encode { key, version, reason };
-    body.encode(&mut frame, version).map_err(|error| encode(error.to_string()))?;
+    encoded.map_err(|error| encode(error.to_string()))?;
     let written = frame.len() - 4;
     let claimed = usize::try_from(i32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]])).unwrap_or(usize::MAX);
     // A wrong length would make the peer misread everything after this frame.
@@ -190,8 +242,19 @@ fn encode_body<R: Encodable>(mut frame: BytesMut, key: i16, version: i16, body: 
     Ok(frame.freeze())
 }
 
-fn decode_whole<T: Decodable>(key: i16, version: i16, mut body: Bytes) -> Result<T, CodecError> {
-    T::decode(&mut body, version).map_err(|error| CodecError::Decode { key, version, reason: error.to_string() })
+fn with_length(mut pieces: VecDeque<Bytes>, key: i16, version: i16) -> Result<VecDeque<Bytes>, CodecError> {
+    let length = frame_length(pieces.iter().map(Bytes::len).sum(), key, version)?;
+    pieces.push_front(Bytes::copy_from_slice(&length.to_be_bytes()));
+    Ok(pieces)
+}
+
+fn frame_length(size: usize, key: i16, version: i16) -> Result<i32, CodecError> {
+    let reason = || format!("a message of {size} bytes does not fit into a frame");
+    i32::try_from(size).map_err(|_| CodecError::Encode { key, version, reason: reason() })
+}
+
+fn decode_error(key: i16, version: i16, error: anyhow::Error) -> CodecError {
+    CodecError::Decode { key, version, reason: error.to_string() }
 }
 
 fn skip_tagged_fields(frame: &mut Bytes) -> Result<(), CodecError> {
@@ -280,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_requests_decoded_by_hand_lose_their_tagged_fields() {
+    fn headers_of_versions_that_the_protocol_crate_lacks_lose_their_tagged_fields() {
         let body = b"\x02\x02g\0\xff\xff\xff\xff\0\0\x01\0";
         for key in [8, 9] {
             let header = [0, key, 0, 10, 0, 0, 0, 1, 0xff, 0xff, 0];

@@ -6,12 +6,16 @@
 //! response   kafka/connection ←─ codec: one buffer with length, header and body
 //! ```
 //!
+//! `apis` declares each served API: its key, its versions, and the `layout` that the guard walks. `structs` derives
+//! codec and layout for the messages and versions that `kafka-protocol` lacks, such as those in `share` and `streams`.
+//!
 //! The responses that the crate `client` reads pass `frame`, `codec` and `guard` in the same way.
 //! `compaction` has the tagged fields by which brokers agree on deletions, `markers` those of transactions, and
 //! `mirror_origin` that of a link's reversal.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
+pub mod apis;
 pub mod codec;
 pub mod compaction;
 pub mod dead_letters;
@@ -20,7 +24,9 @@ pub mod error_code;
 pub mod frame;
 pub mod grpc_error;
 pub mod guard;
+mod layout;
 pub mod markers;
 pub mod mirror_origin;
 pub mod share;
 pub mod streams;
+mod structs;

@@ -7,8 +7,7 @@ mod from_kafka;
 mod reader;
 
 use crate::support::{LONG_SESSION_MS, have};
-use highwater::kafka::versions;
-use highwater::telemetry::api_names::api_name;
+use highwater::wire::apis;
 use reader::Reader;
 use std::fmt::Write;
 use std::time::Instant;
@@ -200,9 +199,8 @@ fn the_table_of_versions_is_current() {
     let (before, rest) = page.split_once(BEGIN).expect("the page has the mark <!-- versions -->");
     let (table, after) = rest.split_once(END).expect("the table ends with <!-- /versions -->");
     let mut current = "| key | API | versions |\n|---|---|---|\n".to_string();
-    for api in versions::served(false) {
-        let name = api_name(api.key).expect("a key of Kafka");
-        writeln!(current, "| {} | {name} | {}–{} |", api.key, api.min, api.max).expect("a string grows");
+    for api in apis::served(false) {
+        writeln!(current, "| {} | {} | {}–{} |", api.key, api.name, api.min, api.max).expect("a string grows");
     }
     if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md");

@@ -5,13 +5,13 @@ use clap::{ArgAction, CommandFactory};
 use highwater::config::definition::{Definition, Kind};
 use highwater::config::node::NodeConfig;
 use highwater::config::{broker, group, topic};
-use highwater::kafka::versions;
 use highwater::metadata::command::{Answer, Command};
 use highwater::metadata::image::Image;
 use highwater::metadata::intent::{Intent, IntentAnswer};
 use highwater::metadata::raft::election_state::{PreVote, PreVoteAnswer};
 use highwater::metadata::raft::types;
 use highwater::telemetry;
+use highwater::wire::apis;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
     VoteResponse,
@@ -292,9 +292,8 @@ pub fn layout() -> Lines {
 
 /// Returns a line for each API version that ApiVersions advertises.
 pub fn kafka() -> Lines {
-    let name = |key: i16| telemetry::api_names::api_name(key).unwrap_or_else(|| "?".into());
-    let versions = versions::served(false).flat_map(|api| {
-        (api.advertised_min..=api.max).map(move |version| format!("{} {} version {version}", api.key, name(api.key)))
+    let versions = apis::served(false).flat_map(|api| {
+        (api.advertised_min..=api.max).map(move |version| format!("{} {} version {version}", api.key, api.name))
     });
     versions.collect()
 }

@@ -6,7 +6,7 @@ use highwater_telemetry::metrics_page::Page;
 use highwater_telemetry::timings;
 use highwater_telemetry::traffic::requests::{self, Api, Stage};
 use highwater_telemetry::traffic::totals;
-use highwater_wire::error_code;
+use highwater_wire::{apis, error_code};
 
 pub fn write(page: &Page) {
     write_totals(page);
@@ -33,8 +33,12 @@ fn write_totals(page: &Page) {
     }
 }
 
+fn api_name(api: Api) -> String {
+    apis::metric_name(api.key, api.is_from_broker)
+}
+
 fn write_api(page: &Page, api: Api) {
-    let (name, latency) = (api.name(), requests::latency(api));
+    let (name, latency) = (api_name(api), requests::latency(api));
     if latency.count() > 0 || Api::STAGED.contains(&api) {
         page.set_with_labels(&names::REQUESTS, [&name], latency.count());
         page.set_histogram(&names::REQUEST_DURATION, [&name], &latency);
@@ -48,7 +52,7 @@ fn write_api(page: &Page, api: Api) {
 fn write_stages(page: &Page) {
     use Stage::*;
     for api in Api::STAGED.map(Some).into_iter().chain([None]) {
-        let name = api.map_or_else(|| REST.to_string(), Api::name);
+        let name = api.map_or_else(|| REST.to_string(), api_name);
         let stages: &[Stage] =
             if api == Some(Api::PRODUCE) { &[Queue, Append, Sync, Replicas, Send] } else { &[Handle, Wait, Send] };
         for stage in stages {

@@ -4,7 +4,7 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use highwater_security::audit::entry::{Class, Entry};
 use highwater_security::identity::Proof;
-use highwater_telemetry::api_names::api_name;
+use highwater_wire::apis;
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -50,7 +50,7 @@ pub fn wrong_listener(context: &RequestContext) {
 }
 
 fn method(context: &RequestContext) -> String {
-    api_name(context.api_key).unwrap_or_else(|| context.api_key.to_string())
+    apis::name(context.api_key).unwrap_or_else(|| context.api_key.to_string())
 }
 
 pub(super) fn entry(context: &RequestContext, class: Class, caller: &str, method: &str, object: Value) -> Entry {

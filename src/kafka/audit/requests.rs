@@ -6,7 +6,7 @@ use super::pending::Change;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::configs::resource::{BROKER_LOGGER, SET};
-use crate::handlers::groups::offset_requests::BY_ID;
+use crate::handlers::groups::offsets::BY_ID;
 use highwater_ids::TopicId;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;

@@ -3,7 +3,7 @@
 use super::rights::Rights;
 use super::verdict::{Authorize, DeniedRows, Verdict, name_of_topic};
 use crate::errors::Code;
-use crate::handlers::groups::offset_requests::{BY_GROUP, BY_ID};
+use crate::handlers::groups::offsets::{BY_GROUP, BY_ID};
 use crate::repeated::{each_partition_once, first_of_each};
 use highwater_metadata::access::acl::Operation::Describe;
 use highwater_security::acl::resource::Resource;

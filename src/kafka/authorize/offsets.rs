@@ -3,7 +3,7 @@
 use super::proof::Scope;
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, name_of_topic, take_denied};
-use crate::handlers::groups::offset_requests::BY_ID;
+use crate::handlers::groups::offsets::BY_ID;
 use highwater_metadata::access::acl::Operation::{Delete, Read, Write};
 use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};

@@ -4,10 +4,8 @@ use super::proof::Authorized;
 use super::rights::Rights;
 use crate::context::RequestContext;
 use crate::errors::Code;
-use futures::FutureExt;
 use highwater_ids::TopicId;
 use kafka_protocol::protocol::{Request, StrBytes};
-use std::convert::Infallible;
 use std::mem;
 use uuid::Uuid;
 
@@ -28,30 +26,46 @@ type Amendment<R> = Box<dyn FnOnce(&mut R, &Rights<'_>) + Send>;
 /// Answers a request with `handler`, as far as the client's rights go.
 pub async fn answer<Q: Authorize, F: Future<Output = Q::Response>>(
     context: &RequestContext,
-    request: Q,
+    mut request: Q,
     handler: impl FnOnce(Authorized<Q>) -> F,
 ) -> Q::Response {
-    let Ok(response) = try_answer(context, request, |request| handler(request).map(Ok::<_, Infallible>)).await;
-    response
+    let rights = Rights::of(context);
+    let amendment = match check(&mut request, &rights) {
+        Ok(amendment) => amendment,
+        Err(refusal) => return refusal,
+    };
+    amended(handler(Authorized::new(request, rights.permissions.clone())).await, amendment, &rights)
 }
 
-/// As [`answer`], for a handler that may end without a response.
+/// As [`answer`], for a handler that may end without a response. `answer` does not call this function, because the
+/// extra futures would be compiled for each API.
 pub async fn try_answer<Q: Authorize, E, F: Future<Output = Result<Q::Response, E>>>(
     context: &RequestContext,
     mut request: Q,
     handler: impl FnOnce(Authorized<Q>) -> F,
 ) -> Result<Q::Response, E> {
     let rights = Rights::of(context);
-    let amendment = match (!rights.is_unlimited()).then(|| request.authorize(&rights)) {
-        None | Some(Verdict::Passed) => None,
-        Some(Verdict::Refused(response)) => return Ok(response),
-        Some(Verdict::Amended(amendment)) => Some(amendment),
+    let amendment = match check(&mut request, &rights) {
+        Ok(amendment) => amendment,
+        Err(refusal) => return Ok(refusal),
     };
-    let mut response = handler(Authorized::new(request, rights.permissions.clone())).await?;
-    if let Some(amend) = amendment {
-        amend(&mut response, &rights);
+    Ok(amended(handler(Authorized::new(request, rights.permissions.clone())).await?, amendment, &rights))
+}
+
+/// Returns the response of a refused request as the error.
+fn check<Q: Authorize>(request: &mut Q, rights: &Rights<'_>) -> Result<Option<Amendment<Q::Response>>, Q::Response> {
+    match if rights.is_unlimited() { Verdict::Passed } else { request.authorize(rights) } {
+        Verdict::Passed => Ok(None),
+        Verdict::Refused(response) => Err(response),
+        Verdict::Amended(amendment) => Ok(Some(amendment)),
     }
-    Ok(response)
+}
+
+fn amended<R>(mut response: R, amendment: Option<Amendment<R>>, rights: &Rights<'_>) -> R {
+    if let Some(amend) = amendment {
+        amend(&mut response, rights);
+    }
+    response
 }
 
 impl<R> Verdict<R> {

@@ -7,8 +7,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};
 
 const LIMITS: FrameLimits = FrameLimits { size_max: 1 << 20, frame_deadline: Duration::from_secs(5), idle: None };
-const METADATA: i16 = versions::METADATA;
-const PRODUCE: i16 = versions::PRODUCE;
+const METADATA: i16 = apis::METADATA;
+const PRODUCE: i16 = apis::PRODUCE;
 
 fn request(key: i16, correlation_id: i32) -> Vec<u8> {
     let mut frame = BytesMut::new();

@@ -6,7 +6,6 @@ use crate::errors::Code;
 use crate::names::text;
 use crate::outcome::{CloseReason, Outcome};
 use crate::reply::Reply;
-use crate::versions::{self, SASL_HANDSHAKE};
 use bytes::Bytes;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_platform::clock;
@@ -15,11 +14,11 @@ use highwater_security::sasl::counts;
 use highwater_security::sasl::error::Refusal;
 use highwater_security::sasl::exchange::{Basis, Exchange, Step};
 use highwater_security::sasl::mechanism::Mechanism;
+use highwater_wire::apis::{self, Declared, SASL_HANDSHAKE};
 use highwater_wire::codec::{self, Header};
 use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use kafka_protocol::protocol::Encodable;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -70,7 +69,7 @@ impl Conversation {
     /// Answers a SaslHandshake or a SaslAuthenticate.
     pub async fn answer(&mut self, header: &Header, body: Bytes) -> Result<Outcome, CloseReason> {
         let (key, version) = (header.api_key, header.version);
-        if !versions::find(key, false).is_some_and(|api| api.serves(version)) {
+        if !apis::find(key, false).is_some_and(|api| api.serves(version)) {
             return Err(CloseReason::UnknownVersion { key, version });
         }
         self.check_size(body.len())?;
@@ -174,7 +173,7 @@ fn code(failure: &LoginFailure) -> i16 {
     }
 }
 
-fn last_reply(header: &Header, response: &impl Encodable, failure: LoginFailure) -> Outcome {
+fn last_reply(header: &Header, response: &impl Declared, failure: LoginFailure) -> Outcome {
     match Outcome::reply(header, response) {
         Outcome::Reply(reply) => Outcome::LastReply(reply, failure.into()),
         _ => Outcome::Close(failure.into()),

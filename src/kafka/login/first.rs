@@ -11,10 +11,10 @@ use crate::context::RequestContext;
 use crate::handlers::cluster::api_versions;
 use crate::outcome::{CloseReason, Outcome};
 use crate::reply::Reply;
-use crate::versions::{self, API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE};
 use bytes::Bytes;
 use highwater_platform::stop::stopped;
 use highwater_security::sasl::counts;
+use highwater_wire::apis::{self, API_VERSIONS, SASL_AUTHENTICATE, SASL_HANDSHAKE};
 use highwater_wire::codec::{self, Header};
 use highwater_wire::frame::FrameError;
 use std::io;
@@ -115,7 +115,7 @@ async fn answer_next(
 
 async fn answer_api_versions(context: &RequestContext, header: Header, body: Bytes) -> Result<Outcome, CloseReason> {
     let version = header.version;
-    if !versions::find(API_VERSIONS, false).is_some_and(|api| api.serves(version)) {
+    if !apis::find(API_VERSIONS, false).is_some_and(|api| api.serves(version)) {
         return Ok(Outcome::reply(&Header { version: 0, ..header }, &api_versions::unsupported(false)));
     }
     let request = codec::decode_request(API_VERSIONS, version, body)?;

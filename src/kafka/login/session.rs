@@ -5,13 +5,13 @@ use super::error::LoginFailure;
 use crate::audit::logins;
 use crate::context::RequestContext;
 use crate::outcome::{CloseReason, Outcome, Started};
-use crate::versions::{
-    ALTER_USER_SCRAM_CREDENTIALS, API_VERSIONS, CREATE_DELEGATION_TOKEN, DESCRIBE_DELEGATION_TOKEN, SASL_AUTHENTICATE,
-    SASL_HANDSHAKE,
-};
 use bytes::Bytes;
 use highwater_platform::clock;
 use highwater_security::sasl::counts;
+use highwater_wire::apis::{
+    ALTER_USER_SCRAM_CREDENTIALS, API_VERSIONS, CREATE_DELEGATION_TOKEN, DESCRIBE_DELEGATION_TOKEN, SASL_AUTHENTICATE,
+    SASL_HANDSHAKE,
+};
 use highwater_wire::codec::Header;
 use parking_lot::Mutex;
 use std::sync::Arc;

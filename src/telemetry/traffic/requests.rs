@@ -1,7 +1,6 @@
 //! Latencies and errors of requests in Kafka's protocol, by API.
 
 use super::shards::{self, Padded, SHARDS};
-use crate::api_names::api_name;
 use crate::histogram::{Buckets, Histogram};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -29,12 +28,6 @@ impl Api {
         [false, true]
             .into_iter()
             .flat_map(|is_from_broker| (0..).take(KEYS).map(move |key| Api { key, is_from_broker }))
-    }
-
-    /// Returns Kafka's name of the API. Requests of other brokers have `Replica` in front of it.
-    pub fn name(self) -> String {
-        let origin = if self.is_from_broker { "Replica" } else { "" };
-        format!("{origin}{}", api_name(self.key).as_deref().unwrap_or("Unknown"))
     }
 
     fn index(self) -> usize {

@@ -4,25 +4,14 @@
 //! process. Nothing is decoded before the guard has walked the whole body.
 //!
 //! ```text
-//! body ─▶ walk(table of the API, version) ─▶ Ok: every length fits, elements bounded
+//! body ─▶ walk(layout in `apis`, version) ─▶ Ok: every length fits, elements bounded
 //!                                          └▶ Err(GuardError): nothing was allocated
 //! ```
 
-mod access;
-mod client_metrics;
-mod requests;
-mod responses;
-mod schema;
-mod share_groups;
-mod share_records;
-mod streams;
 #[cfg(test)]
 mod tests;
-mod transactions;
 mod walk;
 
-pub use schema::Api;
 pub use walk::{
     GuardError, REQUEST_ELEMENTS_MAX, RESPONSE_ELEMENTS_MAX, check_request, check_response, find_throttle_time,
-    request_api, response_api,
 };

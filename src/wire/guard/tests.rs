@@ -1,53 +1,27 @@
-//! Tests the tables against the decoder that they guard. Bodies made from a table must decode to their last byte, and
-//! bodies from the encoder must pass the walk. Nothing that passes may harm the decoder.
+//! Tests the layouts against the decoders that they guard. Bodies made from a layout must decode to their last byte,
+//! and bodies from the encoder must pass the walk. Nothing that passes may harm the decoder.
 
-use super::schema::{Api, Field, Kind};
 use super::*;
-use crate::share::offsets::DescribeShareGroupOffsetsRequest;
-use crate::share::{ShareAcknowledgeRequest, ShareFetchRequest};
-use crate::streams::describe::StreamsGroupDescribeRequest;
-use crate::streams::heartbeat::StreamsGroupHeartbeatRequest;
-use crate::streams::topology_description::StreamsGroupTopologyDescriptionUpdateRequest;
+use crate::apis::{self, Declared, Visitor};
+use crate::codec;
+use crate::layout::{Field, Kind};
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
+use kafka_protocol::protocol::Request;
 use proptest::prelude::*;
 
-/// Runs `$check::<Request>(api)` for each API in the tables, and fails if a table has one that is not listed.
-macro_rules! for_each_api {
-    ($check:ident $(, $argument:expr)*) => {{
-        let mut keys = Vec::new();
-        for_each_api!(@list $check, keys, [$($argument),*],
-            ProduceRequest, FetchRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
-            FindCoordinatorRequest, JoinGroupRequest, HeartbeatRequest, LeaveGroupRequest, SyncGroupRequest,
-            DescribeGroupsRequest, ListGroupsRequest, SaslHandshakeRequest, ApiVersionsRequest, CreateTopicsRequest,
-            DeleteTopicsRequest, DeleteRecordsRequest, InitProducerIdRequest, OffsetForLeaderEpochRequest,
-            AddPartitionsToTxnRequest, AddOffsetsToTxnRequest, EndTxnRequest, WriteTxnMarkersRequest,
-            TxnOffsetCommitRequest, DescribeAclsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeConfigsRequest,
-            AlterConfigsRequest, AlterReplicaLogDirsRequest, DescribeLogDirsRequest, SaslAuthenticateRequest,
-            CreatePartitionsRequest, CreateDelegationTokenRequest, RenewDelegationTokenRequest,
-            ExpireDelegationTokenRequest, DescribeDelegationTokenRequest, DeleteGroupsRequest, ElectLeadersRequest,
-            IncrementalAlterConfigsRequest, AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
-            OffsetDeleteRequest, DescribeClientQuotasRequest, AlterClientQuotasRequest,
-            DescribeUserScramCredentialsRequest, AlterUserScramCredentialsRequest, DescribeQuorumRequest,
-            UpdateFeaturesRequest, DescribeClusterRequest, DescribeProducersRequest, UnregisterBrokerRequest,
-            DescribeTransactionsRequest, ListTransactionsRequest, ConsumerGroupHeartbeatRequest,
-            ConsumerGroupDescribeRequest, GetTelemetrySubscriptionsRequest, PushTelemetryRequest,
-            ListConfigResourcesRequest, DescribeTopicPartitionsRequest,
-            ShareGroupHeartbeatRequest, ShareGroupDescribeRequest,
-            ShareFetchRequest, ShareAcknowledgeRequest,
-            AddRaftVoterRequest, RemoveRaftVoterRequest, ReadShareGroupStateRequest, WriteShareGroupStateRequest,
-            StreamsGroupHeartbeatRequest, StreamsGroupDescribeRequest,
-            DescribeShareGroupOffsetsRequest, AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
-            StreamsGroupTopologyDescriptionUpdateRequest);
-        for table in [requests::REQUESTS, responses::RESPONSES] {
-            assert_eq!(table.iter().map(|api| api.key).collect::<Vec<_>>(), keys);
+const SEED: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Runs `$check::<Request>(version, seed)` for each version of each API.
+macro_rules! for_each_version {
+    ($check:ident, $seed:expr) => {{
+        struct Check(u64);
+        impl Visitor for Check {
+            fn api<T: Declared + Request<Response: Declared>>(&mut self) {
+                (T::API.min..=T::API.max).for_each(|version| $check::<T>(version, self.0));
+            }
         }
+        apis::visit(&mut Check($seed));
     }};
-    (@list $check:ident, $keys:ident, $arguments:tt, $($request:ty),*) => {
-        $($keys.push(<$request>::KEY); for_each_api!(@call $check, $request, $arguments);)*
-    };
-    (@call $check:ident, $request:ty, [$($argument:expr),*]) => { $check::<$request>($($argument),*) };
 }
 
 /// A small random number generator with a seed.
@@ -62,7 +36,7 @@ impl TestRandom {
     }
 }
 
-/// Writes a random valid body from a table.
+/// Writes a random valid body from a layout.
 struct BodyMaker<'a> {
     version: i16,
     flexible: bool,
@@ -109,19 +83,11 @@ impl BodyMaker<'_> {
                 self.length(count * 7, out);
                 self.filler(count * 7, out);
             }
-            Kind::Fixeds(bytes) => {
+            Kind::Array(&item) => {
                 self.length(count, out);
-                self.filler(count * bytes, out);
+                (0..count).for_each(|_| self.value(item, out));
             }
-            Kind::Texts => {
-                self.length(count, out);
-                (0..count).for_each(|_| self.text(out));
-            }
-            Kind::Structs(fields) => {
-                self.length(count, out);
-                (0..count).for_each(|_| self.fields(fields, out));
-            }
-            Kind::One(fields) => self.fields(fields, out),
+            Kind::Struct(fields) => self.fields(fields, out),
             Kind::Optional(fields) => {
                 let present = self.chance.below(2) == 0;
                 out.put_i8(if present { 1 } else { -1 });
@@ -159,154 +125,144 @@ fn put_varint(out: &mut BytesMut, mut value: u32) {
     out.put_u8(value as u8);
 }
 
-fn made(api: &'static Api, version: i16, seed: u64) -> Bytes {
-    let mut out = BytesMut::new();
-    let mut chance = TestRandom(seed | 1);
-    BodyMaker { version, flexible: api.is_flexible(version), chance: &mut chance }.fields(api.fields, &mut out);
-    out.freeze()
+/// Returns the body of a request and that of a response.
+fn made<T: Declared>(version: i16, seed: u64) -> [Bytes; 2] {
+    [T::API.request, T::API.response].map(|fields| {
+        let (mut out, chance) = (BytesMut::new(), &mut TestRandom(seed | 1));
+        BodyMaker { version, flexible: T::API.is_flexible(version), chance }.fields(fields, &mut out);
+        out.freeze()
+    })
 }
 
-fn encoded<M: Encodable>(message: &M, version: i16) -> Option<Bytes> {
-    let mut out = BytesMut::new();
-    message.encode(&mut out, version).ok()?;
-    Some(out.freeze())
+fn frame_of<M: Declared>(message: &M, version: i16) -> Option<Bytes> {
+    Some(Vec::from(codec::encode_reply(1, version, message).ok()?).concat().into())
 }
 
-fn ranges_agree<T: Request>() {
-    let (request, response) = (request_api(T::KEY).unwrap(), response_api(T::KEY).unwrap());
-    for api in [request, response] {
-        assert_eq!(api.version_min, T::VERSIONS.min, "{}", api.name);
-        assert_eq!(api.version_max, T::VERSIONS.max.min(T::Response::VERSIONS.max), "{}", api.name);
-        for version in api.version_min..=api.version_max {
-            assert_eq!(api.is_flexible(version), T::header_version(version) == 2, "{} v{version}", api.name);
-        }
-    }
+fn body_of<M: Declared>(frame: &Bytes, version: i16) -> Bytes {
+    let mut body = frame.slice(4..);
+    codec::decode_response_header(M::API.key, version, &mut body).unwrap();
+    body
 }
 
-/// Checks that the decoder reads a body from the table to its last byte, and that the encoded result passes the walk.
-fn table_and_decoder_agree<T: Request>(seed: u64) {
-    fn agree<M: Decodable + Encodable>(
-        api: &'static Api,
-        version: i16,
-        seed: u64,
-        walk: impl Fn(&[u8]) -> Result<(), GuardError>,
-    ) {
-        let body = made(api, version, seed);
-        let told = format!("{} v{version} seed {seed}", api.name);
-        walk(&body).unwrap_or_else(|error| panic!("{told}: {error}"));
-        let mut rest = body.clone();
-        let decoded = M::decode(&mut rest, version).unwrap_or_else(|error| panic!("{told}: {error}"));
-        assert!(rest.is_empty(), "{told}: the decoder left {} bytes", rest.len());
-        let again = encoded(&decoded, version).unwrap_or_else(|| panic!("{told} does not encode"));
-        walk(&again).unwrap_or_else(|error| panic!("{told} as encoded: {error}"));
-    }
-    let (request, response) = (request_api(T::KEY).unwrap(), response_api(T::KEY).unwrap());
-    for version in request.version_min..=request.version_max {
-        agree::<T>(request, version, seed, |body| check_request(T::KEY, version, body));
-        agree::<T::Response>(response, version, seed, |body| check_response(T::KEY, version, body));
+fn encoded<M: Declared>(message: &M, version: i16) -> Option<Bytes> {
+    Some(body_of::<M>(&frame_of(message, version)?, version))
+}
+
+fn decoded<M: Declared>(body: &mut Bytes, version: i16) -> anyhow::Result<M> {
+    match M::OWN_CODEC {
+        Some(own) if version >= own.since => (own.take)(body, version),
+        _ => M::decode(body, version.min(M::VERSIONS.max)),
     }
 }
 
-fn decode_if_let_through<T: Request>(version: i16, body: Vec<u8>) {
-    if check_request(T::KEY, version, &body).is_ok() {
-        let _ = T::decode(&mut Bytes::from(body.clone()), version);
+fn key_and_header_agree<T: Declared + Request>(version: i16, _: u64) {
+    let api = T::API;
+    assert_eq!((api.key, api.min), (T::KEY, T::VERSIONS.min), "{}", api.name);
+    assert!(api.max >= T::VERSIONS.max, "{}", api.name);
+    assert_eq!(api.is_flexible(version), T::header_version(version) == 2, "{} v{version}", api.name);
+    assert!(T::OWN_CODEC.is_none_or(|own| api.is_flexible(own.since)), "{}", api.name);
+}
+
+/// Checks that the decoder reads a body from the layout to its last byte, and that the encoded result passes the walk.
+fn layout_and_decoder_agree<T: Declared + Request<Response: Declared>>(version: i16, seed: u64) {
+    type Walk = fn(i16, i16, &[u8]) -> Result<(), GuardError>;
+    fn agree<M: Declared>(mut body: Bytes, version: i16, seed: u64, walk: Walk) -> M {
+        let told = format!("{} v{version} seed {seed}", M::API.name);
+        walk(M::API.key, version, &body).unwrap_or_else(|error| panic!("{told}: {error}"));
+        let message: M = decoded(&mut body, version).unwrap_or_else(|error| panic!("{told}: {error}"));
+        assert!(body.is_empty(), "{told}: the decoder left {} bytes", body.len());
+        let again = encoded(&message, version).unwrap_or_else(|| panic!("{told} does not encode"));
+        walk(M::API.key, version, &again).unwrap_or_else(|error| panic!("{told} as encoded: {error}"));
+        message
     }
-    if check_response(T::KEY, version, &body).is_ok() {
-        let _ = T::Response::decode(&mut Bytes::from(body), version);
-    }
+    let [request, response] = made::<T>(version, seed);
+    let expected = agree::<T>(request.clone(), version, seed, check_request);
+    let served: T = codec::decode_request(T::KEY, version, request).unwrap();
+    assert_eq!(format!("{served:?}"), format!("{expected:?}"));
+    agree::<T::Response>(response, version, seed, check_response);
+}
+
+fn decode_if_let_through<T: Declared + Request>(version: i16, body: Vec<u8>) {
+    let body = Bytes::from(body);
+    let _ = codec::decode_request::<T>(T::KEY, version, body.clone());
+    let _ = codec::decode_response::<T>(version, body);
 }
 
 /// Puts the largest lengths at every place of a body, and cuts it at every place.
-fn hostile_lengths_are_survived<T: Request>(seed: u64) {
-    for api in [request_api(T::KEY).unwrap(), response_api(T::KEY).unwrap()] {
-        for version in api.version_min..=api.version_max {
-            let good = made(api, version, seed);
-            for at in 0..good.len() {
-                decode_if_let_through::<T>(version, good[..at].to_vec());
-                for hostile in
-                    [&[0x7f, 0xff, 0xff, 0xff][..], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x80, 0, 0, 0], &[0x7f, 0xff]]
-                {
-                    let end = (at + hostile.len()).min(good.len());
-                    decode_if_let_through::<T>(version, [&good[..at], hostile, &good[end..]].concat());
-                }
+fn hostile_lengths_are_survived<T: Declared + Request>(version: i16, seed: u64) {
+    for good in made::<T>(version, seed) {
+        for at in 0..good.len() {
+            decode_if_let_through::<T>(version, good[..at].to_vec());
+            for hostile in
+                [&[0x7f, 0xff, 0xff, 0xff][..], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x80, 0, 0, 0], &[0x7f, 0xff]]
+            {
+                let end = (at + hostile.len()).min(good.len());
+                decode_if_let_through::<T>(version, [&good[..at], hostile, &good[end..]].concat());
             }
         }
     }
 }
 
-fn random_damage_is_survived<T: Request>(seed: u64) {
-    let mut chance = TestRandom(seed | 1);
-    for api in [request_api(T::KEY).unwrap(), response_api(T::KEY).unwrap()] {
-        for version in api.version_min..=api.version_max {
-            let mut body = made(api, version, seed).to_vec();
-            for _ in 0..=chance.below(4) {
-                let at = chance.below(body.len() as u64 + 1) as usize;
-                match chance.below(3) {
-                    0 => body.insert(at, chance.below(256) as u8),
-                    1 => body.truncate(at),
-                    _ => {
-                        if let Some(byte) = body.get_mut(at) {
-                            *byte = chance.below(256) as u8;
-                        }
+fn random_damage_is_survived<T: Declared + Request>(version: i16, seed: u64) {
+    let mut chance = TestRandom(seed.rotate_left(version as u32) | 1);
+    for good in made::<T>(version, seed) {
+        let mut body = good.to_vec();
+        for _ in 0..=chance.below(4) {
+            let at = chance.below(body.len() as u64 + 1) as usize;
+            match chance.below(3) {
+                0 => body.insert(at, chance.below(256) as u8),
+                1 => body.truncate(at),
+                _ => {
+                    if let Some(byte) = body.get_mut(at) {
+                        *byte = chance.below(256) as u8;
                     }
                 }
             }
-            decode_if_let_through::<T>(version, body);
         }
+        decode_if_let_through::<T>(version, body);
     }
 }
 
 /// Checks that default messages pass as the encoder writes them, nulls included.
-fn defaults_pass<T: Request + Default>()
-where
-    T::Response: Default,
-{
-    let api = request_api(T::KEY).unwrap();
-    for version in api.version_min..=api.version_max {
-        if let Some(body) = encoded(&T::default(), version) {
-            check_request(T::KEY, version, &body).unwrap();
-        }
-        if let Some(body) = encoded(&T::Response::default(), version) {
-            check_response(T::KEY, version, &body).unwrap();
-        }
+fn defaults_pass<T: Declared + Request<Response: Declared>>(version: i16, _: u64) {
+    if let Some(body) = encoded(&T::default(), version) {
+        check_request(T::KEY, version, &body).unwrap();
+    }
+    if let Some(body) = encoded(&T::Response::default(), version) {
+        check_response(T::KEY, version, &body).unwrap();
     }
 }
 
 /// Checks that setting the throttle time changes that field, in each version that has it, and nothing else.
-fn throttle_time_is_set<T: Request<Response: std::fmt::Debug>>() {
-    use crate::codec;
-    let api = response_api(T::KEY).unwrap();
+fn throttle_time_is_set<T: Declared + Request<Response: Declared>>(version: i16, seed: u64) {
     // A version without the field decodes it as 0.
     let field = regex::Regex::new("throttle_time_ms: -?[1-9][0-9]*").unwrap();
-    for version in api.version_min..=api.version_max {
-        let before = T::Response::decode(&mut made(api, version, 0x9e37_79b9_7f4a_7c15), version).unwrap();
-        let mut frame = codec::encode_response(1, T::KEY, version, &before).unwrap();
-        codec::set_throttle_time(T::KEY, version, &mut frame, 777);
-        let mut body = frame.slice(4..);
-        codec::decode_response_header(T::KEY, version, &mut body).unwrap();
-        let after = T::Response::decode(&mut body, version).unwrap();
-        assert_eq!(format!("{after:?}"), field.replace(&format!("{before:?}"), "throttle_time_ms: 777"), "v{version}");
-    }
+    let [_, mut body] = made::<T>(version, seed);
+    let before: T::Response = decoded(&mut body, version).unwrap();
+    let mut frame = frame_of(&before, version).unwrap();
+    codec::set_throttle_time(T::KEY, version, &mut frame, 777);
+    let after: T::Response = decoded(&mut body_of::<T>(&frame, version), version).unwrap();
+    assert_eq!(format!("{after:?}"), field.replace(&format!("{before:?}"), "throttle_time_ms: 777"), "v{version}");
 }
 
 #[test]
 fn every_response_takes_a_throttle_time() {
-    for_each_api!(throttle_time_is_set);
+    for_each_version!(throttle_time_is_set, SEED);
 }
 
 #[test]
-fn the_tables_state_the_decoders_versions() {
-    for_each_api!(ranges_agree);
+fn the_declarations_state_the_decoders_keys_and_versions() {
+    for_each_version!(key_and_header_agree, SEED);
 }
 
 #[test]
 fn default_messages_pass() {
-    for_each_api!(defaults_pass);
+    for_each_version!(defaults_pass, SEED);
 }
 
 #[test]
 fn the_largest_lengths_at_every_place_and_every_cut_are_survived() {
-    for_each_api!(hostile_lengths_are_survived, 0x9e37_79b9_7f4a_7c15);
+    for_each_version!(hostile_lengths_are_survived, SEED);
 }
 
 #[test]
@@ -342,11 +298,11 @@ proptest! {
 
     #[test]
     fn valid_bodies_pass_and_decode(seed: u64) {
-        for_each_api!(table_and_decoder_agree, seed);
+        for_each_version!(layout_and_decoder_agree, seed);
     }
 
     #[test]
     fn damaged_bodies_harm_nobody(seed: u64) {
-        for_each_api!(random_damage_is_survived, seed);
+        for_each_version!(random_damage_is_survived, seed);
     }
 }

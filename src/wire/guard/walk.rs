@@ -1,8 +1,7 @@
 //! The guard's walk over a body. It allocates nothing and reads each byte of the lengths once.
 
-use super::requests::REQUESTS;
-use super::responses::RESPONSES;
-use super::schema::{Api, Field, Kind};
+use crate::apis::{self, Api};
+use crate::layout::{Field, Kind};
 
 /// The most array elements and tagged fields that one request may hold in all. The largest decoded element takes a
 /// few hundred bytes, so the decoder allocates at most tens of MiB for one request.
@@ -30,31 +29,25 @@ pub enum GuardError {
     TooManyElements { api: &'static str, version: i16, max: usize },
 }
 
-/// Returns the request table of `key`.
-pub fn request_api(key: i16) -> Option<&'static Api> {
-    REQUESTS.iter().find(|api| api.key == key)
-}
-
-/// Returns the response table of `key`.
-pub fn response_api(key: i16) -> Option<&'static Api> {
-    RESPONSES.iter().find(|api| api.key == key)
-}
-
 /// Checks that `body`, which follows the request header, is safe to decode.
 pub fn check_request(key: i16, version: i16, body: &[u8]) -> Result<(), GuardError> {
-    check(request_api(key).ok_or(GuardError::UnknownKey(key))?, version, body, REQUEST_ELEMENTS_MAX)
+    let api = served(key, version)?;
+    // Bytes after the last field are ignored, as in Kafka. librdkafka leaves three bytes behind a request for the
+    // metadata of all topics.
+    Walk::new(api, version, body, REQUEST_ELEMENTS_MAX).fields(api.request)
 }
 
 /// Checks that `body`, which follows the response header, is safe to decode.
 pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), GuardError> {
-    check(response_api(key).ok_or(GuardError::UnknownKey(key))?, version, body, RESPONSE_ELEMENTS_MAX)
+    let api = served(key, version)?;
+    Walk::new(api, version, body, RESPONSE_ELEMENTS_MAX).fields(api.response)
 }
 
 /// Returns the position of the four bytes of `throttle_time_ms` in a response's body, if this version has them.
 pub fn find_throttle_time(key: i16, version: i16, body: &[u8]) -> Option<usize> {
-    let api = response_api(key)?;
+    let api = apis::get(key)?;
     let mut walk = Walk::new(api, version, body, usize::MAX);
-    for field in api.fields.iter().filter(|field| field.tag.is_none() && field.is_in(version)) {
+    for field in api.response.iter().filter(|field| field.tag.is_none() && field.is_in(version)) {
         let at = body.len() - walk.rest.len();
         walk.value(field.name, field.kind).ok()?;
         if field.name == "throttle_time_ms" {
@@ -64,17 +57,16 @@ pub fn find_throttle_time(key: i16, version: i16, body: &[u8]) -> Option<usize> 
     None
 }
 
-fn check(api: &'static Api, version: i16, body: &[u8], elements_max: usize) -> Result<(), GuardError> {
-    if !api.knows(version) {
-        return Err(GuardError::UnknownVersion { api: api.name, version, min: api.version_min, max: api.version_max });
+fn served(key: i16, version: i16) -> Result<&'static Api, GuardError> {
+    let api = apis::get(key).ok_or(GuardError::UnknownKey(key))?;
+    if !api.serves(version) {
+        return Err(GuardError::UnknownVersion { api: api.name, version, min: api.min, max: api.max });
     }
-    // Bytes after the last field are ignored, as in Kafka. librdkafka leaves three bytes behind a request for the
-    // metadata of all topics.
-    Walk::new(api, version, body, elements_max).fields(api.fields)
+    Ok(api)
 }
 
 /// One walk over a body. Invariant: `rest` is the part that is not walked yet. Recursion is only as deep as the
-/// table.
+/// layout.
 struct Walk<'a> {
     api: &'static str,
     version: i16,
@@ -107,24 +99,14 @@ impl<'a> Walk<'a> {
                 let bytes = self.long_length(name)?;
                 self.take(name, bytes).map(drop)
             }
-            Kind::Fixeds(bytes) => {
+            Kind::Array(&Kind::Fixed(bytes)) => {
                 let count = self.count(name)?;
                 // No overflow: the count is at most the number of bytes there.
                 self.take(name, count * bytes).map(drop)
             }
-            Kind::Texts => {
-                for _ in 0..self.count(name)? {
-                    self.text(name)?;
-                }
-                Ok(())
-            }
-            Kind::Structs(fields) => {
-                for _ in 0..self.count(name)? {
-                    self.fields(fields)?;
-                }
-                Ok(())
-            }
-            Kind::One(fields) => self.fields(fields),
+            Kind::Array(&Kind::Struct(fields)) => (0..self.count(name)?).try_for_each(|_| self.fields(fields)),
+            Kind::Array(&item) => (0..self.count(name)?).try_for_each(|_| self.value(name, item)),
+            Kind::Struct(fields) => self.fields(fields),
             Kind::Optional(fields) => match self.take(name, 1)? {
                 [1] => self.fields(fields),
                 _ => Ok(()),

@@ -1,12 +1,10 @@
 //! The four messages, and the numbers in their fields.
 
-use super::fields::{Field, skip_tagged_fields};
-use anyhow::Result;
+use crate::structs::structs;
 use kafka_protocol::messages::{
     share_acknowledge_request, share_acknowledge_response, share_fetch_request, share_fetch_response,
 };
-use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange};
+use kafka_protocol::protocol::StrBytes;
 
 /// Acknowledges an offset that has no record.
 pub const GAP: i8 = 0;
@@ -25,99 +23,70 @@ pub const RECORD_LIMIT: i8 = 1;
 pub const OPEN_SESSION: i32 = 0;
 pub const CLOSE_SESSION: i32 = -1;
 
-/// Defines a message. Each field is followed by the first version that has it.
-macro_rules! message {
-    ($name:ident, header $header:literal, { $($field:ident: $type:ty = $since:literal,)* }) => {
-        #[derive(Clone, Debug, Default, PartialEq)]
-        pub struct $name {
-            $(pub $field: $type,)*
-        }
+structs! {
+    ShareFetchRequest {
+        group_id: Option<StrBytes>,
+        member_id: Option<StrBytes>,
+        share_session_epoch: i32,
+        max_wait_ms: i32,
+        min_bytes: i32,
+        max_bytes: i32,
+        max_records: i32,
+        batch_size: i32,
+        share_acquire_mode(2+): i8,
+        is_renew_ack(2+): bool,
+        topics: Vec<share_fetch_request::FetchTopic>,
+        forgotten_topics_data: Vec<share_fetch_request::ForgottenTopic>,
+    }
 
-        impl Message for $name {
-            const VERSIONS: VersionRange = VersionRange { min: 1, max: 2 };
-            const DEPRECATED_VERSIONS: Option<VersionRange> = None;
-        }
+    ShareFetchResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        acquisition_lock_timeout_ms: i32,
+        responses: Vec<share_fetch_response::ShareFetchableTopicResponse>,
+        node_endpoints: Vec<share_fetch_response::NodeEndpoint>,
+    }
 
-        impl HeaderVersion for $name {
-            fn header_version(_: i16) -> i16 {
-                $header
-            }
-        }
+    ShareAcknowledgeRequest {
+        group_id: Option<StrBytes>,
+        member_id: Option<StrBytes>,
+        share_session_epoch: i32,
+        is_renew_ack(2+): bool,
+        topics: Vec<share_acknowledge_request::AcknowledgeTopic>,
+    }
 
-        impl Encodable for $name {
-            fn encode<B: ByteBufMut>(&self, out: &mut B, version: i16) -> Result<()> {
-                $(if version >= $since {
-                    self.$field.write(out)?;
-                })*
-                // No tagged fields.
-                out.put_u8(0);
-                Ok(())
-            }
-
-            fn compute_size(&self, version: i16) -> Result<usize> {
-                Ok(1 $(+ if version >= $since { self.$field.size()? } else { 0 })*)
-            }
-        }
-
-        impl Decodable for $name {
-            fn decode<B: ByteBuf>(body: &mut B, version: i16) -> Result<$name> {
-                let message = $name {
-                    $($field: if version >= $since { Field::read(body)? } else { Default::default() },)*
-                };
-                skip_tagged_fields(body)?;
-                Ok(message)
-            }
-        }
-    };
+    ShareAcknowledgeResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<StrBytes>,
+        acquisition_lock_timeout_ms(2+): i32,
+        responses: Vec<share_acknowledge_response::ShareAcknowledgeTopicResponse>,
+        node_endpoints: Vec<share_acknowledge_response::NodeEndpoint>,
+    }
 }
 
-message!(ShareFetchRequest, header 2, {
-    group_id: Option<StrBytes> = 1,
-    member_id: Option<StrBytes> = 1,
-    share_session_epoch: i32 = 1,
-    max_wait_ms: i32 = 1,
-    min_bytes: i32 = 1,
-    max_bytes: i32 = 1,
-    max_records: i32 = 1,
-    batch_size: i32 = 1,
-    share_acquire_mode: i8 = 2,
-    is_renew_ack: bool = 2,
-    topics: Vec<share_fetch_request::FetchTopic> = 1,
-    forgotten_topics_data: Vec<share_fetch_request::ForgottenTopic> = 1,
-});
+structs! {
+    impl share_fetch_request::FetchTopic { topic_id, partitions }
+    impl share_fetch_request::FetchPartition { partition_index, acknowledgement_batches }
+    impl share_fetch_request::AcknowledgementBatch { first_offset, last_offset, acknowledge_types }
+    impl share_fetch_request::ForgottenTopic { topic_id, partitions }
 
-message!(ShareFetchResponse, header 1, {
-    throttle_time_ms: i32 = 1,
-    error_code: i16 = 1,
-    error_message: Option<StrBytes> = 1,
-    acquisition_lock_timeout_ms: i32 = 1,
-    responses: Vec<share_fetch_response::ShareFetchableTopicResponse> = 1,
-    node_endpoints: Vec<share_fetch_response::NodeEndpoint> = 1,
-});
+    impl share_fetch_response::ShareFetchableTopicResponse { topic_id, partitions }
+    impl share_fetch_response::PartitionData {
+        partition_index, error_code, error_message, acknowledge_error_code, acknowledge_error_message, current_leader,
+        records, acquired_records,
+    }
+    impl share_fetch_response::LeaderIdAndEpoch { leader_id, leader_epoch }
+    impl share_fetch_response::AcquiredRecords { first_offset, last_offset, delivery_count }
+    impl share_fetch_response::NodeEndpoint { node_id, host, port, rack }
 
-message!(ShareAcknowledgeRequest, header 2, {
-    group_id: Option<StrBytes> = 1,
-    member_id: Option<StrBytes> = 1,
-    share_session_epoch: i32 = 1,
-    is_renew_ack: bool = 2,
-    topics: Vec<share_acknowledge_request::AcknowledgeTopic> = 1,
-});
+    impl share_acknowledge_request::AcknowledgeTopic { topic_id, partitions }
+    impl share_acknowledge_request::AcknowledgePartition { partition_index, acknowledgement_batches }
+    impl share_acknowledge_request::AcknowledgementBatch { first_offset, last_offset, acknowledge_types }
 
-message!(ShareAcknowledgeResponse, header 1, {
-    throttle_time_ms: i32 = 1,
-    error_code: i16 = 1,
-    error_message: Option<StrBytes> = 1,
-    acquisition_lock_timeout_ms: i32 = 2,
-    responses: Vec<share_acknowledge_response::ShareAcknowledgeTopicResponse> = 1,
-    node_endpoints: Vec<share_acknowledge_response::NodeEndpoint> = 1,
-});
-
-impl Request for ShareFetchRequest {
-    const KEY: i16 = 78;
-    type Response = ShareFetchResponse;
-}
-
-impl Request for ShareAcknowledgeRequest {
-    const KEY: i16 = 79;
-    type Response = ShareAcknowledgeResponse;
+    impl share_acknowledge_response::ShareAcknowledgeTopicResponse { topic_id, partitions }
+    impl share_acknowledge_response::PartitionData { partition_index, error_code, error_message, current_leader }
+    impl share_acknowledge_response::LeaderIdAndEpoch { leader_id, leader_epoch }
+    impl share_acknowledge_response::NodeEndpoint { node_id, host, port, rack }
 }

@@ -3,12 +3,9 @@
 //! Version 2 adds fields only at the top of the messages, so all nested rows are the crate's own. `offsets` has
 //! DescribeShareGroupOffsets, of which the crate lacks a version too.
 
-mod fields;
-mod frame;
 mod messages;
 pub mod offsets;
 #[cfg(test)]
 mod tests;
 
-pub use frame::encode_fetch_response;
 pub use messages::*;

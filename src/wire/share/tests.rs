@@ -35,5 +35,8 @@ fn a_response_in_pieces_has_the_bytes_of_the_crates_encoder() {
         .with_node_endpoints(response.node_endpoints.clone());
     let expected = codec::encode_response(8, 78, 1, &of_crate).unwrap();
     assert_eq!(codec::encode_response(8, 78, 2, &response).unwrap(), expected);
-    assert_eq!(Vec::from(encode_fetch_response(8, 2, &response).unwrap()).concat(), expected);
+    let pieces = Vec::from(codec::encode_reply(8, 2, &response).unwrap());
+    assert_eq!(pieces.concat(), expected);
+    let records = response.responses[0].partitions[1].records.as_ref().unwrap();
+    assert!(pieces.iter().any(|piece| piece.as_ptr() == records.as_ptr()), "large records are not copied");
 }

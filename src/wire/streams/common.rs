@@ -1,6 +1,6 @@
 //! The structs that StreamsGroupHeartbeat and StreamsGroupDescribe have in common.
 
-use super::field::structs;
+use crate::structs::structs;
 
 structs! {
     KeyValue {

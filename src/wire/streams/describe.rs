@@ -1,16 +1,14 @@
-//! StreamsGroupDescribe, versions 0 and 1.
+//! The messages of StreamsGroupDescribe.
 
 use super::common::{Endpoint, KeyValue, TaskIds, TaskOffset, TopicInfo};
-use super::field::{api, structs};
 use super::topology_description::TopologyDescription;
-
-api!(89, 1, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse);
+use crate::structs::structs;
 
 structs! {
     StreamsGroupDescribeRequest {
         group_ids: Vec<String>,
         include_authorized_operations: bool,
-        include_topology_description: bool => 1..=1,
+        include_topology_description(1+): bool,
     }
 
     StreamsGroupDescribeResponse {
@@ -28,10 +26,10 @@ structs! {
         topology: Option<Topology>,
         members: Vec<Member>,
         authorized_operations: i32,
-        topology_description: Option<TopologyDescription> => 1..=1,
+        topology_description(1+): Option<TopologyDescription>,
         /// 0 if the client did not ask for the description.
-        topology_description_status: i8 => 1..=1,
-        assignor_name: Option<String> => 1..=1,
+        topology_description_status(1+): i8,
+        assignor_name(1+): Option<String>,
     }
 
     Topology {

@@ -1,9 +1,7 @@
-//! StreamsGroupHeartbeat, versions 0 and 1.
+//! The messages of StreamsGroupHeartbeat.
 
 use super::common::{Endpoint, KeyValue, TaskIds, TaskOffset, TopicInfo};
-use super::field::{api, structs};
-
-api!(88, 1, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse);
+use crate::structs::structs;
 
 structs! {
     /// A field that is `None` has not changed since the last request.
@@ -58,14 +56,14 @@ structs! {
         member_id: String,
         member_epoch: i32,
         heartbeat_interval_ms: i32,
-        acceptable_recovery_lag_legacy: i32 => 0..=0,
+        acceptable_recovery_lag_legacy(0-0): i32,
         task_offset_interval_ms: i32,
-        acceptable_recovery_lag: i64 => 1..=1,
+        acceptable_recovery_lag(1+): i64,
         status: Option<Vec<Status>>,
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
-        topology_description_required: bool => 1..=1,
+        topology_description_required(1+): bool,
         endpoint_information_epoch: i32,
         partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
     }

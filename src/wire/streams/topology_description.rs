@@ -1,8 +1,6 @@
-//! StreamsGroupTopologyDescriptionUpdate (KIP-1331), version 0.
+//! The messages of StreamsGroupTopologyDescriptionUpdate (KIP-1331).
 
-use super::field::{api, structs};
-
-api!(93, 0, StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse);
+use crate::structs::structs;
 
 structs! {
     StreamsGroupTopologyDescriptionUpdateRequest {
@@ -19,16 +17,19 @@ structs! {
     }
 
     /// The graph of an application's sources, processors and sinks.
+    #[derive(Eq)]
     TopologyDescription {
         subtopologies: Vec<SubtopologyNodes>,
         global_stores: Vec<GlobalStore>,
     }
 
+    #[derive(Eq)]
     SubtopologyNodes {
         subtopology_id: String,
         nodes: Vec<Node>,
     }
 
+    #[derive(Eq)]
     Node {
         name: String,
         node_type: i8,
@@ -38,6 +39,7 @@ structs! {
         successors: Vec<String>,
     }
 
+    #[derive(Eq)]
     GlobalStore {
         source: Node,
         processor: Node,

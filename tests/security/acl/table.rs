@@ -5,10 +5,10 @@ use super::rows::{self, Row};
 use super::stage::*;
 use crate::security::fixture::{Connection, DEADLINE, batch, fetch_request, produce_request};
 use crate::support::wait_for;
-use highwater::kafka::versions::{self, *};
 use highwater::metadata::access::acl::Operation::*;
 use highwater::metadata::access::acl::ResourceType;
 use highwater::security::acl::resource::operations_of;
+use highwater::wire::apis::{self, *};
 use kafka_protocol::messages::*;
 
 const DENIALS: [i16; 5] = [TOPIC_DENIED, GROUP_DENIED, CLUSTER_DENIED, TRANSACTION_DENIED, TOKEN_DENIED];
@@ -121,7 +121,7 @@ fn walk(stage: &mut Stage, rows: &[Row]) {
 }
 
 fn responses(connection: &mut Connection, row: &Row) -> Vec<(i16, String)> {
-    let api = versions::find(row.key, false).unwrap_or_else(|| panic!("API {} is not served", row.key));
+    let api = apis::find(row.key, false).unwrap_or_else(|| panic!("API {} is not served", row.key));
     let served = row.versions.clone().filter(|version| api.serves(*version));
     served.map(|version| (version, (row.call)(connection, version))).collect()
 }

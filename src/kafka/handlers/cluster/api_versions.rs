@@ -5,8 +5,8 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::Code;
 use crate::names::text;
-use crate::versions;
 use highwater_metadata::image::Image;
+use highwater_wire::apis;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
@@ -22,7 +22,7 @@ pub async fn handle(
         context.traffic.set_software(&request.client_software_name, &request.client_software_version);
     }
     if !context.services.client_metrics.is_enabled {
-        let hidden = [versions::GET_TELEMETRY_SUBSCRIPTIONS, versions::PUSH_TELEMETRY];
+        let hidden = [apis::GET_TELEMETRY_SUBSCRIPTIONS, apis::PUSH_TELEMETRY];
         response.api_keys.retain(|api| !hidden.contains(&api.api_key));
     }
     response
@@ -60,7 +60,7 @@ fn answer(version: i16, is_replica_listener: bool, request: &ApiVersionsRequest,
 }
 
 fn table(is_replica_listener: bool) -> ApiVersionsResponse {
-    let keys = versions::served(is_replica_listener).map(|api| {
+    let keys = apis::served(is_replica_listener).map(|api| {
         ApiVersion::default().with_api_key(api.key).with_min_version(api.advertised_min).with_max_version(api.max)
     });
     ApiVersionsResponse::default().with_api_keys(keys.collect())
@@ -89,11 +89,11 @@ mod tests {
         for version in 0..=4 {
             let response = answer(version, false, &request("librdkafka"), &image);
             assert_eq!(response.error_code, 0);
-            assert_eq!(response.api_keys.len(), versions::served(false).count());
-            testing::encodes(versions::API_VERSIONS, version, &response);
+            assert_eq!(response.api_keys.len(), apis::served(false).count());
+            testing::encodes(apis::API_VERSIONS, version, &response);
         }
-        testing::encodes(versions::API_VERSIONS, 0, &unsupported(false));
-        assert_eq!(unsupported(true).api_keys.len(), versions::served(true).count());
+        testing::encodes(apis::API_VERSIONS, 0, &unsupported(false));
+        assert_eq!(unsupported(true).api_keys.len(), apis::served(true).count());
         assert_eq!(unsupported(true).error_code, 35);
     }
 

@@ -106,7 +106,7 @@ fn answer(
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::DESCRIBE_CLUSTER;
+    use highwater_wire::apis::DESCRIBE_CLUSTER;
 
     const EXTERNAL: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };
 

@@ -8,25 +8,17 @@ use crate::authorize::proof::Authorized;
 use crate::context::{RequestContext, Services};
 use crate::errors::Code;
 use crate::names::{text, topic_name};
-use crate::versions::DESCRIBE_LOG_DIRS;
-use bytes::{BufMut, Bytes, BytesMut};
 use highwater_log::disk::folder_set::Move;
 use highwater_log::disk::folder_set::member::Member;
 use highwater_platform::{disk, threads};
 use highwater_replica::status::PartitionStatus;
-use highwater_wire::codec::CodecError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use kafka_protocol::protocol::Encodable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-
-/// The version whose answer says whether a folder takes new replicas (KIP-1066). The generated codec ends with the
-/// version before it, whose request is the same.
-pub const WITH_CORDONED: i16 = 5;
 
 /// Stands for bytes of the file system that are not known.
 const UNKNOWN: i64 = -1;
@@ -66,33 +58,6 @@ fn describe_folders(services: &Services, request: &DescribeLogDirsRequest) -> Ve
     };
     folders.members().iter().zip(rows).map(describe).collect()
 }
-
-/// Encodes a whole response frame of version 5. No folder is ever cordoned here.
-pub fn encode_with_cordoned(correlation_id: i32, response: &DescribeLogDirsResponse) -> Result<Bytes, CodecError> {
-    let refused = |reason: String| CodecError::Encode { key: DESCRIBE_LOG_DIRS, version: WITH_CORDONED, reason };
-    let mut frame = BytesMut::new();
-    frame.put_i32(0);
-    frame.put_i32(correlation_id);
-    frame.put_u8(NO_TAGS);
-    frame.put_i32(response.throttle_time_ms);
-    frame.put_i16(response.error_code);
-    // A compact length, which takes one byte up to this count. A broker has fewer folders.
-    let count = u8::try_from(response.results.len() + 1).ok().filter(|count| *count < 0x80);
-    frame.put_u8(count.ok_or_else(|| refused("too many folders".to_string()))?);
-    for folder in &response.results {
-        folder.encode(&mut frame, WITH_CORDONED - 1).map_err(|error| refused(error.to_string()))?;
-        // The new field stands before the tagged fields, of which there are none.
-        frame.truncate(frame.len() - 1);
-        frame.put_u8(u8::from(false));
-        frame.put_u8(NO_TAGS);
-    }
-    frame.put_u8(NO_TAGS);
-    let length = i32::try_from(frame.len() - 4).map_err(|error| refused(error.to_string()))?;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(frame.freeze())
-}
-
-const NO_TAGS: u8 = 0;
 
 /// The topics and partitions that a request names; `None` means all.
 struct RequestedPartitions<'a>(Option<BTreeMap<&'a str, BTreeSet<i32>>>);
@@ -162,6 +127,7 @@ mod tests {
     use super::*;
     use crate::handlers::testing;
     use highwater_ids::*;
+    use highwater_wire::apis::DESCRIBE_LOG_DIRS;
     use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
     fn status(high_watermark: i64, log_end: i64) -> PartitionStatus {
@@ -199,16 +165,6 @@ mod tests {
         for version in 1..=4 {
             testing::encodes(DESCRIBE_LOG_DIRS, version, &response);
         }
-        // Version 5 differs from 4 by a byte for each folder, in front of its tagged fields.
-        let (four, five) =
-            (testing::encodes(DESCRIBE_LOG_DIRS, 4, &response), encode_with_cordoned(1, &response).unwrap());
-        assert_eq!(
-            (five.len(), five.len()),
-            (four.len() + 2, 4 + i32::from_be_bytes(five[..4].try_into().unwrap()) as usize)
-        );
-        let first_folder_ends = (4..four.len()).find(|at| four[*at] != five[*at]).unwrap_or(four.len());
-        assert!(first_folder_ends > 40, "the same up to the end of the first folder, at {first_folder_ends}");
-        assert_eq!(five[five.len() - 3..], [0, 0, 0]);
     }
 
     #[test]

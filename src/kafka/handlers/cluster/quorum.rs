@@ -2,22 +2,17 @@
 //! asks the controller, which alone knows how far the other members are.
 
 use crate::authorize::proof::Authorized;
-use crate::body_reader::{BodyError, BodyReader};
 use crate::context::RequestContext;
 use crate::endpoints::ListenerRef;
 use crate::errors::{self, Code, ErrorReply};
 use crate::handlers::intents::timeout;
 use crate::names::{QUORUM_TOPIC, text};
-use crate::outcome::CloseReason;
-use bytes::Bytes;
 use highwater_ids::{BrokerId, DirectoryId, RaftIndex};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentAnswer};
 use highwater_metadata::voters;
 use highwater_metadata::voters::report::{MemberReport, QuorumReport};
 use highwater_metadata::voters::request::VoterChange;
-use highwater_wire::codec;
-use kafka_protocol::messages::add_raft_voter_request::Listener as VoterListener;
 use kafka_protocol::messages::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest,
@@ -25,9 +20,6 @@ use kafka_protocol::messages::{
 };
 use std::time::Duration;
 use uuid::Uuid;
-
-/// The version of AddRaftVoter that the generated codec does not know. It has `ack_when_committed` at its end.
-pub const WITH_ACK: i16 = 1;
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// RemoveRaftVoter carries no timeout of its own.
@@ -131,36 +123,6 @@ fn nodes(report: &QuorumReport, image: &Image, listener: ListenerRef<'_>) -> Vec
     report.members.iter().map(|member| node(member.node.node)).collect()
 }
 
-/// Decodes the body of AddRaftVoter after the header, in both versions.
-pub fn decode_add(version: i16, body: Bytes) -> Result<AddRaftVoterRequest, CloseReason> {
-    if version < WITH_ACK {
-        let key = crate::versions::ADD_RAFT_VOTER;
-        return Ok(codec::decode_request::<AddRaftVoterRequest>(key, version, body)?);
-    }
-    Ok(decode_add_v1(&body)?)
-}
-
-fn decode_add_v1(body: &[u8]) -> Result<AddRaftVoterRequest, BodyError> {
-    let mut reader = BodyReader::new(body);
-    let request = AddRaftVoterRequest::default()
-        .with_cluster_id(reader.nullable_text()?)
-        .with_timeout_ms(reader.int32()?)
-        .with_voter_id(reader.int32()?)
-        .with_voter_directory_id(reader.uuid()?)
-        .with_listeners(reader.array(|reader| {
-            let listener = VoterListener::default()
-                .with_name(reader.text()?)
-                .with_host(reader.text()?)
-                .with_port(u16::from_be_bytes(reader.bytes()?));
-            reader.skip_tags()?;
-            Ok(listener)
-        })?);
-    // `ack_when_committed` is ignored: an answer here always means that the change is committed.
-    let [_] = reader.bytes()?;
-    reader.finish()?;
-    Ok(request)
-}
-
 /// Adds a voter. The addresses in the request are not used, because the voter told the controller its own when it
 /// joined.
 pub async fn add(
@@ -222,11 +184,10 @@ async fn change_voters(context: &RequestContext, change: VoterChange, timeout: D
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::{ADD_RAFT_VOTER, DESCRIBE_QUORUM, REMOVE_RAFT_VOTER};
     use highwater_metadata::raft::types::RaftNodeId;
+    use highwater_wire::apis::{ADD_RAFT_VOTER, DESCRIBE_QUORUM, REMOVE_RAFT_VOTER};
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::describe_quorum_request::{PartitionData as AskedPartition, TopicData as AskedTopic};
-    use proptest::prelude::*;
 
     fn report() -> QuorumReport {
         let member = |node: u64, voter| MemberReport {
@@ -271,38 +232,10 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_to_add_is_read_in_both_versions() {
-        let listener = VoterListener::default().with_name(text("CONTROLLER")).with_host(text("h")).with_port(9093);
-        let request = AddRaftVoterRequest::default()
-            .with_cluster_id(Some(text("c")))
-            .with_timeout_ms(5_000)
-            .with_voter_id(4)
-            .with_voter_directory_id(Uuid::from_u128(9))
-            .with_listeners(vec![listener]);
-        let mut body = bytes::BytesMut::new();
-        kafka_protocol::protocol::Encodable::encode(&request, &mut body, 0).unwrap();
-        assert_eq!(decode_add(0, body.clone().freeze()).unwrap(), request);
-        let tags = body.split_off(body.len() - 1);
-        assert_eq!(&tags[..], [0]);
-        for acknowledged in [0, 1] {
-            let v1 = [&body[..], &[acknowledged, 0]].concat();
-            assert_eq!(decode_add(1, v1.clone().into()).unwrap(), request);
-            assert!(decode_add(1, v1[..v1.len() - 1].to_vec().into()).is_err(), "cut off");
-        }
-    }
-
-    #[test]
     fn refusals_encode() {
         let refusal = AddRaftVoterResponse::default().with_error_code(126).with_error_message(Some(text("why")));
         testing::encodes(ADD_RAFT_VOTER, 0, &refusal);
         let refusal = RemoveRaftVoterResponse::default().with_error_code(127).with_error_message(Some(text("why")));
         testing::encodes(REMOVE_RAFT_VOTER, 0, &refusal);
-    }
-
-    proptest! {
-        #[test]
-        fn any_bytes_are_a_request_or_an_error(body in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = decode_add(1, body.into());
-        }
     }
 }

@@ -48,7 +48,7 @@ fn refusal(version: i16, update: &FeatureUpdateKey) -> Option<String> {
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::UPDATE_FEATURES;
+    use highwater_wire::apis::UPDATE_FEATURES;
 
     fn ask(version: i16, updates: &[(&str, i16)]) -> UpdateFeaturesResponse {
         let updates = updates

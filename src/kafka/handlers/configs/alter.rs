@@ -164,7 +164,7 @@ pub(super) fn target(image: &Image, resource: &AlterConfigsResource) -> Result<C
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::INCREMENTAL_ALTER_CONFIGS;
+    use highwater_wire::apis::INCREMENTAL_ALTER_CONFIGS;
     use std::collections::BTreeMap;
 
     fn resource(kind: i8, name: &str, configs: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {

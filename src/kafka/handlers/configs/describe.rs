@@ -96,10 +96,10 @@ fn shown(
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::DESCRIBE_CONFIGS;
     use highwater_config::topic::Durability;
     use highwater_ids::BrokerId;
     use highwater_metadata::image::config_layers::ConfigLayers;
+    use highwater_wire::apis::DESCRIBE_CONFIGS;
     use imbl::OrdMap;
 
     fn image() -> Image {

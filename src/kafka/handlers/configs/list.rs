@@ -59,7 +59,7 @@ fn names(image: &Image, kind: i8) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::LIST_CONFIG_RESOURCES;
+    use highwater_wire::apis::LIST_CONFIG_RESOURCES;
     use imbl::OrdMap;
 
     #[test]

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
     use crate::handlers::configs::resource::{BROKER, TOPIC};
     use crate::handlers::testing;
-    use crate::versions::ALTER_CONFIGS;
+    use highwater_wire::apis::ALTER_CONFIGS;
     use imbl::OrdMap;
     use kafka_protocol::messages::alter_configs_request::AlterableConfig as Given;
 

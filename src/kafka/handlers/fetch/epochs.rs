@@ -78,7 +78,7 @@ mod tests {
     use super::*;
     use crate::handlers::testing;
     use crate::names::topic_name;
-    use crate::versions::OFFSET_FOR_LEADER_EPOCH;
+    use highwater_wire::apis::OFFSET_FOR_LEADER_EPOCH;
 
     #[test]
     fn every_version_encodes_found_unknown_and_failed() {

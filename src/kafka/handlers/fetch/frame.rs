@@ -2,8 +2,8 @@
 //!
 //! This is written by hand, because the generated encoder copies. Later a piece may be a range of a file.
 
-use crate::versions::FETCH;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_wire::apis::FETCH;
 use highwater_wire::codec::CodecError;
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::{

@@ -18,8 +18,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const READ_COMMITTED: i8 = 1;
-/// Version 11 has the fields of this one, which is the last that the generated codec knows.
-pub const NEWEST_LAYOUT: i16 = 10;
 /// The searches in the bucket that one request runs at a time.
 const BUCKET_SEARCHES_MAX: usize = 16;
 
@@ -182,7 +180,7 @@ mod tests {
     use super::*;
     use crate::handlers::testing;
     use crate::names::topic_name;
-    use crate::versions::LIST_OFFSETS;
+    use highwater_wire::apis::LIST_OFFSETS;
     use kafka_protocol::messages::list_offsets_request::ListOffsetsTopic;
 
     #[test]

@@ -170,8 +170,8 @@ fn named(image: &Image, partitions: TopicPartitions) -> describe_response::Assig
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
     use highwater_group::consumer::Phase;
+    use highwater_wire::apis::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 
     #[test]
     fn heartbeats_are_answered_in_every_version() {

@@ -6,7 +6,6 @@ pub mod consumer;
 mod deposed;
 pub mod find_coordinator;
 pub mod offset_delete;
-pub mod offset_requests;
 pub mod offsets;
 pub mod share;
 pub mod share_offsets;

@@ -1,7 +1,6 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
 use super::deposed::unless_deposed;
-use super::offset_requests::BY_GROUP;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -21,7 +20,9 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 /// From this version on, requests name topics by id.
-const BY_ID: i16 = 10;
+pub const BY_ID: i16 = 10;
+/// From this version on, an OffsetFetch may name several groups.
+pub const BY_GROUP: i16 = 8;
 /// From this version on, members of the consumer protocol commit offsets (KIP-848).
 const WITH_EPOCHS: i16 = 9;
 

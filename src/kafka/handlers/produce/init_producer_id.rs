@@ -51,7 +51,7 @@ fn refused(code: Code) -> InitProducerIdResponse {
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::INIT_PRODUCER_ID;
+    use highwater_wire::apis::INIT_PRODUCER_ID;
 
     #[test]
     fn every_version_encodes() {

@@ -103,7 +103,6 @@ pub(super) mod tests {
     use super::*;
     use crate::handlers::testing;
     use crate::names::topic_name;
-    use crate::versions::PRODUCE;
     use highwater_ids::*;
     use highwater_log::error::AppendError;
     use highwater_log::partition::append::Appended;
@@ -111,6 +110,7 @@ pub(super) mod tests {
     use highwater_replica::error::PartitionError;
     use highwater_replica::produce::checks::Refusal;
     use highwater_replica::request::HighWatermarkWait;
+    use highwater_wire::apis::PRODUCE;
 
     pub fn stored(wait: Option<HighWatermarkWait>) -> Result<AppendOutcome, Failure> {
         let appended =

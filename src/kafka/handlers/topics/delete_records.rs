@@ -108,8 +108,8 @@ fn answer(rows: Vec<Row>) -> DeleteRecordsResponse {
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::DELETE_RECORDS;
     use highwater_replica::error::PartitionError;
+    use highwater_wire::apis::DELETE_RECORDS;
 
     #[test]
     fn every_version_encodes_deleted_and_failed_rows() {

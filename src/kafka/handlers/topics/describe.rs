@@ -156,7 +156,7 @@ fn described(
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::DESCRIBE_TOPIC_PARTITIONS;
+    use highwater_wire::apis::DESCRIBE_TOPIC_PARTITIONS;
     use kafka_protocol::messages::describe_topic_partitions_request::{Cursor as AskedCursor, TopicRequest};
     use std::sync::Arc;
 

@@ -114,8 +114,8 @@ fn answer(
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::ELECT_LEADERS;
     use highwater_metadata::intent::IntentError;
+    use highwater_wire::apis::ELECT_LEADERS;
     use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
     fn named(topic: &str, partitions: &[i32]) -> TopicPartitions {

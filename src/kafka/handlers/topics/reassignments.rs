@@ -129,8 +129,8 @@ fn wire(brokers: &[BrokerId]) -> Vec<WireBroker> {
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use crate::versions::{ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS};
     use highwater_metadata::image::topics::Reassignment;
+    use highwater_wire::apis::{ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS};
     use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
     use std::sync::Arc;

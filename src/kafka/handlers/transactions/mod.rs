@@ -13,6 +13,5 @@ pub mod codes;
 pub mod describe;
 pub mod end;
 pub mod markers;
-pub mod markers_v2;
 mod operator_abort;
 pub mod producers;

@@ -3,9 +3,9 @@ use crate::handlers::fetch::frame;
 use crate::handlers::fetch::gathering::{brokers_in, failure};
 use crate::handlers::testing::{self, ORDERS};
 use crate::names::topic_name;
-use crate::versions::FETCH;
 use highwater_log::partition::reader::Chunk;
 use highwater_replica::error::PartitionError;
+use highwater_wire::apis::FETCH;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 
 const EXTERNAL: ListenerRef<'_> = ListenerRef { listener: "external", is_replica_listener: false };

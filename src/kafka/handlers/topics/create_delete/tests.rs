@@ -1,8 +1,8 @@
 use super::*;
 use crate::handlers::testing::{self, ORDERS};
-use crate::versions::{CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS};
 use highwater_config::node::NodeConfig;
 use highwater_metadata::image::configs::Configs;
+use highwater_wire::apis::{CREATE_PARTITIONS, CREATE_TOPICS, DELETE_TOPICS};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopicConfig};
 
 fn outcome() -> TopicOutcome {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::handlers::testing::{self, OFFSETS, ORDERS};
-use crate::versions::METADATA;
+use highwater_wire::apis::METADATA;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use uuid::Uuid;
 
