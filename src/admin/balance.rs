@@ -3,7 +3,7 @@
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::views::ids;
-use highwater_config::balance::PINNED;
+use highwater_config::topic::PINNED;
 use highwater_metadata::balance::{
     BalanceMove, BalanceReport, BalanceRequest, BrokerBalance, LISTED_MOVES_MAX, LoadReport,
 };

@@ -4,8 +4,8 @@ use highwater_admin_api::role::{CallerRole, Role};
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::parts::AdminParts;
-use highwater_config::definition::Kind;
-use highwater_config::dynamic::PER_BROKER;
+use highwater_config::definition::{Change, Kind};
+use highwater_config::dynamic::change_of;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
@@ -55,7 +55,7 @@ impl Configs for ConfigsService {
         let unsets = unset.iter().map(|name| ConfigEdit { name, operation: Operation::Delete, value: None });
         let edits: Vec<ConfigEdit<'_>> = sets.chain(unsets).collect();
         // These decide which clients are trusted.
-        if let Some(edit) = edits.iter().find(|edit| PER_BROKER.contains(&edit.name)) {
+        if let Some(edit) = edits.iter().find(|edit| change_of(edit.name) == Change::PerBroker) {
             role.require(Role::Admin, &format!("changing {}", edit.name))?;
         }
         let image = self.parts.image();

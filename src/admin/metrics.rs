@@ -14,6 +14,7 @@ use self::top::TopTraffic;
 use super::brokers::liveness;
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::parts::{AdminParts, TransactionParts};
+use highwater_config::coordinator::LAG_METRICS_MAX;
 use highwater_doctor::examiner::Examiner;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::counts::Gauges;
@@ -49,7 +50,7 @@ pub struct Metrics {
 
 impl Metrics {
     pub fn new(parts: &Arc<AdminParts>, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
-        let lag_lines_max = usize::try_from(parts.config.kafka.int("highwater.group.lag.metrics.max")).unwrap_or(0);
+        let lag_lines_max = parts.config.kafka.get(LAG_METRICS_MAX);
         Metrics {
             parts: parts.clone(),
             counts,

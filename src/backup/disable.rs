@@ -28,11 +28,11 @@ pub async fn run(
     loop {
         let image = cluster.parts.current_image().await?;
         let topic = errors::find_topic(&image, &name)?;
-        let is_downloading = image.configs.topic_value(&name, DOWNLOAD) == Some("true");
+        let is_downloading = image.configs.is_on(&name, DOWNLOAD);
         if !image.configs.is_tiered(&name) {
             if is_downloading {
                 // The consent to a deletion must not outlive this command.
-                configure(&cluster, &name, &[(DOWNLOAD, None), (DELETE_ON_DISABLE, None)]).await?;
+                configure(&cluster, &name, &[(DOWNLOAD.name(), None), (DELETE_ON_DISABLE.name(), None)]).await?;
             }
             if has_asked && !report.was_tiered {
                 return Err(refused(format!(
@@ -47,12 +47,13 @@ pub async fn run(
                 return Err(refused(format!("{DOWNLOAD} was unset meanwhile, so topic {name} stays tiered")));
             }
             check_releases(&image)?;
-            configure(&cluster, &name, &[(DOWNLOAD, Some("true"))]).await?;
+            configure(&cluster, &name, &[(DOWNLOAD.name(), Some("true"))]).await?;
         }
         has_asked = true;
         report = look(&cluster, &image, topic).await;
         if report.replicas_done == report.replicas && is_downloading {
-            configure(&cluster, &name, &[(ENABLE, Some("false")), (DELETE_ON_DISABLE, Some("true"))]).await?;
+            configure(&cluster, &name, &[(ENABLE.name(), Some("false")), (DELETE_ON_DISABLE.name(), Some("true"))])
+                .await?;
             report.was_tiered = true;
         } else {
             progress.send(report.clone()).await;

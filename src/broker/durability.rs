@@ -1,10 +1,10 @@
 //! Warns of directories in which a sync makes nothing durable.
 
 use highwater_config::node::NodeConfig;
+use highwater_config::topic::{DURABILITY, PAGE_CACHE};
 use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_metadata::image::configs::{DURABILITY, DURABILITY_PAGE_CACHE};
 use highwater_platform::disk::file_system::volatile_kind;
 
 /// Logs a warning for each such directory that holds the metadata or synced topics, or will get new synced topics.
@@ -16,7 +16,7 @@ pub fn warn_of_volatile_directories(config: &NodeConfig, image: &Image, folders:
         );
     }
     let layers = ConfigLayers::new(&image.configs, &config.kafka, config.node_id);
-    let are_new_topics_synced = layers.text(DURABILITY) != DURABILITY_PAGE_CACHE;
+    let are_new_topics_synced = layers.inherited(DURABILITY.definition()) != PAGE_CACHE;
     for (number, member) in folders.members().iter().enumerate().filter(|_| config.is_broker) {
         let Some(file_system) = volatile_kind(&member.path) else { continue };
         let replicas = image.partitions_on(config.node_id).filter(|id| folders.number_of(*id) == Some(number));

@@ -24,7 +24,6 @@ mod node;
 mod parts;
 mod privacy;
 mod registration;
-mod settings;
 mod starting;
 mod stopping;
 

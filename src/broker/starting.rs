@@ -4,7 +4,6 @@ use super::client_ports::ClientPorts;
 use super::error::{BrokerError, port_error};
 use super::mirrored_groups::CoordinatedGroups;
 use super::parts::{ClusterParts, StartedParts};
-use super::settings::{millis, replica_config, session_timeout};
 use super::{declared_topics, folder, registration};
 use highwater_admin::gate::protection::Protection;
 use highwater_admin::server::AdminPort;
@@ -19,7 +18,9 @@ use highwater_cluster::node::ClusterMember;
 use highwater_cluster::session::{self, SessionParts};
 use highwater_cluster::states::ReplicaClient;
 use highwater_cluster::{formation, joining, refill, server, share_loads};
+use highwater_config::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT, ISOLATED_CLOSE};
 use highwater_config::node::ListenerConfig;
+use highwater_config::storage::FLUSH_THREADS;
 use highwater_controller::bucket::keeper::Keeper;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
@@ -42,6 +43,7 @@ use highwater_mirror::sync::context::SyncContext;
 use highwater_mirror::sync::copier::Copier;
 use highwater_platform::{clock, network, threads};
 use highwater_replica::canary::report::Canary;
+use highwater_replica::config::ReplicaConfig;
 use highwater_replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
 use highwater_security::sasl;
 use highwater_security::sasl::logins::Logins;
@@ -265,7 +267,7 @@ impl StartedParts {
             let node = ClusterMember::new(me, quorum.clone());
             let replica_client = Arc::new(ReplicaClient::new(node.clone(), replicas.clone(), Handle::current()));
             let controller = Arc::new(Controller::new(quorum, config.clone(), replica_client.clone()));
-            let timing = Timing::with_session(session_timeout(&config));
+            let timing = Timing::with_session(config.kafka.get(BROKER_SESSION_TIMEOUT));
             let listener = &config.cluster_listener;
             let failed = |source| port_error(listener, source);
             let socket = network::listen(&listener.bind).await.map_err(failed)?;
@@ -320,7 +322,7 @@ impl StartedParts {
             Ok(opened.map_err(|e| BrokerError::Runtime(io::Error::other(e)))??)
         };
         let folders = folder::retry_while_full(&self.health, opened).await?;
-        let threads = usize::try_from(self.config.kafka.int("highwater.flush.threads")).unwrap_or(1);
+        let threads = self.config.kafka.get(FLUSH_THREADS);
         let flusher = FlusherSet::start(&folders, threads);
         self.flusher = Some(flusher.clone());
         let local_partitions = LocalPartitions::new(LocalPartitionsParts {
@@ -329,7 +331,7 @@ impl StartedParts {
             folders: folders.clone(),
             flusher,
             controller,
-            config: replica_config(&self.config, self.tls.node_connector(), self.bucket.clone()),
+            config: ReplicaConfig::of(&self.config.kafka, self.tls.node_connector(), self.bucket.clone()),
             node: self.config.clone(),
         });
         local_partitions.canary().update(|report| report.crashes_ms = crashes_ms);
@@ -346,8 +348,8 @@ impl StartedParts {
             canary,
             node: node.clone(),
             registration,
-            heartbeat_every: millis(&self.config, "broker.heartbeat.interval.ms"),
-            silence_max: session_timeout(&self.config) / 2,
+            heartbeat_every: self.config.kafka.get(BROKER_HEARTBEAT_INTERVAL),
+            silence_max: self.config.kafka.get(BROKER_SESSION_TIMEOUT) / 2,
             ready: self.logs_open.subscribe(),
             wants_shutdown: self.wants_shutdown.subscribe(),
             epoch: self.epoch.clone(),
@@ -400,9 +402,10 @@ impl StartedParts {
 
     async fn open_client_ports(&mut self, services: Arc<Services>, node: ClusterMember) -> Result<(), BrokerError> {
         let (isolation, watched) = watch::channel(None);
-        let close_time = millis(&self.config, "highwater.isolated.close.ms");
+        let close_time = self.config.kafka.get(ISOLATED_CLOSE);
         if !close_time.is_zero() {
-            let watch = IsolationWatch { node, session_timeout: session_timeout(&self.config), close_time, isolation };
+            let session_timeout = self.config.kafka.get(BROKER_SESSION_TIMEOUT);
+            let watch = IsolationWatch { node, session_timeout, close_time, isolation };
             self.control.handle().spawn(watch.run(self.control_stop.subscribe()));
         }
         self.client_ports.insert(ClientPorts::new(services, self.tls.clone(), watched)).open().await

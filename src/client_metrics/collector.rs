@@ -48,14 +48,13 @@ pub type Decoding = Box<dyn FnOnce() -> Result<Report, TelemetryError> + Send>;
 
 impl Collector {
     pub fn new(configs: &BrokerConfigs) -> Collector {
-        let bytes = |name| usize::try_from(configs.int(name)).unwrap_or(0);
         Collector {
-            is_enabled: configs.boolean(ENABLE),
-            push_bytes_max: bytes(PUSH_BYTES_MAX),
+            is_enabled: configs.get(ENABLE),
+            push_bytes_max: configs.get(PUSH_BYTES_MAX).unwrap_or(0),
             subscriptions: Mutex::default(),
             compiler: Semaphore::new(1),
             decoders: Arc::new(Semaphore::new(DECODERS_MAX)),
-            table: Mutex::new(Table::new(bytes(TABLE_BYTES_MAX), clock::now())),
+            table: Mutex::new(Table::new(configs.get(TABLE_BYTES_MAX), clock::now())),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Merges the subscriptions that match a client into the terms of its pushes.
 
 use super::client::Client;
-use highwater_config::client_metrics::{self, ALL_METRICS, INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS, SELECTORS};
+use highwater_config::client_metrics::{self, ALL_METRICS, INTERVAL, MATCH, METRICS, SELECTORS};
 use highwater_config::definition::items;
 use imbl::OrdMap;
 use regex::bytes::Regex;
@@ -34,11 +34,11 @@ impl Subscriptions {
     /// Compiles the configs of each subscription. A pattern that this release cannot read matches no client.
     pub fn compile(configs: Vec<OrdMap<String, String>>) -> Subscriptions {
         let compile = |configs: &OrdMap<String, String>| {
-            let text = |name: &str| configs.get(name).map_or("", String::as_str);
+            let own = |name: &str| configs.get(name).map(String::as_str);
             Some(Subscription {
-                metrics: items(text(METRICS)).map(String::from).collect(),
-                interval_ms: text(INTERVAL).parse().unwrap_or(INTERVAL_DEFAULT_MS),
-                patterns: client_metrics::patterns(text(MATCH)).ok()?,
+                metrics: items(&METRICS.stored_or_default(own)).map(String::from).collect(),
+                interval_ms: INTERVAL.stored_or_default(own),
+                patterns: client_metrics::patterns(&MATCH.stored_or_default(own)).ok()?,
             })
         };
         Subscriptions { compiled: configs.iter().filter_map(compile).collect(), configs }
@@ -52,7 +52,7 @@ impl Subscriptions {
     /// longer than the default.
     pub fn terms(&self, client: &Client) -> Terms {
         let values = client.selected();
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_DEFAULT_MS);
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL.default());
         for subscription in self.compiled.iter().filter(|subscription| subscription.matches(&values)) {
             metrics.extend(subscription.metrics.iter().map(String::as_str));
             interval_ms = interval_ms.min(subscription.interval_ms);

@@ -18,7 +18,7 @@ fn feature_of(intent: &Intent) -> Option<&'static str> {
         }
         Intent::CommitTier { .. } | Intent::ChangeBucket(_) => Some("tiered storage"),
         Intent::CreateTopics { topics, .. } => {
-            topics.iter().any(|topic| turns_tiering_on(topic.configs.get(ENABLE))).then_some("tiered storage")
+            topics.iter().any(|topic| turns_tiering_on(topic.configs.get(ENABLE.name()))).then_some("tiered storage")
         }
         Intent::SetConfigs { changes, .. }
             if changes.iter().any(|change| matches!(change.resource, ConfigResource::ClientMetrics(_))) =>
@@ -26,7 +26,7 @@ fn feature_of(intent: &Intent) -> Option<&'static str> {
             Some("client metrics")
         }
         Intent::SetConfigs { changes, .. } => {
-            let mut values = changes.iter().map(|change| change.set.get(ENABLE).and_then(Option::as_ref));
+            let mut values = changes.iter().map(|change| change.set.get(ENABLE.name()).and_then(Option::as_ref));
             values.any(turns_tiering_on).then_some("tiered storage")
         }
         Intent::EnableGroups(feature) => Some(feature.words()),

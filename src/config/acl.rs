@@ -1,25 +1,19 @@
 //! The broker configs for ACLs.
 
-use super::definition::{ConfigError, Definition, Effect, Kind};
+use super::declare::*;
+use super::definition::{ConfigError, Kind};
 
-pub const AUTHORIZER: &str = "authorizer.class.name";
-pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-pub const SUPER_USERS: &str = "super.users";
+const AUTHORIZERS: Kind = Kind::OneOf(&["standard", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"]);
 
-const fn config(name: &'static str, default: &'static str, kind: Kind, doc: &'static str) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym: None, effect: Effect::Works }
+configs! {
+    BROKER_CONFIGS: Broker;
+    /// Let every client use the resources that no ACL matches.
+    ALLOW_EVERYONE: bool = define("allow.everyone.if.no.acl.found", "false", BOOLEAN);
+    /// Either value turns ACLs on. Without one, every client may do everything.
+    AUTHORIZER: String = define("authorizer.class.name", "", AUTHORIZERS);
+    /// Principals that ACLs do not limit, such as User:admin;User:CN=ops,O=Example.
+    SUPER_USERS: String = define("super.users", "", TEXT);
 }
-
-pub(super) const DEFINITIONS: &[Definition] = &[
-    config(ALLOW_EVERYONE, "false", Kind::Boolean, "Let every client use the resources that no ACL matches."),
-    config(
-        AUTHORIZER,
-        "",
-        Kind::OneOf(&["standard", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
-        "Either value turns ACLs on. Without one, every client may do everything.",
-    ),
-    config(SUPER_USERS, "", Kind::Text, "Principals that ACLs do not limit, such as User:admin;User:CN=ops,O=Example."),
-];
 
 /// Splits the value of `super.users`. Semicolons separate its principals, because names of certificates hold commas.
 pub fn super_users(list: &str) -> impl Iterator<Item = &str> {

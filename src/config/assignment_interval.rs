@@ -1,39 +1,8 @@
-//! The configs for the least time between two assignments of a group (KIP-1263).
+//! The configs for the least time between two assignments of a group (KIP-1263). They may change while brokers run.
 
-use super::definition::{Definition, Effect, Kind};
-use super::without_effect::INT;
-
-/// The configs of one protocol.
-pub struct IntervalConfigs {
-    pub group: Definition,
-    /// The brokers' default, minimum and maximum. All three may change while brokers run.
-    pub broker: [Definition; 3],
-}
-
-const INTERVAL: &str = "The least time between two assignments of a group whose members come and go (Kafka: 1000).";
-const LOWEST: &str = "The shortest assignment interval that a group may set for itself.";
-const HIGHEST: &str = "The longest assignment interval that a group may set for itself.";
-
-const fn define(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
-    Definition { name, default, kind: INT, doc, broker_synonym: None, effect: Effect::Works }
-}
-
-macro_rules! configs_of {
-    ($protocol:literal) => {
-        IntervalConfigs {
-            group: Definition {
-                kind: Kind::Int { min: 0, max: i32::MAX as i64 },
-                broker_synonym: Some(concat!("group.", $protocol, ".assignment.interval.ms")),
-                ..define(concat!($protocol, ".assignment.interval.ms"), "0", INTERVAL)
-            },
-            broker: [
-                define(concat!("group.", $protocol, ".assignment.interval.ms"), "0", INTERVAL),
-                define(concat!("group.", $protocol, ".min.assignment.interval.ms"), "0", LOWEST),
-                define(concat!("group.", $protocol, ".max.assignment.interval.ms"), "15000", HIGHEST),
-            ],
-        }
-    };
-}
+use super::declare::*;
+use super::definition::Definition;
+use super::key::{Group, Key};
 
 /// The protocols in which the coordinator assigns.
 #[derive(Clone, Copy, Debug)]
@@ -44,8 +13,37 @@ pub enum Protocol {
 }
 
 /// Indexed by [`Protocol`].
-pub static CONFIGS: [IntervalConfigs; 3] = [configs_of!("consumer"), configs_of!("share"), configs_of!("streams")];
+pub const INTERVALS: [Key<i32, Group>; 3] = [CONSUMER, SHARE, STREAMS];
 
-pub fn broker_definitions() -> impl Iterator<Item = &'static Definition> {
-    CONFIGS.iter().flat_map(|configs| &configs.broker)
+configs! {
+    GROUP_CONFIGS: Group;
+    CONSUMER: i32 = interval("consumer.assignment.interval.ms", "group.consumer.assignment.interval.ms")
+        .within(CONSUMER_MIN, CONSUMER_MAX);
+    SHARE: i32 = interval("share.assignment.interval.ms", "group.share.assignment.interval.ms")
+        .within(SHARE_MIN, SHARE_MAX);
+    STREAMS: i32 = interval("streams.assignment.interval.ms", "group.streams.assignment.interval.ms")
+        .within(STREAMS_MIN, STREAMS_MAX);
+}
+
+configs! {
+    BROKER_CONFIGS: Broker;
+    CONSUMER_MIN: i32 = lowest("group.consumer.min.assignment.interval.ms");
+    CONSUMER_MAX: i32 = highest("group.consumer.max.assignment.interval.ms");
+    SHARE_MIN: i32 = lowest("group.share.min.assignment.interval.ms");
+    SHARE_MAX: i32 = highest("group.share.max.assignment.interval.ms");
+    STREAMS_MIN: i32 = lowest("group.streams.min.assignment.interval.ms");
+    STREAMS_MAX: i32 = highest("group.streams.max.assignment.interval.ms");
+}
+
+const fn interval(name: &'static str, on_brokers: &'static str) -> Definition {
+    let doc = "The least time between two assignments of a group whose members come and go (Kafka: 1000).";
+    define(name, "0", int(0, I32)).text(doc).on_brokers(on_brokers).broker_kind(INT).dynamic()
+}
+
+const fn lowest(name: &'static str) -> Definition {
+    define(name, "0", INT).text("The shortest assignment interval that a group may set for itself.").dynamic()
+}
+
+const fn highest(name: &'static str) -> Definition {
+    define(name, "15000", INT).text("The longest assignment interval that a group may set for itself.").dynamic()
 }

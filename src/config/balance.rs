@@ -1,61 +1,26 @@
 //! The configs of the balancer. The controller reads them, so a value for a single broker has no meaning.
 
-use super::definition::{Definition, Effect, Kind};
+use super::declare::*;
+use super::definition::{Change::ForController, Kind};
 
-pub const ENABLE: &str = "highwater.balance.enable";
-pub const DISK_FREE_PERCENT: &str = "highwater.balance.disk.free.percent";
-pub const HOLD_MS: &str = "highwater.balance.hold.ms";
-pub const MOVES_MAX: &str = "highwater.balance.moves.max";
-pub const TOLERANCE_BYTES: &str = "highwater.balance.tolerance.bytes";
-pub const TOLERANCE_PERCENT: &str = "highwater.balance.tolerance.percent";
-/// A topic config.
-pub const PINNED: &str = "highwater.balance.pinned";
-
-const fn define(name: &'static str, default: &'static str, kind: Kind, doc: &'static str) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym: None, effect: Effect::Works }
-}
-
-pub(super) const DEFINITIONS: &[Definition] = &[
-    define(
-        DISK_FREE_PERCENT,
-        "10",
-        Kind::Int { min: 0, max: 100 },
-        "Share of each disk that the balancer leaves free when it places replicas.",
-    ),
-    define(
-        ENABLE,
-        "auto",
-        Kind::OneOfAnyCase(&["auto", "true", "false"]),
-        "Whether the controller evens out the brokers by itself. With auto it does unless the cluster was created by \
-         a release before 0.3.",
-    ),
-    define(
-        HOLD_MS,
-        "3600000",
-        Kind::Int { min: 0, max: i64::MAX },
-        "Time for which the balancer leaves a topic alone after a client has chosen its replicas or cancelled a move.",
-    ),
-    define(
-        MOVES_MAX,
-        "8",
-        Kind::Int { min: 1, max: 100 },
-        "Replicas that the balancer copies to one broker at a time.",
-    ),
-    define(
-        TOLERANCE_BYTES,
-        "67108864",
-        Kind::Int { min: 0, max: i64::MAX },
-        "Difference in bytes between two brokers that the balancer accepts, however little they hold.",
-    ),
-    define(
-        TOLERANCE_PERCENT,
-        "10",
-        Kind::Int { min: 0, max: 100 },
-        "Difference in replicas, bytes or leaders between two brokers that the balancer accepts, as a share of the \
-         larger load.",
-    ),
-];
-
-pub fn is_balancer_config(name: &str) -> bool {
-    DEFINITIONS.iter().any(|definition| definition.name == name)
+configs! {
+    BROKER_CONFIGS: Broker;
+    /// Share of each disk that the balancer leaves free when it places replicas.
+    DISK_FREE_PERCENT: u64 =
+        define("highwater.balance.disk.free.percent", "10", int(0, 100)).changes(ForController);
+    /// Whether the controller evens out the brokers by itself. With auto it does unless the cluster was created by a
+    /// release before 0.3.
+    ENABLE: String = define("highwater.balance.enable", "auto", Kind::OneOfAnyCase(&["auto", "true", "false"]))
+        .changes(ForController);
+    /// Time for which the balancer leaves a topic alone after a client has chosen its replicas or cancelled a move.
+    HOLD_MS: i64 = define("highwater.balance.hold.ms", "3600000", at_least(0)).changes(ForController);
+    /// Replicas that the balancer copies to one broker at a time.
+    MOVES_MAX: usize = define("highwater.balance.moves.max", "8", int(1, 100)).changes(ForController);
+    /// Difference in bytes between two brokers that the balancer accepts, however little they hold.
+    TOLERANCE_BYTES: u64 =
+        define("highwater.balance.tolerance.bytes", "67108864", at_least(0)).changes(ForController);
+    /// Difference in replicas, bytes or leaders between two brokers that the balancer accepts, as a share of the larger
+    /// load.
+    TOLERANCE_PERCENT: u64 =
+        define("highwater.balance.tolerance.percent", "10", int(0, 100)).changes(ForController);
 }

@@ -1,27 +1,44 @@
-//! Broker configs under Kafka's names: the lookup of their definitions, and the values that a node was started with.
+//! All broker configs under Kafka's names: the lookup of their definitions, and checks of their values.
 
 use super::definition::{self, ConfigError, Definition, Effect};
-use super::{general, refused, without_effect};
-use std::collections::BTreeMap;
+use super::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT};
+use super::{
+    acl, admin, assignment_interval, balance, client_metrics, console, consumer, coordinator, declare, general, group,
+    limits, mirror, refused, sasl, share, storage, streams, tier, tls, topic, transaction, without_effect,
+};
 use std::sync::LazyLock;
 
+pub use super::given::BrokerConfigs;
+
 static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    let unused = without_effect::FAMILIES.iter().flat_map(|family| family.definitions(Effect::None));
-    let refused = refused::FAMILIES.iter().flat_map(|family| family.definitions(Effect::Refused));
-    let mut all: Vec<Definition> = general::DEFINITIONS.iter().copied().chain(unused).chain(refused).collect();
-    all.extend(super::acl::DEFINITIONS);
-    all.extend(super::assignment_interval::broker_definitions());
-    all.extend(super::console::DEFINITIONS);
-    all.extend(super::balance::DEFINITIONS);
-    all.extend(super::mirror::DEFINITIONS);
-    all.extend(super::share_definitions::BROKER_DEFINITIONS);
-    all.extend(super::limits::DEFINITIONS);
-    all.extend(super::client_metrics::DEFINITIONS);
-    all.extend(super::tls::DEFINITIONS);
-    all.extend(super::streams_definitions::DEFINITIONS);
-    all.extend(super::sasl::DEFINITIONS);
-    all.extend(super::admin::DEFINITIONS);
-    all.extend(super::tier::DEFINITIONS);
+    let mut all = declare::sorted(&[
+        acl::BROKER_CONFIGS,
+        admin::BROKER_CONFIGS,
+        assignment_interval::BROKER_CONFIGS,
+        balance::BROKER_CONFIGS,
+        client_metrics::BROKER_CONFIGS,
+        console::BROKER_CONFIGS,
+        consumer::BROKER_CONFIGS,
+        coordinator::BROKER_CONFIGS,
+        general::BROKER_CONFIGS,
+        limits::BROKER_CONFIGS,
+        mirror::BROKER_CONFIGS,
+        sasl::BROKER_CONFIGS,
+        share::BROKER_CONFIGS,
+        storage::BROKER_CONFIGS,
+        streams::BROKER_CONFIGS,
+        tier::BROKER_CONFIGS,
+        tls::BROKER_CONFIGS,
+        transaction::BROKER_CONFIGS,
+    ]);
+    // The defaults of all topic configs can change while brokers run.
+    let of_topics = topic::definitions().iter().filter_map(Definition::synonym);
+    all.extend(of_topics.map(|one| if one.change.is_dynamic() { one } else { one.dynamic() }));
+    all.extend(group::definitions().iter().filter_map(Definition::synonym));
+    let unused = without_effect::FAMILIES.iter().flat_map(|family| family.definitions());
+    all.extend(unused.map(Definition::without_effect));
+    let refused = refused::FAMILIES.iter().flat_map(|family| family.definitions());
+    all.extend(refused.map(|one| Definition { effect: Effect::Refused, ..one }));
     all.sort_by_key(|definition| definition.name);
     all
 });
@@ -41,33 +58,6 @@ pub fn may_be_secret(name: &str) -> bool {
     find(name).is_none_or(|definition| definition.kind == super::definition::Kind::Secret)
 }
 
-/// Returns the definition of a broker config that Highwater's own code names. An undefined name is a bug in the caller.
-pub fn defined(name: &str) -> &'static Definition {
-    find(name).expect("callers ask only for defined broker configs")
-}
-
-/// Broker configs that are the same for the whole cluster, and are kept in its metadata. They decide which records may
-/// be lost and which replica may lead, so different values on different brokers would break those guarantees. A node's
-/// file only gives the first controller the initial values.
-pub const CLUSTER_WIDE: [&str; 3] = ["highwater.durability", "min.insync.replicas", "unclean.leader.election.enable"];
-
-/// Broker configs that can be changed while brokers run, in addition to the defaults of topic configs.
-pub const DYNAMIC: [&str; 13] = [
-    "follower.replication.throttled.rate",
-    "highwater.disk.reserve.bytes",
-    "highwater.slow.request.ms",
-    "leader.replication.throttled.rate",
-    "log.cleaner.backoff.ms",
-    "log.cleaner.dedupe.buffer.size",
-    "log.cleaner.enable",
-    "log.cleaner.io.max.bytes.per.second",
-    "log.cleaner.threads",
-    "max.connections",
-    "mirror.replication.throttled.rate",
-    "producer.id.expiration.ms",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
-
 /// Checks one broker config before it is set.
 pub fn validate(name: &str, value: &str) -> Result<(), ConfigError> {
     normalise(name, value).map(|_| ())
@@ -80,63 +70,33 @@ pub fn normalise(name: &str, value: &str) -> Result<String, ConfigError> {
 
 /// Checks that the session timeout is several heartbeats long, so that a broker that is only late is not fenced.
 pub fn validate_session(broker: &BrokerConfigs) -> Result<(), ConfigError> {
-    const INTERVAL: &str = "broker.heartbeat.interval.ms";
-    const TIMEOUT: &str = "broker.session.timeout.ms";
-    let (interval, timeout) = (broker.int(INTERVAL), broker.int(TIMEOUT));
+    let [interval, timeout] =
+        [BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT].map(|key| broker.get(key).as_millis());
     if interval <= timeout / 4 {
         return Ok(());
     }
-    Err(ConfigError(format!("{INTERVAL} ({interval}) must be at most a quarter of {TIMEOUT} ({timeout})")))
-}
-
-/// The broker configs that a node was started with: the given values, validated, and the defaults for the rest. The
-/// cluster's metadata may override those that can change while brokers run.
-#[derive(Clone, Default, PartialEq)]
-pub struct BrokerConfigs {
-    pub given: BTreeMap<String, String>,
-}
-
-/// Leaves out the values, because some are secrets.
-impl std::fmt::Debug for BrokerConfigs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.given.keys()).finish()
-    }
+    Err(ConfigError(format!(
+        "{BROKER_HEARTBEAT_INTERVAL} ({interval}) must be at most a quarter of {BROKER_SESSION_TIMEOUT} ({timeout})"
+    )))
 }
 
 impl BrokerConfigs {
-    /// Returns the given value of a config, or else its default. An undefined name is a bug in the caller.
-    pub fn text(&self, name: &str) -> &str {
-        if let Some(value) = self.given.get(name) {
-            return value;
-        }
-        defined(name).default
-    }
-
-    /// Like [`BrokerConfigs::text`], for a config that is a whole number.
-    pub fn int(&self, name: &str) -> i64 {
-        self.text(name).trim().parse().expect("integer configs are checked when they are given")
-    }
-
-    pub fn boolean(&self, name: &str) -> bool {
-        self.text(name) == "true"
-    }
-
     pub fn has_acls(&self) -> bool {
-        !self.text(super::acl::AUTHORIZER).is_empty()
+        !self.text(acl::AUTHORIZER).is_empty()
     }
 
     /// Sets `log.retention.ms`, `log.roll.ms` and `log.roll.jitter.ms` from Kafka's configs in minutes or hours, if only those are given.
     pub(super) fn convert_hours(&mut self) {
         const MINUTE: i64 = 60_000;
         let coarser = [
-            ("log.retention.ms", "log.retention.minutes", MINUTE),
-            ("log.retention.ms", "log.retention.hours", 60 * MINUTE),
-            ("log.roll.ms", "log.roll.hours", 60 * MINUTE),
-            ("log.roll.jitter.ms", "log.roll.jitter.hours", 60 * MINUTE),
+            (topic::RETENTION_MS, storage::RETENTION_MINUTES, MINUTE),
+            (topic::RETENTION_MS, storage::RETENTION_HOURS, 60 * MINUTE),
+            (topic::SEGMENT_MS, storage::ROLL_HOURS, 60 * MINUTE),
+            (topic::SEGMENT_JITTER_MS, storage::ROLL_JITTER_HOURS, 60 * MINUTE),
         ];
-        for (name, coarse, unit) in coarser {
-            let count = self.given.get(coarse).and_then(|value| value.parse::<i64>().ok());
-            if let Some(count) = count.filter(|_| !self.given.contains_key(name)) {
+        for (fine, coarse, unit) in coarser {
+            let name = fine.definition().broker_name();
+            if let Some(count) = self.explicit(coarse).flatten().filter(|_| !self.given.contains_key(name)) {
                 let ms = if count < 0 { -1 } else { count.saturating_mul(unit) };
                 self.given.insert(name.to_string(), ms.to_string());
             }
@@ -217,7 +177,7 @@ mod tests {
         let with = |pairs: &[(&str, &str)]| {
             let mut configs = BrokerConfigs::default().with_overrides(pairs.iter().copied());
             configs.convert_hours();
-            ["log.retention.ms", "log.roll.ms", "log.roll.jitter.ms"].map(|name| configs.int(name))
+            [topic::RETENTION_MS, topic::SEGMENT_MS, topic::SEGMENT_JITTER_MS].map(|key| configs.inherited(key))
         };
         let hours = [("log.retention.hours", "24"), ("log.roll.hours", "1"), ("log.roll.jitter.hours", "2")];
         assert_eq!(with(&hours), [86_400_000, 3_600_000, 7_200_000]);
@@ -229,7 +189,7 @@ mod tests {
     #[test]
     fn an_override_that_does_not_check_is_left_out() {
         let configs = BrokerConfigs::default().with_overrides([("num.partitions", "6"), ("message.max.bytes", "many")]);
-        assert_eq!(configs.int("num.partitions"), 6);
-        assert_eq!(configs.int("message.max.bytes"), 1_048_588);
+        assert_eq!(configs.get(general::NUM_PARTITIONS), 6);
+        assert_eq!(configs.inherited(topic::MAX_MESSAGE_BYTES), 1_048_588);
     }
 }

@@ -1,20 +1,34 @@
 //! Configs of client metrics (KIP-714): those of a subscription (the CLIENT_METRICS resource), and the brokers' limits.
 
-use super::definition::{self, ConfigError, Definition, Effect, Kind, items};
+use super::declare::*;
+use super::definition::{self, ConfigError, Definition, items};
 use regex::bytes::{Regex, RegexBuilder};
+use std::sync::LazyLock;
 
-pub const INTERVAL: &str = "interval.ms";
-pub const MATCH: &str = "match";
-pub const METRICS: &str = "metrics";
+configs! {
+    SUBSCRIPTION_CONFIGS: Subscription;
+    /// The time between two pushes of a client.
+    INTERVAL: u32 = define("interval.ms", "300000", int(100, 3_600_000));
+    /// Tests of the form selector=pattern, all of which a client must pass.
+    MATCH: String = define("match", "", LIST);
+    /// Prefixes of the names of the metrics to push, or * for all.
+    METRICS: String = define("metrics", "", LIST);
+}
 
-pub const ENABLE: &str = "highwater.client.metrics.enable";
-pub const TABLE_BYTES_MAX: &str = "highwater.client.metrics.max.bytes";
-pub const SUBSCRIPTIONS_MAX: &str = "highwater.client.metrics.subscriptions.max";
-pub const PUSH_BYTES_MAX: &str = "telemetry.max.bytes";
+configs! {
+    BROKER_CONFIGS: Broker;
+    /// Whether the broker offers clients to push their metrics (KIP-714).
+    ENABLE: bool = define("highwater.client.metrics.enable", "true", BOOLEAN);
+    /// Memory for the newest metrics of all clients. Above it, the broker forgets the client that was silent longest.
+    TABLE_BYTES_MAX: usize = define("highwater.client.metrics.max.bytes", "67108864", at_least(1 << 20));
+    /// The most subscriptions to client metrics.
+    SUBSCRIPTIONS_MAX: usize = define("highwater.client.metrics.subscriptions.max", "100", int(0, I32));
+    /// The largest push of a client's metrics, as sent. Decompressed, it may be 8 times as large.
+    PUSH_BYTES_MAX: Option<usize> = define("telemetry.max.bytes", "1048576", int(-1, I32));
+}
 
 /// The item of `metrics` that stands for all metrics.
 pub const ALL_METRICS: &str = "*";
-pub const INTERVAL_DEFAULT_MS: u32 = 300_000;
 
 /// The properties of a client that `match` can test.
 pub const SELECTORS: [&str; 6] = [
@@ -29,39 +43,11 @@ pub const SELECTORS: [&str; 6] = [
 const VALUE_BYTES_MAX: usize = 16 << 10;
 /// The memory of one compiled pattern.
 const PATTERN_BYTES_MAX: usize = 128 << 10;
-const I32: i64 = i32::MAX as i64;
-
-const fn define(name: &'static str, default: &'static str, kind: Kind, doc: &'static str) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym: None, effect: Effect::Works }
-}
-
-/// Sorted by name.
-const OF_SUBSCRIPTION: &[Definition] = &[
-    define(INTERVAL, "300000", Kind::Int { min: 100, max: 3_600_000 }, "The time between two pushes of a client."),
-    define(MATCH, "", Kind::List, "Tests of the form selector=pattern, all of which a client must pass."),
-    define(METRICS, "", Kind::List, "Prefixes of the names of the metrics to push, or * for all."),
-];
-
-pub(super) const DEFINITIONS: &[Definition] = &[
-    define(ENABLE, "true", Kind::Boolean, "Whether the broker offers clients to push their metrics (KIP-714)."),
-    define(
-        TABLE_BYTES_MAX,
-        "67108864",
-        Kind::Int { min: 1 << 20, max: i64::MAX },
-        "Memory for the newest metrics of all clients. Above it, the broker forgets the client that was silent longest.",
-    ),
-    define(SUBSCRIPTIONS_MAX, "100", Kind::Int { min: 0, max: I32 }, "The most subscriptions to client metrics."),
-    define(
-        PUSH_BYTES_MAX,
-        "1048576",
-        Kind::Int { min: -1, max: I32 },
-        "The largest push of a client's metrics, as sent. Decompressed, it may be 8 times as large.",
-    ),
-];
 
 /// All configs of a subscription, sorted by name.
 pub fn definitions() -> &'static [Definition] {
-    OF_SUBSCRIPTION
+    static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| sorted(&[SUBSCRIPTION_CONFIGS]));
+    &ALL
 }
 
 /// Checks one config of a subscription, and returns its value in canonical form.
@@ -69,8 +55,8 @@ pub fn normalise(name: &str, value: &str) -> Result<String, ConfigError> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(ConfigError(format!("a config of a subscription may have {VALUE_BYTES_MAX} bytes at most")));
     }
-    let value = definition::find(OF_SUBSCRIPTION, name)?.normalise(value)?;
-    if name == MATCH {
+    let value = definition::find(definitions(), name)?.normalise(value)?;
+    if name == MATCH.name() {
         patterns(&value)?;
     }
     Ok(value)
@@ -111,19 +97,18 @@ mod tests {
     #[test]
     fn wrong_values_are_refused_with_the_reason() {
         for (name, value, reason) in [
-            (INTERVAL, "99", "from 100 to 3600000"),
+            (INTERVAL.name(), "99", "from 100 to 3600000"),
             ("metric", "*", "did you mean 'metrics'"),
-            (MATCH, "client_id", "write selector=pattern"),
-            (MATCH, "client_id=", "write selector=pattern"),
-            (MATCH, "client.id=a", "the selectors are client_instance_id"),
-            (MATCH, "client_id=a)|(b", "unopened group"),
-            (MATCH, "client_id=((a{99}){99}){99}", "size limit"),
-            (METRICS, &"m".repeat(VALUE_BYTES_MAX + 1), "bytes at most"),
+            (MATCH.name(), "client_id", "write selector=pattern"),
+            (MATCH.name(), "client_id=", "write selector=pattern"),
+            (MATCH.name(), "client.id=a", "the selectors are client_instance_id"),
+            (MATCH.name(), "client_id=a)|(b", "unopened group"),
+            (MATCH.name(), "client_id=((a{99}){99}){99}", "size limit"),
+            (METRICS.name(), &"m".repeat(VALUE_BYTES_MAX + 1), "bytes at most"),
         ] {
             let error = normalise(name, value).unwrap_err().0;
             assert!(error.contains(reason), "{name}: {error}");
         }
-        assert_eq!(normalise(MATCH, " client_id=a.* , client_id=a.*").unwrap(), "client_id=a.*");
-        assert_eq!(OF_SUBSCRIPTION[0].default, INTERVAL_DEFAULT_MS.to_string());
+        assert_eq!(normalise(MATCH.name(), " client_id=a.* , client_id=a.*").unwrap(), "client_id=a.*");
     }
 }

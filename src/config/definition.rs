@@ -9,9 +9,45 @@ pub struct Definition {
     pub default: &'static str,
     pub kind: Kind,
     pub doc: &'static str,
-    /// The broker config that gives a topic config's default, if any.
-    pub broker_synonym: Option<&'static str>,
     pub effect: Effect,
+    /// How the broker config can be changed: this one, or the synonym.
+    pub change: Change,
+    /// The broker config that gives the default of a topic or group config, if any.
+    pub broker_synonym: Option<&'static str>,
+    pub(super) broker_kind: Kind,
+    /// `None` if the synonym has the same text.
+    pub(super) broker_doc: Option<&'static str>,
+    /// Kafka's minimum, where Highwater accepts lower values in stored metadata and in files.
+    pub(super) kafka_min: Option<i64>,
+    /// The broker configs that give the minimum and the maximum of a group's own value.
+    pub(super) broker_bounds: [Option<&'static Definition>; 2],
+}
+
+/// The way to change a broker config.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Only the node's configuration sets it. The others can change while brokers run.
+    Restart,
+    /// For one broker, or as the default of all.
+    Anywhere,
+    /// For one broker at a time, as Kafka demands for the configs of listeners. A mistake then shuts clients out of
+    /// that broker only, and can be undone through another.
+    PerBroker,
+    /// Only as the default of all brokers, because the controller reads it.
+    ForController,
+    /// Only as the default of all brokers, and a node's file only gives the first controller the initial value. Such a
+    /// config decides which records may be lost or which replica may lead, so all brokers must have the same value.
+    ClusterWide,
+}
+
+impl Change {
+    pub fn is_dynamic(self) -> bool {
+        self != Change::Restart
+    }
+
+    pub fn is_only_for_all_brokers(self) -> bool {
+        matches!(self, Change::ForController | Change::ClusterWide)
+    }
 }
 
 /// The effect of a config in Highwater. All of Kafka's names are known, so that files and tools made for Kafka keep
@@ -62,6 +98,17 @@ pub enum Kind {
 pub struct ConfigError(pub String);
 
 impl Definition {
+    /// Returns the definition of the broker config that gives the default of this topic or group config.
+    pub fn synonym(&self) -> Option<Definition> {
+        let (name, kind, doc) = (self.broker_synonym?, self.broker_kind, self.broker_doc.unwrap_or(self.doc));
+        Some(Definition { name, kind, doc, broker_synonym: None, ..*self })
+    }
+
+    /// Returns the name under which brokers know this config.
+    pub fn broker_name(&self) -> &'static str {
+        self.broker_synonym.unwrap_or(self.name)
+    }
+
     /// Returns the canonical form of a value, in which it is stored and shown: without surrounding blanks, booleans in
     /// lower case, lists without blanks and repetitions. Refuses a value that is not allowed; the error says which ones
     /// are.
@@ -80,6 +127,17 @@ impl Definition {
             return Err(ConfigError(format!("{} cannot be '{shown}'. {}", self.name, self.doc)));
         }
         Ok(normal)
+    }
+
+    /// Refuses a canonical value that is below Kafka's minimum, although it would work here. Used only for requests of
+    /// Kafka clients.
+    pub fn check_kafkas_bounds(&self, value: &str) -> Result<(), ConfigError> {
+        let allowed = match (self.kafka_min, value.parse::<i64>()) {
+            (_, Ok(0)) if self.name == "log.retention.ms" => "1, or -1 to keep all records".to_string(),
+            (Some(min), Ok(number)) if number < min => min.to_string(),
+            _ => return Ok(()),
+        };
+        Err(ConfigError(format!("invalid value '{value}' for {}: it must be at least {allowed}", self.name)))
     }
 }
 
@@ -168,26 +226,6 @@ pub fn find(definitions: &'static [Definition], name: &str) -> Result<&'static D
     find_known(definitions, name).ok_or_else(|| unknown("config", name, names))
 }
 
-/// Kafka's minimum of configs for which Highwater accepts lower values, in stored metadata and in files of earlier
-/// releases.
-const KAFKAS_LOWEST: [(&str, i64); 3] =
-    [("log.segment.bytes", 1 << 20), ("min.insync.replicas", 1), ("segment.bytes", 1 << 20)];
-
-/// Refuses a canonical value that is below Kafka's minimum, although it would work here. Used only for requests of
-/// Kafka clients.
-pub fn check_kafkas_bounds(name: &str, value: &str) -> Result<(), ConfigError> {
-    let lowest = KAFKAS_LOWEST.iter().find(|(bounded, _)| *bounded == name).map(|(_, lowest)| *lowest);
-    match (lowest, value.parse::<i64>()) {
-        (_, Ok(0)) if name == "log.retention.ms" => {
-            Err(ConfigError(format!("invalid value '0' for {name}: it must be at least 1, or -1 to keep all records")))
-        }
-        (Some(lowest), Ok(number)) if number < lowest => {
-            Err(ConfigError(format!("invalid value '{value}' for {name}: it must be at least {lowest}")))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Length up to which an unknown name is compared with the known ones, none of which is longer. The time to compare two
 /// names grows with the product of their lengths.
 const NAME_BYTES_MAX: usize = 100;
@@ -208,14 +246,7 @@ pub fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a str>)
 mod tests {
     use super::*;
 
-    const SAMPLE: Definition = Definition {
-        name: "retention.ms",
-        default: "604800000",
-        kind: Kind::Int { min: -1, max: i64::MAX },
-        doc: "",
-        broker_synonym: None,
-        effect: Effect::Works,
-    };
+    const SAMPLE: Definition = crate::declare::define("retention.ms", "604800000", crate::declare::at_least(-1));
 
     #[test]
     fn a_refused_value_says_what_is_allowed() {

@@ -1,23 +1,17 @@
 //! Broker configs that may be changed while brokers run.
 
-use super::{assignment_interval, balance, broker, definition::Effect, limits, tier, topic};
+use super::broker;
+use super::definition::{Change, Effect};
 
-/// The configs of Kafka listeners. As in Kafka they are set for one broker at a time, so a mistake shuts clients out of
-/// that broker only, and can be undone through another.
-pub const PER_BROKER: [&str; 4] =
-    ["sasl.enabled.mechanisms", "ssl.cipher.suites", "ssl.client.auth", "ssl.enabled.protocols"];
+/// Returns the way to change the broker config with this name.
+pub fn change_of(name: &str) -> Change {
+    broker::find(name).map_or(Change::Restart, |definition| definition.change)
+}
 
 /// Tells whether a broker config may be changed while brokers run. That holds for configs that take effect at once, for
 /// the defaults of topic configs, and for configs without any effect.
 pub fn is_dynamic(name: &str) -> bool {
-    broker::DYNAMIC.contains(&name)
-        || PER_BROKER.contains(&name)
-        || balance::is_balancer_config(name)
-        || limits::DYNAMIC.contains(&name)
-        || assignment_interval::broker_definitions().any(|definition| definition.name == name)
-        || tier::DYNAMIC.contains(&name)
-        || topic::definitions().iter().any(|definition| definition.broker_synonym == Some(name))
-        || broker::find(name).is_some_and(|definition| definition.effect == Effect::None)
+    change_of(name).is_dynamic()
 }
 
 /// Returns the reason why a broker config cannot be changed while brokers run, with the way to set it.

@@ -1,48 +1,18 @@
 //! Configs of single groups (the GROUP resource). Most have a default among the brokers' `group.*` configs.
 
-use super::broker::{self, BrokerConfigs};
-use super::definition::{self, ConfigError, Definition, Effect, Kind};
-use super::{share, streams};
+use super::bounded::SessionKeys;
+use super::declare::sorted;
+use super::definition::{self, ConfigError, Definition};
+use super::given::BrokerConfigs;
+use super::{assignment_interval, consumer, share, streams};
 use std::sync::LazyLock;
 
-pub const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
-pub const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
-
-const BROKER_SESSION_TIMEOUT: &str = "group.consumer.session.timeout.ms";
-const BROKER_HEARTBEAT_INTERVAL: &str = "group.consumer.heartbeat.interval.ms";
-
-const I32: i64 = i32::MAX as i64;
-
-/// The protocols whose groups have a session timeout and a heartbeat interval of their own.
-pub const PROTOCOLS: &[&str] = &["consumer", "share", "streams"];
+/// The configs of the protocols whose groups have a session timeout and a heartbeat interval of their own.
+pub const SESSION_KEYS: [SessionKeys; 3] = [consumer::SESSION_KEYS, share::SESSION_KEYS, streams::SESSION_KEYS];
 
 static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    let mut all = CONSUMER_DEFINITIONS.to_vec();
-    all.extend(super::share_definitions::GROUP_DEFINITIONS);
-    all.extend(streams::GROUP_DEFINITIONS);
-    all.extend(super::assignment_interval::CONFIGS.iter().map(|configs| configs.group));
-    all.sort_by_key(|definition| definition.name);
-    all
+    sorted(&[assignment_interval::GROUP_CONFIGS, consumer::GROUP_CONFIGS, share::GROUP_CONFIGS, streams::GROUP_CONFIGS])
 });
-
-const CONSUMER_DEFINITIONS: &[Definition] = &[
-    Definition {
-        name: HEARTBEAT_INTERVAL,
-        default: "3000",
-        kind: Kind::Int { min: 1, max: I32 },
-        doc: "How often members of the consumer protocol are told to send heartbeats (Kafka: 5000).",
-        broker_synonym: Some(BROKER_HEARTBEAT_INTERVAL),
-        effect: Effect::Works,
-    },
-    Definition {
-        name: SESSION_TIMEOUT,
-        default: "45000",
-        kind: Kind::Int { min: 1, max: I32 },
-        doc: "Silence after which a member of the consumer protocol is out of the group.",
-        broker_synonym: Some(BROKER_SESSION_TIMEOUT),
-        effect: Effect::Works,
-    },
-];
 
 /// All group configs, sorted by name.
 pub fn definitions() -> &'static [Definition] {
@@ -54,44 +24,32 @@ pub fn normalise(name: &str, value: &str, broker: &BrokerConfigs) -> Result<Stri
     let definition = definition::find(&DEFINITIONS, name)?;
     let value = definition.normalise(value)?;
     share::validate_text(name, &value)?;
-    streams::validate_standbys(name, &value, broker)?;
-    let (Some((protocol, rest)), Ok(number)) = (name.split_once('.'), value.parse::<i64>()) else { return Ok(value) };
-    let [min, max] = ["min", "max"].map(|bound| format!("group.{protocol}.{bound}.{rest}"));
-    if definition.effect != Effect::Works || broker::find(&min).is_none() || broker::find(&max).is_none() {
-        return Ok(value);
+    let Ok(number) = value.parse::<i64>() else { return Ok(value) };
+    let bound = |bound: Option<&Definition>| Some((bound?.name, broker.text_of(bound?).parse::<i64>().ok()?));
+    match definition.broker_bounds.map(bound) {
+        [Some((min, low)), Some((max, high))] if !(low..=high).contains(&number) => {
+            let fault = if number < low { "low" } else { "high" };
+            Err(ConfigError(format!("{name} must be from {low} ({min}) to {high} ({max}), so {number} is too {fault}")))
+        }
+        [None, Some((max, high))] if number > high => {
+            Err(ConfigError(format!("{name} must be at most {high} ({max})")))
+        }
+        _ => Ok(value),
     }
-    let (low, high) = (broker.int(&min), broker.int(&max));
-    if !(low..=high).contains(&number) {
-        let fault = if number < low { "low" } else { "high" };
-        return Err(ConfigError(format!(
-            "{name} must be from {low} ({min}) to {high} ({max}), so {number} is too {fault}"
-        )));
-    }
-    Ok(value)
 }
 
-/// Returns the names of a protocol's session timeout and heartbeat interval.
-pub fn pair_of(protocol: &str) -> [String; 2] {
-    [format!("{protocol}.session.timeout.ms"), format!("{protocol}.heartbeat.interval.ms")]
-}
-
-/// Checks the session timeout and heartbeat interval of a group; `None` stands for the brokers' value. The interval
-/// must be shorter than the timeout. Otherwise members expire and rejoin without end.
-pub fn validate_pair(
-    protocol: &str,
-    session: Option<&str>,
-    interval: Option<&str>,
+/// Checks the session timeout and heartbeat interval of a group. `own` looks up its own configs. The interval must be
+/// shorter than the timeout. Otherwise members expire and rejoin without end.
+pub fn validate_pair<'a>(
+    keys: SessionKeys,
+    own: impl Fn(&str) -> Option<&'a str>,
     broker: &BrokerConfigs,
 ) -> Result<(), ConfigError> {
-    let in_force = |value: Option<&str>, name: &str| {
-        // Ignore a value that is not a number. An older version may have stored one.
-        value.and_then(|value| value.trim().parse().ok()).unwrap_or_else(|| broker.int(&format!("group.{name}")))
-    };
-    let [session_name, interval_name] = pair_of(protocol);
-    let (session, interval) = (in_force(session, &session_name), in_force(interval, &interval_name));
+    let [session, interval] = keys.map(|key| key.stored(&own).unwrap_or_else(|| broker.inherited(key)));
     if interval < session {
         return Ok(());
     }
+    let [session_name, interval_name] = keys;
     Err(ConfigError(format!(
         "{interval_name} ({interval}) must be less than {session_name} ({session}); what a group does not set is \
          the brokers' group.{interval_name} or group.{session_name}"
@@ -100,25 +58,26 @@ pub fn validate_pair(
 
 /// Checks the brokers' own values by the same rule as [`validate_pair`].
 pub fn validate_broker(broker: &BrokerConfigs) -> Result<(), ConfigError> {
-    let (session, interval) = (broker.int(BROKER_SESSION_TIMEOUT), broker.int(BROKER_HEARTBEAT_INTERVAL));
+    let [(session_name, session), (interval_name, interval)] =
+        consumer::SESSION_KEYS.map(|key| (key.definition().broker_name(), broker.inherited(key)));
     if interval < session {
         return Ok(());
     }
-    Err(ConfigError(format!(
-        "{BROKER_HEARTBEAT_INTERVAL} ({interval}) must be less than {BROKER_SESSION_TIMEOUT} ({session})"
-    )))
+    Err(ConfigError(format!("{interval_name} ({interval}) must be less than {session_name} ({session})")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const SESSION_TIMEOUT: &str = consumer::SESSION_TIMEOUT.name();
+    const HEARTBEAT_INTERVAL: &str = consumer::HEARTBEAT_INTERVAL.name();
+
     #[test]
-    fn defaults_are_the_brokers() {
+    fn every_default_is_within_the_brokers_bounds() {
         let broker = BrokerConfigs::default();
         assert!(DEFINITIONS.windows(2).all(|pair| pair[0].name < pair[1].name));
         for definition in definitions() {
-            assert!(definition.broker_synonym.is_none_or(|synonym| broker.text(synonym) == definition.default));
             normalise(definition.name, definition.default, &broker).unwrap();
         }
     }
@@ -137,11 +96,11 @@ mod tests {
     fn share_configs_have_bounds_and_a_syntax() {
         let broker = BrokerConfigs::default();
         for (name, good, bad) in [
-            (share::LOCK_DURATION, "15000", "14999"),
-            (share::DELIVERY_COUNT_LIMIT, "10", "11"),
-            (share::RECORD_LOCKS_MAX, "4000", "4001"),
-            (share::OFFSET_RESET, "by_duration:P1D", "none"),
-            (share::DEAD_LETTER_TOPIC, "dlq.jobs", "__consumer_offsets"),
+            (share::LOCK_DURATION.name(), "15000", "14999"),
+            (share::DELIVERY_COUNT_LIMIT.name(), "10", "11"),
+            (share::RECORD_LOCKS.name(), "4000", "4001"),
+            (share::OFFSET_RESET.name(), "by_duration:P1D", "none"),
+            (share::DEAD_LETTER_TOPIC.name(), "dlq.jobs", "__consumer_offsets"),
         ] {
             assert_eq!(normalise(name, good, &broker).as_deref(), Ok(good));
             assert!(normalise(name, bad, &broker).unwrap_err().0.contains(name), "{name} {bad}");
@@ -155,12 +114,19 @@ mod tests {
             ("group.consumer.heartbeat.interval.ms", "4000"),
         ]);
         assert_eq!(validate_broker(&broker), Ok(()));
+        let checked = |session: Option<&'static str>, interval: Option<&'static str>| {
+            validate_pair(
+                consumer::SESSION_KEYS,
+                |name| if name == SESSION_TIMEOUT { session } else { interval },
+                &broker,
+            )
+        };
         let fine = [(None, None), (Some("4001"), None), (None, Some("8999")), (Some("20000"), Some("19999"))];
         for (session, interval) in fine {
-            assert_eq!(validate_pair("consumer", session, interval, &broker), Ok(()));
+            assert_eq!(checked(session, interval), Ok(()));
         }
         for (session, interval) in [(Some("4000"), None), (None, Some("9000")), (Some("20000"), Some("20001"))] {
-            let error = validate_pair("consumer", session, interval, &broker).unwrap_err();
+            let error = checked(session, interval).unwrap_err();
             assert!(error.0.contains(session.or(interval).unwrap()), "{error}");
         }
         let bad = broker.with_overrides([("group.consumer.session.timeout.ms", "4000")]);

@@ -7,6 +7,9 @@
 //! HIGHWATER_… < flags ──────────────────────┘
 //! ```
 //!
+//! Each broker, topic and group config is declared once, in the file of its subject (see `declare.rs`). Code reads it
+//! through its typed [`key::Key`].
+//!
 //! The cluster's metadata holds configs, too. `metadata/image/config_layers.rs` tells which values are in force.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
@@ -15,9 +18,13 @@ pub mod acl;
 pub mod admin;
 pub mod assignment_interval;
 pub mod balance;
+pub mod bounded;
 pub mod broker;
 pub mod client_metrics;
 pub mod console;
+pub mod consumer;
+pub mod coordinator;
+mod declare;
 pub mod declared_topics;
 pub mod definition;
 mod doubtful;
@@ -25,11 +32,13 @@ pub mod dynamic;
 mod environment;
 pub mod findings;
 pub mod general;
+mod given;
 pub mod group;
 pub mod jaas;
 mod kafka_data;
+pub mod key;
 mod keys;
-mod limits;
+pub mod limits;
 mod listener;
 pub mod load;
 #[cfg(test)]
@@ -40,17 +49,17 @@ mod node_facts;
 pub mod paths;
 pub mod properties;
 mod refused;
-mod sasl;
+pub mod sasl;
 pub mod secret;
 pub mod share;
-mod share_definitions;
 pub mod sources;
+pub mod storage;
 pub mod streams;
-mod streams_definitions;
 pub mod tier;
 pub mod tls;
 pub mod toml_file;
 pub mod topic;
 pub mod topic_tiering;
+pub mod transaction;
 mod translate;
 mod without_effect;

@@ -2,7 +2,7 @@
 //! them anew.
 
 use super::definition::{Definition, Effect, Kind};
-use super::{broker, dynamic, group, topic};
+use super::{broker, group, topic};
 use highwater_platform::disk;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -63,7 +63,7 @@ fn others(effect: Effect) -> String {
 
 fn tables() -> [(&'static str, String); 5] {
     let synonym = |one: &Definition| one.broker_synonym.map(|name| format!("`{name}`")).unwrap_or_default();
-    let running = |one: &Definition| if dynamic::is_dynamic(one.name) { "yes" } else { "" }.to_string();
+    let running = |one: &Definition| if one.change.is_dynamic() { "yes" } else { "" }.to_string();
     [
         ("broker", working(broker::definitions(), "may change while brokers run", running)),
         ("topic", working(topic::definitions(), "broker config that gives the default", synonym)),

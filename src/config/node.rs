@@ -4,11 +4,12 @@ use super::broker::BrokerConfigs;
 use super::declared_topics::{self, DeclaredTopic};
 use super::definition::{ConfigError, items, unknown};
 use super::findings::Findings;
+use super::general::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use super::keys::{self, FIXED_LISTENERS, INITIAL_USERS};
 use super::listener::secrets_below;
 use super::secret::Secret;
 use super::tier::TierConfig;
-use super::tls::{ClientAuth, FlatKeys, TlsConfig};
+use super::tls::{CLIENT_AUTH, ClientAuth, FlatKeys, TlsConfig};
 use highwater_ids::BrokerId;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -49,15 +50,14 @@ impl NodeConfig {
     /// Returns the partitions and replicas of topics that this broker creates by itself. −1 leaves the choice to the
     /// controller. As in Kafka, the values of a node that is only a broker count, because controllers often have none.
     pub fn own_topic_defaults(&self) -> (i32, i16) {
-        let own = |name: &str| self.kafka.given.get(name).filter(|_| !self.is_controller);
-        let partitions = own("num.partitions").and_then(|count| count.parse().ok());
-        let replicas = own("default.replication.factor").and_then(|count| count.parse::<i16>().ok());
+        let partitions = self.kafka.explicit(NUM_PARTITIONS).filter(|_| !self.is_controller);
+        let replicas = self.kafka.explicit(DEFAULT_REPLICATION_FACTOR).filter(|_| !self.is_controller);
         (partitions.unwrap_or(-1), replicas.filter(|count| *count > 0).unwrap_or(-1))
     }
 
     /// Returns the settings of tiered storage, if the node has a bucket.
     pub fn tier(&self) -> Option<TierConfig> {
-        TierConfig::of(&self.kafka.given).ok().flatten()
+        TierConfig::of(&self.kafka).ok().flatten()
     }
 
     /// Returns the folders that hold the logs of partitions: at least one.
@@ -84,7 +84,7 @@ pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfi
     });
     let tls = findings.keep(TlsConfig::of(&flat)).unwrap_or_default();
     let admin_listener = findings.keep(admin_listener.secured_admin(&flat, &tls.files)).unwrap_or_default();
-    let client_auth = ClientAuth::parse("ssl.client.auth", kafka.text("ssl.client.auth"));
+    let client_auth = ClientAuth::parse(CLIENT_AUTH.name(), kafka.text(CLIENT_AUTH));
     let client_auth = findings.keep(client_auth).unwrap_or_default();
     let kafka_listener = |name: &String| {
         let key = format!("listeners.{name}");
@@ -130,7 +130,7 @@ fn broker_configs(flat: &mut FlatKeys, findings: &mut Findings) -> BrokerConfigs
     findings.keep(super::acl::validate_super_users(kafka.text(super::acl::SUPER_USERS)));
     findings.keep(super::group::validate_broker(&kafka));
     findings.keep(super::broker::validate_session(&kafka));
-    findings.keep(super::tier::complete(&mut kafka.given));
+    findings.keep(super::tier::complete(&mut kafka));
     kafka
 }
 
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn flags_win_over_variables_and_those_over_the_file() {
         let config = load(FILE, &[], &[]).unwrap();
-        assert_eq!((config.node_id, config.kafka.int("num.partitions")), (BrokerId(2), 6));
+        assert_eq!((config.node_id, config.kafka.get(NUM_PARTITIONS)), (BrokerId(2), 6));
         assert_eq!(config.kafka_listeners.len(), 2);
         let config = load(
             FILE,
@@ -256,7 +256,7 @@ mod tests {
             &[("num.partitions", "8"), ("rack", "r1")],
         )
         .unwrap();
-        assert_eq!((config.node_id, config.kafka.int("num.partitions")), (BrokerId(3), 8));
+        assert_eq!((config.node_id, config.kafka.get(NUM_PARTITIONS)), (BrokerId(3), 8));
         assert_eq!(config.kafka_listeners.iter().find(|l| l.name == "host").unwrap().advertised, "example:1");
         assert_eq!(config.rack.as_deref(), Some("r1"));
     }
@@ -362,7 +362,7 @@ mod tests {
         let config = load(FILE, &[("HOME", "/home/u")], &flags).unwrap();
         assert_eq!(config.data_dir, Path::new("/home/u/hw"));
         assert_eq!(config.log_dirs, [Path::new("/home/u/a"), Path::new("/b/~")]);
-        assert_eq!(config.kafka.text("highwater.admin.audit.file"), "/home/u/audit");
+        assert_eq!(config.kafka.text(crate::admin::AUDIT_FILE), "/home/u/audit");
         assert!(load(FILE, &[], &flags).unwrap_err().0.contains("HOME is not set"));
         assert!(load(FILE, &[], &[("tls.crl", "~/crl.pem")]).unwrap_err().0.contains("HOME is not set"));
         for path in ["~other/hw", "$HOME/hw"] {

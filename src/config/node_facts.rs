@@ -49,6 +49,6 @@ mod tests {
         assert_eq!(told("listeners"), "HOST://0.0.0.0:19092");
         assert_eq!(told("advertised.listeners"), "HOST://localhost:19092");
         assert_eq!([told("node.id"), told("log.dirs"), told("process.roles")], ["2", "/data", "broker,controller"]);
-        facts.iter().for_each(|(name, _)| assert_eq!(broker::defined(name).name, *name));
+        facts.iter().for_each(|(name, _)| assert!(broker::find(name).is_some(), "{name}"));
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn expand_all(flat: &mut FlatKeys, home: Option<&str>) -> Result<(), 
 
 fn is_path(key: &str) -> bool {
     match key.strip_prefix("kafka.") {
-        Some(config) => config.ends_with(".file") || config == super::mirror::CREDENTIALS_DIR,
+        Some(config) => config.ends_with(".file") || config == super::mirror::CREDENTIALS_DIR.name(),
         None if super::keys::is_user(key) => false,
         None => key == "data_dir" || [".certificate", ".key", ".ca", ".crl"].iter().any(|field| key.ends_with(field)),
     }

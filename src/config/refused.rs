@@ -3,10 +3,8 @@
 //! Other values name an address, a safeguard or a plugin. A node that accepted them without applying them would be
 //! dangerous. The message says where Highwater has such a setting.
 
-use super::definition::Kind;
-use super::without_effect::{BOOLEAN, Family, INT, LIST, TEXT};
-
-const SECRET: Kind = Kind::Secret;
+use super::declare::*;
+use super::without_effect::Family;
 
 pub(super) const FAMILIES: &[Family] = &[
     Family {

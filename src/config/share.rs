@@ -1,8 +1,82 @@
-//! The configs in force of a share group: its own values within the brokers' bounds, else the brokers' defaults.
+//! The configs of share groups (KIP-932) and their dead letters (KIP-1191), and their values in force.
 
-use super::broker::BrokerConfigs;
-use super::definition::ConfigError;
-pub use super::share_definitions::*;
+use super::bounded::{Bounded, MemberSessions, SessionKeys};
+use super::declare::*;
+use super::definition::{ConfigError, Definition, Kind};
+use super::given::BrokerConfigs;
+use super::key::{Shape, Value};
+
+pub const SESSION_KEYS: SessionKeys = [SESSION_TIMEOUT, HEARTBEAT_INTERVAL];
+
+const DELIVERIES: Kind = int(1, 10_000);
+/// The stored state of a partition has up to two runs for each unfinished record, and must fit into one batch.
+const LOCKS: Kind = int(1, 10_000);
+
+configs! {
+    GROUP_CONFIGS: Group;
+    /// Silence after which a member is out of its share group.
+    SESSION_TIMEOUT: i32 = define("share.session.timeout.ms", "45000", POSITIVE)
+        .on_brokers("group.share.session.timeout.ms")
+        .within(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT);
+    /// How often members of a share group are told to send heartbeats.
+    HEARTBEAT_INTERVAL: i32 = define("share.heartbeat.interval.ms", "5000", POSITIVE)
+        .on_brokers("group.share.heartbeat.interval.ms")
+        .within(MIN_HEARTBEAT_INTERVAL, MAX_HEARTBEAT_INTERVAL);
+    /// How long a member of a share group may hold a record before it is delivered again.
+    LOCK_DURATION: i32 = define("share.record.lock.duration.ms", "30000", POSITIVE)
+        .on_brokers("group.share.record.lock.duration.ms")
+        .within(MIN_LOCK_DURATION, MAX_LOCK_DURATION);
+    /// Deliveries of a record after which a share group gives it up.
+    DELIVERY_COUNT_LIMIT: i32 = define("share.delivery.count.limit", "5", DELIVERIES)
+        .on_brokers("group.share.delivery.count.limit")
+        .within(MIN_DELIVERY_COUNT_LIMIT, MAX_DELIVERY_COUNT_LIMIT);
+    /// The most unfinished records that a share group may have in one partition.
+    RECORD_LOCKS: i32 = define("share.partition.max.record.locks", "2000", LOCKS)
+        .on_brokers("group.share.partition.max.record.locks")
+        .within(MIN_RECORD_LOCKS, MAX_RECORD_LOCKS);
+    /// Where a share group starts in a topic that is new to it: earliest, latest, or by_duration: and an ISO 8601
+    /// duration, such as by_duration:PT2H.
+    OFFSET_RESET: OffsetReset = define("share.auto.offset.reset", "latest", TEXT);
+    /// With read_committed a share group skips aborted records, and waits for open transactions.
+    ISOLATION_LEVEL: String =
+        define("share.isolation.level", "read_uncommitted", Kind::OneOf(&["read_committed", "read_uncommitted"]));
+    /// Members of a share group may renew their locks.
+    RENEW_ENABLE: bool = define("share.renew.acknowledge.enable", "true", BOOLEAN);
+    /// The topic for records that a share group rejects or gives up. Empty means that they are dropped.
+    DEAD_LETTER_TOPIC: String = define("errors.deadletterqueue.topic.name", "", TEXT);
+    /// A dead letter carries the record's key and value.
+    DEAD_LETTER_COPY: bool = define("errors.deadletterqueue.copy.record.enable", "false", BOOLEAN);
+}
+
+configs! {
+    BROKER_CONFIGS: Broker;
+    MIN_SESSION_TIMEOUT: i32 = lowest("group.share.min.session.timeout.ms", "45000", POSITIVE);
+    MAX_SESSION_TIMEOUT: i32 = highest("group.share.max.session.timeout.ms", "60000", POSITIVE);
+    MIN_HEARTBEAT_INTERVAL: i32 = lowest("group.share.min.heartbeat.interval.ms", "5000", POSITIVE);
+    MAX_HEARTBEAT_INTERVAL: i32 = highest("group.share.max.heartbeat.interval.ms", "15000", POSITIVE);
+    MIN_LOCK_DURATION: i32 = lowest("group.share.min.record.lock.duration.ms", "15000", POSITIVE);
+    MAX_LOCK_DURATION: i32 = highest("group.share.max.record.lock.duration.ms", "60000", POSITIVE);
+    MIN_DELIVERY_COUNT_LIMIT: i32 = lowest("group.share.min.delivery.count.limit", "2", DELIVERIES);
+    MAX_DELIVERY_COUNT_LIMIT: i32 = highest("group.share.max.delivery.count.limit", "10", DELIVERIES);
+    MIN_RECORD_LOCKS: i32 = lowest("group.share.min.partition.max.record.locks", "100", LOCKS);
+    MAX_RECORD_LOCKS: i32 = highest("group.share.max.partition.max.record.locks", "4000", LOCKS);
+    /// The most members one share group may have.
+    GROUP_SIZE_MAX: usize = define("group.share.max.size", "200", POSITIVE);
+    /// The most share sessions on this broker. Each member that it serves has one.
+    SESSIONS_MAX: usize = define("group.share.max.share.sessions", "2000", POSITIVE);
+    /// The name of every dead-letter topic must begin with this.
+    DEAD_LETTER_PREFIX: String = define("errors.deadletterqueue.topic.name.prefix", "dlq.", TEXT);
+    /// Create a share group's dead-letter topic if it is missing.
+    DEAD_LETTER_AUTO_CREATE: bool = define("errors.deadletterqueue.auto.create.topics.enable", "false", BOOLEAN);
+}
+
+const fn lowest(name: &'static str, default: &'static str, kind: Kind) -> Definition {
+    define(name, default, kind).text("The lowest value that a share group may set for itself.")
+}
+
+const fn highest(name: &'static str, default: &'static str, kind: Kind) -> Definition {
+    define(name, default, kind).text("The highest value that a share group may set for itself.")
+}
 
 /// The configs in force of one share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,99 +108,47 @@ pub enum OffsetReset {
 }
 
 /// The broker's configs for all share groups.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ShareDefaults {
     pub sessions_max: usize,
-    pub group_size_max: usize,
-    pub dead_letter_prefix: String,
-    pub creates_dead_letter_topics: bool,
-    pub member_sessions: MemberSessions,
+    member_sessions: MemberSessions,
     lock_duration_ms: Bounded,
     delivery_count_limit: Bounded,
     record_locks_max: Bounded,
 }
 
-/// The broker's defaults and bounds for the session timeout and the heartbeat interval.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberSessions {
-    timeout_ms: Bounded,
-    interval_ms: Bounded,
-}
-
-impl MemberSessions {
-    pub const FOR_TESTS: MemberSessions = MemberSessions {
-        timeout_ms: Bounded { default: 45_000, min: 6_000, max: 60_000 },
-        interval_ms: Bounded { default: 5_000, min: 1_000, max: 15_000 },
-    };
-
-    /// Returns a group's session timeout and heartbeat interval, in milliseconds. `own` looks up its own configs.
-    pub fn in_force<'a>(&self, own: impl Fn(&str) -> Option<&'a str>) -> (i32, i32) {
-        let timeout = self.timeout_ms.in_force(own(SESSION_TIMEOUT));
-        let interval = self.interval_ms.in_force(own(HEARTBEAT_INTERVAL));
-        // With a longer interval, members would expire between two heartbeats.
-        (timeout, if interval < timeout { interval } else { (timeout / 3).max(1) })
-    }
-}
-
-/// A broker's default for a group config, and the bounds for a group's own value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Bounded {
-    default: i32,
-    min: i32,
-    max: i32,
-}
-
-impl Bounded {
-    fn of(broker: &BrokerConfigs, name: &str) -> Bounded {
-        let name = name.trim_start_matches("share.");
-        let int = |bound: &str| i32::try_from(broker.int(&format!("group.share.{bound}{name}"))).unwrap_or(i32::MAX);
-        Bounded { default: int(""), min: int("min."), max: int("max.") }
-    }
-
-    /// The bounds apply even if they became narrower after the group's value was set.
-    fn in_force(self, own: Option<&str>) -> i32 {
-        own.and_then(|own| own.parse::<i32>().ok()).map_or(self.default, |own| own.min(self.max).max(self.min))
-    }
-}
-
 impl ShareDefaults {
     pub fn of(broker: &BrokerConfigs) -> ShareDefaults {
-        let count = |name: &str| usize::try_from(broker.int(name)).unwrap_or(usize::MAX);
         ShareDefaults {
-            sessions_max: count(SESSIONS_MAX),
-            group_size_max: count(GROUP_SIZE_MAX),
-            dead_letter_prefix: broker.text(DEAD_LETTER_PREFIX).to_string(),
-            creates_dead_letter_topics: broker.boolean(DEAD_LETTER_AUTO_CREATE),
-            member_sessions: MemberSessions {
-                timeout_ms: Bounded::of(broker, SESSION_TIMEOUT),
-                interval_ms: Bounded::of(broker, HEARTBEAT_INTERVAL),
-            },
+            sessions_max: broker.get(SESSIONS_MAX),
+            member_sessions: MemberSessions::of(broker, SESSION_KEYS),
             lock_duration_ms: Bounded::of(broker, LOCK_DURATION),
             delivery_count_limit: Bounded::of(broker, DELIVERY_COUNT_LIMIT),
-            record_locks_max: Bounded::of(broker, RECORD_LOCKS_MAX),
+            record_locks_max: Bounded::of(broker, RECORD_LOCKS),
         }
     }
 
     /// Returns the settings of a group. `own` looks up the group's own configs.
     pub fn settings<'a>(&self, own: impl Fn(&str) -> Option<&'a str>) -> ShareSettings {
         let (session_timeout_ms, heartbeat_interval_ms) = self.member_sessions.in_force(&own);
-        let limit = self.delivery_count_limit.in_force(own(DELIVERY_COUNT_LIMIT));
         ShareSettings {
             session_timeout_ms,
             heartbeat_interval_ms,
-            lock_duration_ms: self.lock_duration_ms.in_force(own(LOCK_DURATION)),
-            delivery_count_limit: i16::try_from(limit).unwrap_or(i16::MAX),
-            record_locks_max: usize::try_from(self.record_locks_max.in_force(own(RECORD_LOCKS_MAX))).unwrap_or(1),
-            offset_reset: own(OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(OffsetReset::Latest),
-            read_committed: own(ISOLATION_LEVEL) == Some("read_committed"),
-            allows_renew: own(RENEW_ENABLE) != Some("false"),
-            dead_letter_topic: own(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()).map(String::from),
-            copies_dead_records: own(DEAD_LETTER_COPY) == Some("true"),
+            lock_duration_ms: self.lock_duration_ms.in_force(&own),
+            delivery_count_limit: i16::try_from(self.delivery_count_limit.in_force(&own)).unwrap_or(i16::MAX),
+            record_locks_max: usize::try_from(self.record_locks_max.in_force(&own)).unwrap_or(1),
+            offset_reset: OFFSET_RESET.stored_or_default(&own),
+            read_committed: own(ISOLATION_LEVEL.name()) == Some("read_committed"),
+            allows_renew: RENEW_ENABLE.stored_or_default(&own),
+            dead_letter_topic: DEAD_LETTER_TOPIC.stored(&own).filter(|name| !name.is_empty()),
+            copies_dead_records: DEAD_LETTER_COPY.stored_or_default(&own),
         }
     }
 }
 
-impl OffsetReset {
+impl Value for OffsetReset {
+    const SHAPE: Shape = Shape::Text;
+
     fn parse(value: &str) -> Option<OffsetReset> {
         match value {
             "earliest" => Some(OffsetReset::Earliest),
@@ -166,14 +188,13 @@ fn duration_ms(text: &str) -> Option<i64> {
 /// Checks the group configs whose values have a syntax of their own.
 pub(super) fn validate_text(name: &str, value: &str) -> Result<(), ConfigError> {
     let is_topic_letter = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
-    let allowed = match name {
-        OFFSET_RESET if OffsetReset::parse(value).is_none() => {
-            "earliest, latest, or by_duration: and an ISO 8601 duration, such as by_duration:PT2H"
-        }
-        DEAD_LETTER_TOPIC if value.starts_with("__") || value.len() > 249 || !value.chars().all(is_topic_letter) => {
-            "a topic name that does not begin with __"
-        }
-        _ => return Ok(()),
+    let is_topic = !value.starts_with("__") && value.len() <= 249 && value.chars().all(is_topic_letter);
+    let allowed = if name == OFFSET_RESET.name() && OffsetReset::parse(value).is_none() {
+        "earliest, latest, or by_duration: and an ISO 8601 duration, such as by_duration:PT2H"
+    } else if name == DEAD_LETTER_TOPIC.name() && !is_topic {
+        "a topic name that does not begin with __"
+    } else {
+        return Ok(());
     };
     Err(ConfigError(format!("invalid value '{value:.255}' for {name}: it must be {allowed}")))
 }
@@ -205,7 +226,11 @@ mod tests {
         let plain = defaults.settings(|_| None);
         assert_eq!((plain.lock_duration_ms, plain.delivery_count_limit, plain.record_locks_max), (500, 5, 2_000));
         assert_eq!((plain.heartbeat_interval_ms, plain.offset_reset), (1_000, OffsetReset::Latest));
-        let own = [(LOCK_DURATION, "1"), (DELIVERY_COUNT_LIMIT, "99"), (OFFSET_RESET, "by_duration:PT1S")];
+        let own = [
+            (LOCK_DURATION.name(), "1"),
+            (DELIVERY_COUNT_LIMIT.name(), "99"),
+            (OFFSET_RESET.name(), "by_duration:PT1S"),
+        ];
         let own = defaults.settings(|name| own.iter().find(|(own, _)| *own == name).map(|(_, value)| *value));
         assert_eq!((own.lock_duration_ms, own.delivery_count_limit), (15_000, 10));
         assert_eq!(own.offset_reset, OffsetReset::ByDuration { ms: 1_000 });

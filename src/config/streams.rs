@@ -1,16 +1,44 @@
-//! The configs in force of a streams group: its own values within the brokers' bounds, else the brokers' defaults.
+//! The configs of streams groups (KIP-1071), and their values in force.
 
-use super::broker::BrokerConfigs;
-use super::definition::ConfigError;
-pub use super::streams_definitions::*;
+use super::bounded::{Bounded, MemberSessions, SessionKeys};
+use super::declare::*;
+use super::given::BrokerConfigs;
 
-/// Checks a group's own number of standbys against the brokers' bound. Other configs pass.
-pub(super) fn validate_standbys(name: &str, value: &str, broker: &BrokerConfigs) -> Result<(), ConfigError> {
-    let max = broker.int(STANDBY_REPLICAS_MAX);
-    if name == STANDBY_REPLICAS && value.parse::<i64>().is_ok_and(|replicas| replicas > max) {
-        return Err(ConfigError(format!("{name} must be at most {max} ({STANDBY_REPLICAS_MAX})")));
-    }
-    Ok(())
+pub const SESSION_KEYS: SessionKeys = [SESSION_TIMEOUT, HEARTBEAT_INTERVAL];
+
+configs! {
+    GROUP_CONFIGS: Group;
+    /// Silence after which a member of a streams group is out of the group.
+    SESSION_TIMEOUT: i32 = define("streams.session.timeout.ms", "45000", POSITIVE)
+        .on_brokers("group.streams.session.timeout.ms")
+        .within(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT);
+    /// How often members of a streams group are told to send heartbeats.
+    HEARTBEAT_INTERVAL: i32 = define("streams.heartbeat.interval.ms", "5000", POSITIVE)
+        .on_brokers("group.streams.heartbeat.interval.ms")
+        .within(MIN_HEARTBEAT_INTERVAL, MAX_HEARTBEAT_INTERVAL);
+    /// How long a streams group waits for more members after its first one, before it assigns tasks.
+    INITIAL_DELAY: i32 = define("streams.initial.rebalance.delay.ms", "3000", int(0, I32))
+        .on_brokers("group.streams.initial.rebalance.delay.ms");
+    /// How many other instances keep a copy of each stateful task of a streams group.
+    STANDBY_REPLICAS: i32 = define("streams.num.standby.replicas", "0", int(0, I32))
+        .on_brokers("group.streams.num.standby.replicas")
+        .at_most(STANDBY_REPLICAS_MAX);
+}
+
+configs! {
+    BROKER_CONFIGS: Broker;
+    /// The shortest session timeout that a streams group may be given.
+    MIN_SESSION_TIMEOUT: i32 = define("group.streams.min.session.timeout.ms", "45000", POSITIVE);
+    /// The longest session timeout that a streams group may be given.
+    MAX_SESSION_TIMEOUT: i32 = define("group.streams.max.session.timeout.ms", "60000", POSITIVE);
+    /// The shortest heartbeat interval that a streams group may be given.
+    MIN_HEARTBEAT_INTERVAL: i32 = define("group.streams.min.heartbeat.interval.ms", "5000", POSITIVE);
+    /// The longest heartbeat interval that a streams group may be given.
+    MAX_HEARTBEAT_INTERVAL: i32 = define("group.streams.max.heartbeat.interval.ms", "15000", POSITIVE);
+    /// The most members of one streams group. Each thread is a member.
+    GROUP_SIZE_MAX: usize = define("group.streams.max.size", "2147483647", POSITIVE);
+    /// The most standby replicas that a streams group may be given.
+    STANDBY_REPLICAS_MAX: i32 = define("group.streams.max.standby.replicas", "2", int(0, I32));
 }
 
 /// The configs in force of one streams group.
@@ -23,65 +51,34 @@ pub struct StreamsSettings {
 }
 
 /// The broker's configs for all streams groups.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct StreamsDefaults {
     pub group_size_max: usize,
-    defaults: StreamsSettings,
-    session_bounds_ms: [i32; 2],
-    interval_bounds_ms: [i32; 2],
-    standby_replicas_max: i32,
+    sessions: MemberSessions,
+    initial_delay_ms: Bounded,
+    standby_replicas: Bounded,
 }
 
 impl StreamsDefaults {
     pub fn of(broker: &BrokerConfigs) -> StreamsDefaults {
-        let int = |name: &str| i32::try_from(broker.int(name)).unwrap_or(i32::MAX);
-        let bounds = |rest: &str| ["min", "max"].map(|bound| int(&format!("group.streams.{bound}.{rest}")));
         StreamsDefaults {
-            group_size_max: usize::try_from(broker.int("group.streams.max.size")).unwrap_or(1),
-            defaults: StreamsSettings {
-                session_timeout_ms: int(BROKER_SESSION_TIMEOUT.name),
-                heartbeat_interval_ms: int(BROKER_HEARTBEAT_INTERVAL.name),
-                initial_delay_ms: int(BROKER_INITIAL_DELAY.name),
-                standby_replicas: int(BROKER_STANDBY_REPLICAS.name),
-            },
-            session_bounds_ms: bounds("session.timeout.ms"),
-            interval_bounds_ms: bounds("heartbeat.interval.ms"),
-            standby_replicas_max: int(STANDBY_REPLICAS_MAX),
+            group_size_max: broker.get(GROUP_SIZE_MAX),
+            sessions: MemberSessions::of(broker, SESSION_KEYS),
+            initial_delay_ms: Bounded::of(broker, INITIAL_DELAY),
+            standby_replicas: Bounded::of(broker, STANDBY_REPLICAS),
         }
     }
 
-    /// Returns a group's settings. The bounds apply even if they became narrower after its own values were set.
+    /// Returns the settings of a group. `own` looks up the group's own configs.
     pub fn for_group<'a>(&self, own: impl Fn(&str) -> Option<&'a str>) -> StreamsSettings {
-        let in_force = |name: &str, default: i32, [min, max]: [i32; 2]| {
-            own(name).and_then(|own| own.parse::<i32>().ok()).map_or(default, |own| own.min(max).max(min))
-        };
-        let defaults = &self.defaults;
-        let session = in_force(SESSION_TIMEOUT, defaults.session_timeout_ms, self.session_bounds_ms);
-        let interval = in_force(HEARTBEAT_INTERVAL, defaults.heartbeat_interval_ms, self.interval_bounds_ms);
+        let (session_timeout_ms, heartbeat_interval_ms) = self.sessions.in_force(&own);
         StreamsSettings {
-            session_timeout_ms: session,
-            // Members would otherwise expire between two heartbeats, and join again without end.
-            heartbeat_interval_ms: if interval < session { interval } else { (session / 3).max(1) },
-            initial_delay_ms: in_force(INITIAL_DELAY, defaults.initial_delay_ms, [0, i32::MAX]),
-            standby_replicas: in_force(STANDBY_REPLICAS, defaults.standby_replicas, [0, self.standby_replicas_max]),
+            session_timeout_ms,
+            heartbeat_interval_ms,
+            initial_delay_ms: self.initial_delay_ms.in_force(&own),
+            standby_replicas: self.standby_replicas.in_force(&own),
         }
     }
-}
-
-impl StreamsDefaults {
-    /// Kafka's defaults, but without an initial delay.
-    pub const FOR_TESTS: StreamsDefaults = StreamsDefaults {
-        group_size_max: 5_000,
-        defaults: StreamsSettings {
-            session_timeout_ms: 45_000,
-            heartbeat_interval_ms: 5_000,
-            initial_delay_ms: 0,
-            standby_replicas: 0,
-        },
-        session_bounds_ms: [45_000, 60_000],
-        interval_bounds_ms: [5_000, 15_000],
-        standby_replicas_max: 2,
-    };
 }
 
 #[cfg(test)]
@@ -91,10 +88,11 @@ mod tests {
     #[test]
     fn a_groups_own_values_stay_within_the_brokers_bounds() {
         let broker = BrokerConfigs::default().with_overrides([("group.streams.session.timeout.ms", "3000")]);
-        let settings = StreamsDefaults::of(&broker).for_group(|name| (name == STANDBY_REPLICAS).then_some("7"));
+        let settings = StreamsDefaults::of(&broker).for_group(|name| (name == STANDBY_REPLICAS.name()).then_some("7"));
         let StreamsSettings { session_timeout_ms, heartbeat_interval_ms, standby_replicas, .. } = settings;
         assert_eq!((session_timeout_ms, heartbeat_interval_ms, standby_replicas), (3_000, 1_000, 2));
-        assert_eq!(validate_standbys(STANDBY_REPLICAS, "2", &broker), Ok(()));
-        assert!(validate_standbys(STANDBY_REPLICAS, "3", &broker).unwrap_err().0.contains(STANDBY_REPLICAS_MAX));
+        let checked = |value| crate::group::normalise(STANDBY_REPLICAS.name(), value, &broker);
+        assert_eq!(checked("2").as_deref(), Ok("2"));
+        assert!(checked("3").unwrap_err().0.contains(STANDBY_REPLICAS_MAX.name()));
     }
 }

@@ -1,9 +1,11 @@
 //! The protocols of listeners, the node's `[tls]` keys, and the broker configs of TLS.
 
-use super::definition::{ConfigError, Definition, Effect, Kind, items};
+use super::declare::*;
+use super::definition::{Change, ConfigError, Kind, items};
 use super::secret::Secret;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The node's keys from all sources, in dotted form.
 pub(super) type FlatKeys = BTreeMap<String, String>;
@@ -182,40 +184,19 @@ pub(super) fn choose<T: Copy>(key: &str, value: &str, words: &[(&str, T)]) -> Re
     )
 }
 
-const fn define(name: &'static str, default: &'static str, kind: Kind, doc: &'static str) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym: None, effect: Effect::Works }
+configs! {
+    BROKER_CONFIGS: Broker;
+    // The minimum is high because other nodes take a connection that is cut within 200 ms as a sign of a dying process.
+    /// How long a new connection may take to finish its TLS handshake.
+    HANDSHAKE_TIMEOUT: Duration = define("highwater.tls.handshake.timeout.ms", "10000", int(500, 600_000));
+    /// The allowed cipher suites under Java's names, the preferred one first. Empty allows all, AES-128-GCM first.
+    SUITES: String = define("ssl.cipher.suites", "", LIST).changes(Change::PerBroker);
+    /// Whether SSL listeners ask for client certificates. A listener's own client_auth overrides it.
+    CLIENT_AUTH: String = define("ssl.client.auth", "none", Kind::OneOfAnyCase(&["none", "requested", "required"]))
+        .changes(Change::PerBroker);
+    /// The TLS versions of all ports.
+    PROTOCOLS: String = define("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", Kind::ListOf(&["TLSv1.2", "TLSv1.3"]))
+        .changes(Change::PerBroker);
+    /// Rules that turn the subject of a client's certificate into a user's name. DEFAULT takes the whole subject.
+    MAPPING_RULES: String = define("ssl.principal.mapping.rules", "DEFAULT", TEXT);
 }
-
-pub(super) const DEFINITIONS: &[Definition] = &[
-    define(
-        "highwater.tls.handshake.timeout.ms",
-        "10000",
-        // Other nodes take a connection that is cut within 200 ms as a sign of a dying process.
-        Kind::Int { min: 500, max: 600_000 },
-        "How long a new connection may take to finish its TLS handshake.",
-    ),
-    define(
-        "ssl.cipher.suites",
-        "",
-        Kind::List,
-        "The allowed cipher suites under Java's names, the preferred one first. Empty allows all, AES-128-GCM first.",
-    ),
-    define(
-        "ssl.client.auth",
-        "none",
-        Kind::OneOfAnyCase(&["none", "requested", "required"]),
-        "Whether SSL listeners ask for client certificates. A listener's own client_auth overrides it.",
-    ),
-    define(
-        "ssl.enabled.protocols",
-        "TLSv1.2,TLSv1.3",
-        Kind::ListOf(&["TLSv1.2", "TLSv1.3"]),
-        "The TLS versions of all ports.",
-    ),
-    define(
-        "ssl.principal.mapping.rules",
-        "DEFAULT",
-        Kind::Text,
-        "Rules that turn the subject of a client's certificate into a user's name. DEFAULT takes the whole subject.",
-    ),
-];

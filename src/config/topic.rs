@@ -1,337 +1,155 @@
 //! Topic configs under Kafka's names: their definitions, and the type for the configs in force of a topic.
 
-use super::definition::{self, ConfigError, Definition, Effect, Kind};
+use super::declare::*;
+use super::definition::{self, Change, ConfigError, Definition, Kind};
+use super::key::{InForce, Shape, Value};
+use super::storage::{PARTITION_PRODUCERS_MAX, PRODUCER_ID_EXPIRATION_MS};
 use super::topic_tiering::{self, Tiering};
+use super::without_effect::FIXED_LOG_RULES;
+use std::sync::LazyLock;
 
-pub(super) const COMPRESSION_TYPES: &[&str] = &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
-pub(super) const CLEANUP_POLICIES: &[&str] = &["delete", "compact"];
-pub(super) const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
-pub(super) const DURABILITIES: &[&str] = &["sync", "page-cache"];
+pub const PAGE_CACHE: &str = "page-cache";
+const CODECS: Kind = Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]);
 
-const I32: i64 = i32::MAX as i64;
-
-const fn define(
-    name: &'static str,
-    default: &'static str,
-    kind: Kind,
-    broker_synonym: Option<&'static str>,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym, effect: Effect::Works }
+configs! {
+    TOPIC_CONFIGS: Topic;
+    /// delete drops old segments; compact keeps the newest record of each key, and takes no record without a key.
+    CLEANUP_POLICY: String = define("cleanup.policy", "delete", Kind::ListOf(&["delete", "compact"]))
+        .on_brokers("log.cleanup.policy")
+        .broker_text("delete, compact, or both.");
+    /// The codec batches are stored with; producer keeps what was sent.
+    COMPRESSION_TYPE: String = define("compression.type", "producer", CODECS).on_brokers("compression.type");
+    GZIP_LEVEL: i32 = level("compression.gzip.level", "-1", Kind::IntOrAuto { min: 1, max: 9 });
+    LZ4_LEVEL: i32 = level("compression.lz4.level", "9", int(1, 17));
+    ZSTD_LEVEL: i32 = level("compression.zstd.level", "3", int(-131_072, 22));
+    /// How long the tombstone of a deleted key is kept at least, so that consumers hear of the deletion.
+    DELETE_RETENTION_MS: i64 = define("delete.retention.ms", "86400000", at_least(0))
+        .on_brokers("log.cleaner.delete.retention.ms")
+        .broker_text("How long a compacted topic keeps a deleted key's tombstone at least.");
+    /// Share groups may write their dead letters to this topic.
+    ACCEPTS_DEAD_LETTERS: bool = define("errors.deadletterqueue.group.enable", "false", BOOLEAN);
+    /// No effect: files of removed segments go at once, which frees the disk sooner. Reads under way end well.
+    FILE_DELETE_DELAY_MS: i64 = define("file.delete.delay.ms", "60000", at_least(0))
+        .on_brokers("log.segment.delete.delay.ms")
+        .broker_kind(LONG)
+        .broker_text(FIXED_LOG_RULES)
+        .without_effect();
+    /// With highwater.durability=page-cache: records after which a replica syncs its log. Acknowledgements do not wait
+    /// for it, as they do with sync.
+    FLUSH_MESSAGES: i64 = define("flush.messages", UNLIMITED, at_least(1))
+        .on_brokers("log.flush.interval.messages")
+        .broker_text("With highwater.durability=page-cache: records after which a replica syncs its log.");
+    /// With highwater.durability=page-cache: time after which a replica syncs its log.
+    FLUSH_MS: i64 = define("flush.ms", UNLIMITED, at_least(0)).on_brokers("log.flush.interval.ms");
+    /// Replicas that fetch under follower.replication.throttled.rate while they are not in sync, as partition:broker,
+    /// or *; those that a move adds do so in any case.
+    FOLLOWER_THROTTLED_REPLICAS: String = define("follower.replication.throttled.replicas", "", Kind::Replicas);
+    /// Keeps the balancer from moving the topic's replicas and preferred leaders.
+    PINNED: bool = define("highwater.balance.pinned", "false", BOOLEAN);
+    /// When a replica counts a record as held: after fdatasync (sync), or once in the page cache.
+    DURABILITY: Durability = define("highwater.durability", "sync", Kind::OneOf(&["sync", PAGE_CACHE]))
+        .on_brokers("highwater.durability")
+        .changes(Change::ClusterWide);
+    /// Bytes of log between two index entries.
+    INDEX_INTERVAL_BYTES: u32 =
+        define("index.interval.bytes", "4096", int(0, I32)).on_brokers("log.index.interval.bytes");
+    // Shown only where it is set.
+    /// Size at which a segment is rolled, in place of segment.bytes and below its bound. For tests.
+    INTERNAL_SEGMENT_BYTES: Option<u64> = define("internal.segment.bytes", "", int(1_024, I32));
+    /// Leaders that send under leader.replication.throttled.rate to replicas that are not in sync, as partition:broker,
+    /// or *; to those that a move adds they do so in any case.
+    LEADER_THROTTLED_REPLICAS: String = define("leader.replication.throttled.replicas", "", Kind::Replicas);
+    /// The longest time that a record waits for compaction.
+    MAX_COMPACTION_LAG: i64 = define("max.compaction.lag.ms", UNLIMITED, at_least(1))
+        .on_brokers("log.cleaner.max.compaction.lag.ms")
+        .broker_text("The longest time that a record of a compacted topic waits for compaction.");
+    /// The largest record batch accepted.
+    MAX_MESSAGE_BYTES: u32 = define("max.message.bytes", "1048588", int(0, I32)).on_brokers("message.max.bytes");
+    /// How far a record's timestamp may be ahead of the broker's clock.
+    TIMESTAMP_AFTER_MAX_MS: i64 = define("message.timestamp.after.max.ms", "3600000", at_least(0))
+        .on_brokers("log.message.timestamp.after.max.ms");
+    /// How far a record's timestamp may be behind the broker's clock.
+    TIMESTAMP_BEFORE_MAX_MS: i64 = define("message.timestamp.before.max.ms", UNLIMITED, at_least(0))
+        .on_brokers("log.message.timestamp.before.max.ms");
+    /// Whose time a record carries.
+    TIMESTAMP_TYPE: String =
+        define("message.timestamp.type", "CreateTime", Kind::OneOf(&["CreateTime", "LogAppendTime"]))
+            .on_brokers("log.message.timestamp.type");
+    /// The share of the log that must be new since the last compaction before the next one begins.
+    MIN_CLEANABLE_DIRTY_RATIO: f64 = define("min.cleanable.dirty.ratio", "0.5", Kind::Decimal { min: 0.0, max: 1.0 })
+        .on_brokers("log.cleaner.min.cleanable.ratio")
+        .broker_text("The share of a log that must be new since its last compaction before the next one begins.");
+    /// The shortest time that a record stays, even if its key has a newer one.
+    MIN_COMPACTION_LAG: i64 = define("min.compaction.lag.ms", "0", at_least(0))
+        .on_brokers("log.cleaner.min.compaction.lag.ms")
+        .broker_text("The shortest time that a record of a compacted topic stays, even if its key has a newer one.");
+    /// Replicas that must be in sync for acks=all; -1 means 2 where there are 3 or more replicas, else 1.
+    MIN_INSYNC_REPLICAS: i32 = define("min.insync.replicas", "-1", int(-1, I32))
+        .kafka_min(1)
+        .on_brokers("min.insync.replicas")
+        .broker_text(
+            "Replicas that must be in sync for acks=all; -1 means 2 where there are 3 or more replicas, else 1 \
+             (Kafka: 1).",
+        )
+        .changes(Change::ClusterWide);
+    /// Reserve disk space for a whole segment as it begins; false reserves it piece by piece, a little ahead.
+    PREALLOCATE: bool = define("preallocate", "false", BOOLEAN).on_brokers("log.preallocate");
+    /// Bytes of log kept per partition; -1 means without limit.
+    RETENTION_BYTES: i64 = define("retention.bytes", "-1", at_least(-1)).on_brokers("log.retention.bytes");
+    /// How long records are kept; -1 means for ever.
+    RETENTION_MS: i64 = define("retention.ms", "604800000", at_least(-1)).on_brokers("log.retention.ms");
+    /// Size at which a segment is rolled.
+    SEGMENT_BYTES: u64 =
+        define("segment.bytes", "1073741824", int(1_024, I32)).kafka_min(1 << 20).on_brokers("log.segment.bytes");
+    /// Size of an index at which a segment is rolled.
+    SEGMENT_INDEX_BYTES: u64 =
+        define("segment.index.bytes", "10485760", int(4, I32)).on_brokers("log.index.size.max.bytes");
+    /// The most by which a segment is rolled earlier than segment.ms. Each segment draws its own time, so that those
+    /// made together do not roll together.
+    SEGMENT_JITTER_MS: i64 = define("segment.jitter.ms", "0", at_least(0))
+        .on_brokers("log.roll.jitter.ms")
+        .broker_text(
+            "The most by which a segment is rolled earlier than log.roll.ms; each segment draws its own time.",
+        );
+    /// Age after which a segment is rolled even if it is not full, by the clock or by the time of its records.
+    SEGMENT_MS: i64 = define("segment.ms", "604800000", at_least(1))
+        .on_brokers("log.roll.ms")
+        .broker_text("Age after which a segment is rolled even if it is not full.");
+    /// Allow a leader from outside the ISR, which may lose acked records.
+    UNCLEAN_LEADER_ELECTION: bool = define("unclean.leader.election.enable", "false", BOOLEAN)
+        .on_brokers("unclean.leader.election.enable")
+        .changes(Change::ClusterWide);
 }
 
-/// Defines a config of Kafka that has no effect here. `doc` says why.
-const fn no_effect(
-    name: &'static str,
-    default: &'static str,
-    kind: Kind,
-    broker_synonym: Option<&'static str>,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, default, kind, doc, broker_synonym, effect: Effect::None }
+const fn level(name: &'static str, default: &'static str, kind: Kind) -> Definition {
+    let doc = "Level for batches that compression.type makes the broker compress again.";
+    define(name, default, kind).text(doc).on_brokers(name)
 }
 
-pub(super) const GZIP_LEVEL: Kind = Kind::IntOrAuto { min: 1, max: 9 };
-pub(super) const LZ4_LEVEL: Kind = Kind::Int { min: 1, max: 17 };
-pub(super) const ZSTD_LEVEL: Kind = Kind::Int { min: -131_072, max: 22 };
-
-pub const MIN_COMPACTION_LAG: &str = "min.compaction.lag.ms";
-pub const MAX_COMPACTION_LAG: &str = "max.compaction.lag.ms";
-
-const COMPRESSION_LEVEL_DOC: &str = "Level for batches that compression.type makes the broker compress again.";
-
-/// Kafka's config for segments that are smaller than `segment.bytes` allows, which tests need. Shown only where it is
-/// set.
-pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
-
-/// Sorted by name.
-const DEFINITIONS: &[Definition] = &[
-    define(
-        "cleanup.policy",
-        "delete",
-        Kind::ListOf(CLEANUP_POLICIES),
-        Some("log.cleanup.policy"),
-        "delete drops old segments; compact keeps the newest record of each key, and takes no record without a key.",
-    ),
-    define("compression.gzip.level", "-1", GZIP_LEVEL, Some("compression.gzip.level"), COMPRESSION_LEVEL_DOC),
-    define("compression.lz4.level", "9", LZ4_LEVEL, Some("compression.lz4.level"), COMPRESSION_LEVEL_DOC),
-    define(
-        "compression.type",
-        "producer",
-        Kind::OneOf(COMPRESSION_TYPES),
-        Some("compression.type"),
-        "The codec batches are stored with; producer keeps what was sent.",
-    ),
-    define("compression.zstd.level", "3", ZSTD_LEVEL, Some("compression.zstd.level"), COMPRESSION_LEVEL_DOC),
-    define(
-        "delete.retention.ms",
-        "86400000",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.cleaner.delete.retention.ms"),
-        "How long the tombstone of a deleted key is kept at least, so that consumers hear of the deletion.",
-    ),
-    define(
-        super::share_definitions::ACCEPTS_DEAD_LETTERS,
-        "false",
-        Kind::Boolean,
-        None,
-        "Share groups may write their dead letters to this topic.",
-    ),
-    no_effect(
-        "file.delete.delay.ms",
-        "60000",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.segment.delete.delay.ms"),
-        "No effect: files of removed segments go at once, which frees the disk sooner. Reads under way end well.",
-    ),
-    define(
-        "flush.messages",
-        "9223372036854775807",
-        Kind::Int { min: 1, max: i64::MAX },
-        Some("log.flush.interval.messages"),
-        "With highwater.durability=page-cache: records after which a replica syncs its log. Acknowledgements do not wait for \
-         it, as they do with sync.",
-    ),
-    define(
-        "flush.ms",
-        "9223372036854775807",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.flush.interval.ms"),
-        "With highwater.durability=page-cache: time after which a replica syncs its log.",
-    ),
-    define(
-        "follower.replication.throttled.replicas",
-        "",
-        Kind::Replicas,
-        None,
-        "Replicas that fetch under follower.replication.throttled.rate while they are not in sync, as partition:broker, or *; \
-         those that a move adds do so in any case.",
-    ),
-    define(
-        super::balance::PINNED,
-        "false",
-        Kind::Boolean,
-        None,
-        "Keeps the balancer from moving the topic's replicas and preferred leaders.",
-    ),
-    define(
-        "highwater.durability",
-        "sync",
-        Kind::OneOf(DURABILITIES),
-        Some("highwater.durability"),
-        "When a replica counts a record as held: after fdatasync (sync), or once in the page cache.",
-    ),
-    define(
-        topic_tiering::DOWNLOAD,
-        "false",
-        Kind::Boolean,
-        None,
-        "Makes every replica of a tiered topic download all its records from the bucket, and keep them. \
-         `highwater tier disable` sets it.",
-    ),
-    define(
-        "index.interval.bytes",
-        "4096",
-        Kind::Int { min: 0, max: I32 },
-        Some("log.index.interval.bytes"),
-        "Bytes of log between two index entries.",
-    ),
-    define(
-        INTERNAL_SEGMENT_BYTES,
-        "",
-        Kind::Int { min: 1_024, max: I32 },
-        None,
-        "Size at which a segment is rolled, in place of segment.bytes and below its bound. For tests.",
-    ),
-    define(
-        "leader.replication.throttled.replicas",
-        "",
-        Kind::Replicas,
-        None,
-        "Leaders that send under leader.replication.throttled.rate to replicas that are not in sync, as partition:broker, or \
-         *; to those that a move adds they do so in any case.",
-    ),
-    define(
-        "local.retention.bytes",
-        "-2",
-        Kind::Int { min: -2, max: i64::MAX },
-        Some("log.local.retention.bytes"),
-        "Bytes of a tiered partition that stay on each broker after their upload; -2 means retention.bytes.",
-    ),
-    define(
-        "local.retention.ms",
-        "-2",
-        Kind::Int { min: -2, max: i64::MAX },
-        Some("log.local.retention.ms"),
-        "How long records of a tiered topic stay on the brokers if they are uploaded; -2 means retention.ms.",
-    ),
-    define(
-        MAX_COMPACTION_LAG,
-        "9223372036854775807",
-        Kind::Int { min: 1, max: i64::MAX },
-        Some("log.cleaner.max.compaction.lag.ms"),
-        "The longest time that a record waits for compaction.",
-    ),
-    define(
-        "max.message.bytes",
-        "1048588",
-        Kind::Int { min: 0, max: I32 },
-        Some("message.max.bytes"),
-        "The largest record batch accepted.",
-    ),
-    define(
-        "message.timestamp.after.max.ms",
-        "3600000",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.message.timestamp.after.max.ms"),
-        "How far a record's timestamp may be ahead of the broker's clock.",
-    ),
-    define(
-        "message.timestamp.before.max.ms",
-        "9223372036854775807",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.message.timestamp.before.max.ms"),
-        "How far a record's timestamp may be behind the broker's clock.",
-    ),
-    define(
-        "message.timestamp.type",
-        "CreateTime",
-        Kind::OneOf(TIMESTAMP_TYPES),
-        Some("log.message.timestamp.type"),
-        "Whose time a record carries.",
-    ),
-    define(
-        "min.cleanable.dirty.ratio",
-        "0.5",
-        Kind::Decimal { min: 0.0, max: 1.0 },
-        Some("log.cleaner.min.cleanable.ratio"),
-        "The share of the log that must be new since the last compaction before the next one begins.",
-    ),
-    define(
-        MIN_COMPACTION_LAG,
-        "0",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.cleaner.min.compaction.lag.ms"),
-        "The shortest time that a record stays, even if its key has a newer one.",
-    ),
-    define(
-        "min.insync.replicas",
-        "-1",
-        Kind::Int { min: -1, max: I32 },
-        Some("min.insync.replicas"),
-        "Replicas that must be in sync for acks=all; -1 means 2 where there are 3 or more replicas, else 1.",
-    ),
-    define(
-        "preallocate",
-        "false",
-        Kind::Boolean,
-        Some("log.preallocate"),
-        "Reserve disk space for a whole segment as it begins; false reserves it piece by piece, a little ahead.",
-    ),
-    define(
-        "remote.copy.lag.bytes",
-        "-1",
-        Kind::Int { min: -1, max: i64::MAX },
-        Some("log.remote.copy.lag.bytes"),
-        "Ends the wait of remote.copy.lag.ms for records behind which the log has this many bytes; -1 means the local \
-         retention.",
-    ),
-    define(
-        "remote.copy.lag.ms",
-        "0",
-        Kind::Int { min: -1, max: i64::MAX },
-        Some("log.remote.copy.lag.ms"),
-        "The age at which records of a tiered topic may be uploaded; -1 means the local retention.",
-    ),
-    define(
-        topic_tiering::COPY_DISABLE,
-        "false",
-        Kind::Boolean,
-        None,
-        "Stops the uploads of a tiered topic. Its records in the bucket stay readable until they expire.",
-    ),
-    define(
-        topic_tiering::DELETE_ON_DISABLE,
-        "false",
-        Kind::Boolean,
-        None,
-        "Allows remote.storage.enable to be turned off, which deletes the topic's records in the bucket.",
-    ),
-    define(
-        topic_tiering::ENABLE,
-        "false",
-        Kind::Boolean,
-        None,
-        "Uploads the topic's records to the bucket of highwater.tier.url. The brokers keep only the local retention.",
-    ),
-    define(
-        "retention.bytes",
-        "-1",
-        Kind::Int { min: -1, max: i64::MAX },
-        Some("log.retention.bytes"),
-        "Bytes of log kept per partition; -1 means without limit.",
-    ),
-    define(
-        "retention.ms",
-        "604800000",
-        Kind::Int { min: -1, max: i64::MAX },
-        Some("log.retention.ms"),
-        "How long records are kept; -1 means for ever.",
-    ),
-    define(
-        "segment.bytes",
-        "1073741824",
-        Kind::Int { min: 1_024, max: I32 },
-        Some("log.segment.bytes"),
-        "Size at which a segment is rolled.",
-    ),
-    define(
-        "segment.index.bytes",
-        "10485760",
-        Kind::Int { min: 4, max: I32 },
-        Some("log.index.size.max.bytes"),
-        "Size of an index at which a segment is rolled.",
-    ),
-    define(
-        "segment.jitter.ms",
-        "0",
-        Kind::Int { min: 0, max: i64::MAX },
-        Some("log.roll.jitter.ms"),
-        "The most by which a segment is rolled earlier than segment.ms. Each segment draws its own time, so that those made \
-         together do not roll together.",
-    ),
-    define(
-        "segment.ms",
-        "604800000",
-        Kind::Int { min: 1, max: i64::MAX },
-        Some("log.roll.ms"),
-        "Age after which a segment is rolled even if it is not full, by the clock or by the time of its records.",
-    ),
-    define(
-        "unclean.leader.election.enable",
-        "false",
-        Kind::Boolean,
-        Some("unclean.leader.election.enable"),
-        "Allow a leader from outside the ISR, which may lose acked records.",
-    ),
-];
+static DEFINITIONS: LazyLock<Vec<Definition>> =
+    LazyLock::new(|| sorted(&[TOPIC_CONFIGS, topic_tiering::TOPIC_CONFIGS]));
 
 /// All topic configs, sorted by name.
 pub fn definitions() -> &'static [Definition] {
-    DEFINITIONS
+    &DEFINITIONS
 }
 
 /// Checks one topic config, and returns its value in canonical form.
 pub fn normalise(name: &str, value: &str) -> Result<String, ConfigError> {
-    definition::find(DEFINITIONS, name)?.normalise(value)
+    definition::find(&DEFINITIONS, name)?.normalise(value)
+}
+
+/// Like [`normalise`], for the request of a Kafka client. Kafka's bounds apply to it too.
+pub fn normalise_for_client(name: &str, value: &str) -> Result<String, ConfigError> {
+    let definition = definition::find(&DEFINITIONS, name)?;
+    let value = definition.normalise(value)?;
+    definition.check_kafkas_bounds(&value).map(|()| value)
 }
 
 /// Checks that a topic does not ask to compact a record at once and to keep it longer. `own` returns a value that the
 /// topic sets itself.
 pub fn validate_lags<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), ConfigError> {
-    // Ignore a value that is not a number. An older version may have stored one.
-    let lag = |name| own(name).and_then(|value| value.trim().parse::<i64>().ok());
-    match (lag(MIN_COMPACTION_LAG), lag(MAX_COMPACTION_LAG)) {
+    match (MIN_COMPACTION_LAG.stored(&own), MAX_COMPACTION_LAG.stored(&own)) {
         (Some(min), Some(max)) if min > max => {
             Err(ConfigError(format!("{MIN_COMPACTION_LAG} ({min}) must not exceed {MAX_COMPACTION_LAG} ({max})")))
         }
@@ -347,6 +165,14 @@ pub enum Durability {
     Sync,
     /// Once the record is in the page cache, as in Kafka.
     PageCache,
+}
+
+impl Value for Durability {
+    const SHAPE: Shape = Shape::Text;
+
+    fn parse(text: &str) -> Option<Durability> {
+        Some(if text == PAGE_CACHE { Durability::PageCache } else { Durability::Sync })
+    }
 }
 
 /// The configs in force of one topic on one broker. Times are in milliseconds, sizes in bytes.
@@ -389,13 +215,57 @@ pub struct TopicConfig {
     pub tiering: Option<Tiering>,
 }
 
+impl TopicConfig {
+    /// `topic` gives the values of topic configs, and `broker` those of broker configs.
+    pub fn resolve(topic: InForce<'_>, broker: InForce<'_>, is_tiered: bool) -> TopicConfig {
+        let policies = CLEANUP_POLICY.of(topic);
+        let has_policy = |policy: &str| definition::items(&policies).any(|item| item == policy);
+        let compression_type = COMPRESSION_TYPE.of(topic);
+        let level = match compression_type.as_str() {
+            "gzip" => Some(GZIP_LEVEL),
+            "lz4" => Some(LZ4_LEVEL),
+            "zstd" => Some(ZSTD_LEVEL),
+            _ => None,
+        };
+        let (retention_ms, retention_bytes) = (RETENTION_MS.of(topic), RETENTION_BYTES.of(topic));
+        TopicConfig {
+            segment_bytes: INTERNAL_SEGMENT_BYTES.of(topic).unwrap_or_else(|| SEGMENT_BYTES.of(topic)),
+            segment_ms: SEGMENT_MS.of(topic),
+            segment_jitter_ms: SEGMENT_JITTER_MS.of(topic),
+            segment_index_bytes: SEGMENT_INDEX_BYTES.of(topic),
+            preallocate: PREALLOCATE.of(topic),
+            retention_bytes,
+            retention_ms,
+            compact: has_policy("compact"),
+            delete: has_policy("delete"),
+            min_compaction_lag_ms: MIN_COMPACTION_LAG.of(topic),
+            max_compaction_lag_ms: MAX_COMPACTION_LAG.of(topic),
+            min_cleanable_dirty_ratio: MIN_CLEANABLE_DIRTY_RATIO.of(topic),
+            delete_retention_ms: DELETE_RETENTION_MS.of(topic),
+            index_interval_bytes: INDEX_INTERVAL_BYTES.of(topic),
+            max_message_bytes: MAX_MESSAGE_BYTES.of(topic),
+            log_append_time: topic(TIMESTAMP_TYPE.definition()) == "LogAppendTime",
+            timestamp_before_max_ms: TIMESTAMP_BEFORE_MAX_MS.of(topic),
+            timestamp_after_max_ms: TIMESTAMP_AFTER_MAX_MS.of(topic),
+            compression_type,
+            compression_level: level.and_then(|key| Some(key.of(topic)).filter(|level| *level != key.default())),
+            durability: DURABILITY.of(topic),
+            flush_messages: FLUSH_MESSAGES.of(topic),
+            flush_ms: FLUSH_MS.of(topic),
+            producer_id_expiration_ms: PRODUCER_ID_EXPIRATION_MS.of(broker),
+            producers_max: PARTITION_PRODUCERS_MAX.of(broker),
+            tiering: is_tiered.then(|| Tiering::resolve(topic, retention_ms, retention_bytes)),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn every_default_passes_its_own_check_and_synonyms_exist() {
-        for definition in DEFINITIONS {
+        for definition in definitions() {
             assert_eq!(definition.normalise(definition.default).as_deref(), Ok(definition.default));
             if let Some(synonym) = definition.broker_synonym {
                 super::super::broker::validate(synonym, definition.default).unwrap();
@@ -406,9 +276,9 @@ mod tests {
 
     #[test]
     fn only_new_requests_of_kafkas_clients_are_refused_small_segments() {
-        assert!(definition::check_kafkas_bounds("segment.bytes", "1024").is_err());
-        assert_eq!(definition::check_kafkas_bounds("segment.bytes", "1048576"), Ok(()));
-        assert_eq!(definition::check_kafkas_bounds(INTERNAL_SEGMENT_BYTES, "1024"), Ok(()));
+        assert!(normalise_for_client("segment.bytes", "1024").is_err() && normalise("segment.bytes", "1024").is_ok());
+        assert!(normalise_for_client("segment.bytes", "1048576").is_ok());
+        assert!(normalise_for_client(INTERNAL_SEGMENT_BYTES.name(), "1024").is_ok());
     }
 
     /// The names, defaults, kinds and limits of Kafka 4.3's topic configs.
@@ -440,10 +310,7 @@ mod tests {
             ("compression.lz4.level", "9", 1, 17),
             ("compression.zstd.level", "3", -131_072, 22),
         ];
-        let asked = |name: &str, value: &str| -> Result<String, ConfigError> {
-            let value = normalise(name, value)?;
-            definition::check_kafkas_bounds(name, &value).map(|()| value)
-        };
+        let asked = normalise_for_client;
         for (name, default, min, max) in numbers {
             for taken in [default.to_string(), min.to_string(), max.to_string()] {
                 assert_eq!(asked(name, &taken), Ok(taken), "{name}");
@@ -470,7 +337,8 @@ mod tests {
             assert_eq!(asked(name, default).as_deref(), Ok(default), "{name}");
             assert!(asked(name, refused).is_err(), "{name}={refused}");
         }
-        let ours = DEFINITIONS.iter().filter(|d| d.name.starts_with("highwater.") || d.name == INTERNAL_SEGMENT_BYTES);
+        let ours =
+            DEFINITIONS.iter().filter(|d| d.name.starts_with("highwater.") || d.name == INTERNAL_SEGMENT_BYTES.name());
         assert_eq!(numbers.len() + others.len(), DEFINITIONS.len() - ours.count(), "each is listed here");
     }
 }

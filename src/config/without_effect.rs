@@ -2,7 +2,8 @@
 //!
 //! A file made for Kafka may contain them. If a value differs from Kafka's default, the node says so once at its start.
 
-use super::definition::{Definition, Effect, Kind};
+use super::declare::*;
+use super::definition::{Definition, Kind};
 
 /// Configs that have no effect, or are refused, for the same reason.
 pub(super) struct Family {
@@ -12,27 +13,19 @@ pub(super) struct Family {
 }
 
 impl Family {
-    pub fn definitions(&self, effect: Effect) -> impl Iterator<Item = Definition> {
-        let doc = self.doc;
-        let define = move |(name, default, kind)| Definition { name, default, kind, doc, broker_synonym: None, effect };
-        self.configs.iter().copied().map(define)
+    pub fn definitions(&self) -> impl Iterator<Item = Definition> {
+        self.configs.iter().map(|&(name, default, kind)| define(name, default, kind).text(self.doc))
     }
 }
 
-pub(super) const BOOLEAN: Kind = Kind::Boolean;
-pub(super) const INT: Kind = Kind::Int { min: -1, max: i32::MAX as i64 };
-pub(super) const LONG: Kind = Kind::Int { min: -2, max: i64::MAX };
-pub(super) const DECIMAL: Kind = Kind::Decimal { min: 0.0, max: f64::MAX };
-pub(super) const TEXT: Kind = Kind::Text;
-pub(super) const LIST: Kind = Kind::List;
+pub(super) const FIXED_LOG_RULES: &str = "No effect: Highwater's logs have fixed rules for this.";
 
 pub(super) const FAMILIES: &[Family] = &[
     Family {
-        doc: "No effect: Highwater's logs have fixed rules for this.",
+        doc: FIXED_LOG_RULES,
         configs: &[
             ("log.dir.failure.timeout.ms", "30000", LONG),
             ("log.initial.task.delay.ms", "30000", LONG),
-            ("log.segment.delete.delay.ms", "60000", LONG),
             ("producer.id.expiration.check.interval.ms", "600000", INT),
         ],
     },

@@ -3,6 +3,7 @@
 use super::call::Call;
 use super::fields::Fields;
 use highwater_admin_api::access::{acl_message, sentence};
+use highwater_config::topic::CLEANUP_POLICY;
 use highwater_proto::admin::*;
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
@@ -135,7 +136,7 @@ fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
 /// Tells whether a change of this config of a topic or broker can delete records.
 pub fn deletes_records(config: &str) -> bool {
     let config = config.strip_prefix("log.").unwrap_or(config);
-    config.starts_with("retention.") || config == "cleanup.policy"
+    config.starts_with("retention.") || config == CLEANUP_POLICY.name()
 }
 
 fn config_change(is_set: bool, form: &Fields) -> Result<AlterConfigsRequest, String> {

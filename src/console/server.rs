@@ -82,7 +82,7 @@ pub fn website(config: &NodeConfig, stop: watch::Receiver<bool>) -> Option<Websi
             Ok(response.map(tonic::body::Body::new))
         })
     });
-    config.kafka.boolean(ENABLE).then_some(website)
+    config.kafka.get(ENABLE).then_some(website)
 }
 
 impl Console {

@@ -2,6 +2,7 @@
 
 use super::placement::{self, Load};
 use super::tiers::TierDefaults;
+use highwater_config::general::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
 use highwater_metadata::command::{MetadataError, NewPartitions};
@@ -26,8 +27,8 @@ impl TopicDefaults {
     /// Reads them from the configuration of this node.
     pub fn of(config: &NodeConfig) -> TopicDefaults {
         TopicDefaults {
-            partitions: i32::try_from(config.kafka.int("num.partitions")).unwrap_or(1),
-            replication_factor: i16::try_from(config.kafka.int("default.replication.factor")).ok().filter(|f| *f > 0),
+            partitions: config.kafka.get(NUM_PARTITIONS),
+            replication_factor: Some(config.kafka.get(DEFAULT_REPLICATION_FACTOR)).filter(|f| *f > 0),
             tier: TierDefaults::of(&config.kafka),
         }
     }

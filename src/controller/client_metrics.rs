@@ -43,7 +43,7 @@ fn check_count(
         return Ok(());
     }
     let count = image.configs.subscriptions().count() + *added;
-    let max = usize::try_from(given.int(SUBSCRIPTIONS_MAX)).unwrap_or(usize::MAX);
+    let max = given.get(SUBSCRIPTIONS_MAX);
     if count >= max {
         let message = format!("the cluster has {count} subscriptions to client metrics already; delete one first");
         limits::CLIENT_METRICS_SUBSCRIPTIONS.note_refusal(&message);

@@ -3,25 +3,27 @@
 use super::client_metrics::check_subscription;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::tiers::{self, TierDefaults};
-use highwater_config::balance::is_balancer_config;
-use highwater_config::broker::{BrokerConfigs, CLUSTER_WIDE};
-use highwater_config::dynamic::PER_BROKER;
-use highwater_config::{assignment_interval, broker, dynamic, group, topic};
+use highwater_config::bounded::SessionKeys;
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::coordinator::CONFIGURED_GROUPS_MAX;
+use highwater_config::definition::Change;
+use highwater_config::key::Key;
+use highwater_config::sasl::MECHANISMS;
+use highwater_config::tls::{PROTOCOLS, SUITES};
+use highwater_config::{broker, dynamic, group, topic};
 use highwater_metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::IntentError;
-use highwater_security::sasl::logins::{self, MECHANISMS};
+use highwater_security::sasl::logins;
 use highwater_security::tls::algorithms;
 use highwater_telemetry::limits;
 
 /// Returns the cluster-wide configs of this node's file for which the cluster has no value yet.
 pub fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
     let known = image.configs.of(&ConfigResource::BrokerDefault);
-    let set = CLUSTER_WIDE
-        .iter()
-        .filter(|name| !known.contains_key(**name))
-        .filter_map(|name| Some((name.to_string(), Some(given.given.get(*name)?.clone()))))
-        .collect();
+    let is_missing = |name: &str| dynamic::change_of(name) == Change::ClusterWide && !known.contains_key(name);
+    let missing = given.given.iter().filter(|(name, _)| is_missing(name));
+    let set = missing.map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
     ConfigChange { resource: ConfigResource::BrokerDefault, set }
 }
 
@@ -75,24 +77,26 @@ fn check(
             if !image.brokers.contains_key(id) {
                 return Err(MetadataError::UnknownBroker(*id).into());
             }
-            let is_cluster_wide = |name: &str| CLUSTER_WIDE.contains(&name) || is_balancer_config(name);
-            let change = normalise_each(change, |name, value| match is_cluster_wide(name) {
-                true => Err(format!("'{name}' applies to the whole cluster; set it on the default of all brokers")),
-                false => broker_config(name, value),
-            })?;
+            let change =
+                normalise_each(change, |name, value| match dynamic::change_of(name).is_only_for_all_brokers() {
+                    true => Err(format!("'{name}' applies to the whole cluster; set it on the default of all brokers")),
+                    false => broker_config(name, value),
+                })?;
             check_listener_configs(image, given, &change).map_err(IntentError::InvalidConfig)?;
             Ok(change)
         }
-        ConfigResource::BrokerDefault => normalise_each(change, |name, value| match PER_BROKER.contains(&name) {
-            true => Err(format!("'{name}' can be changed for one broker at a time; name the broker's id")),
-            false => broker_config(name, value),
-        }),
+        ConfigResource::BrokerDefault => {
+            normalise_each(change, |name, value| match dynamic::change_of(name) == Change::PerBroker {
+                true => Err(format!("'{name}' can be changed for one broker at a time; name the broker's id")),
+                false => broker_config(name, value),
+            })
+        }
         ConfigResource::Group(_) => {
             let is_group = |resource: &&ConfigResource| matches!(resource, ConfigResource::Group(_));
             let overrides = &image.configs.overrides;
             if !overrides.contains_key(&change.resource) {
                 let count = overrides.keys().filter(is_group).count();
-                let max = usize::try_from(given.int("highwater.configured.groups.max")).unwrap_or(usize::MAX);
+                let max = given.get(CONFIGURED_GROUPS_MAX);
                 limits::CONFIGURED_GROUPS.note_usage(count, max);
                 if count >= max {
                     let message =
@@ -101,78 +105,68 @@ fn check(
                     return Err(IntentError::InvalidRequest(message));
                 }
             }
-            let given = &with_interval_bounds(image, given);
+            let given = &with_dynamic_bounds(image, given);
             let change =
                 normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
-            group::PROTOCOLS.iter().try_for_each(|protocol| check_pair(image, given, &change, protocol))?;
+            group::SESSION_KEYS.into_iter().try_for_each(|keys| check_pair(image, given, &change, keys))?;
             Ok(change)
         }
     }
 }
 
-/// Adds the bounds of assignment intervals that were set for all brokers while they ran.
-fn with_interval_bounds(image: &Image, given: &BrokerConfigs) -> BrokerConfigs {
-    let (mut configs, stored) = (given.clone(), image.configs.of(&ConfigResource::BrokerDefault));
-    configs.given.extend(assignment_interval::broker_definitions().filter_map(|definition| {
-        Some((definition.name.to_string(), definition.normalise(stored.get(definition.name)?).ok()?))
-    }));
-    configs
+/// Adds the configs that were set for all brokers while they ran, such as the bounds of assignment intervals.
+fn with_dynamic_bounds(image: &Image, given: &BrokerConfigs) -> BrokerConfigs {
+    let stored = image.configs.of(&ConfigResource::BrokerDefault);
+    let stored = stored.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    given.with_overrides(stored.filter(|(name, _)| dynamic::is_dynamic(name)))
+}
+
+/// Returns a function that looks up the resource's own values, as they are after the change.
+fn own_after<'a>(image: &'a Image, change: &'a ConfigChange) -> impl Fn(&str) -> Option<&'a str> {
+    let known = image.configs.own(&change.resource);
+    move |name| change.set.get(name).map_or_else(|| known(name), Option::as_deref)
 }
 
 /// Checks the mechanisms, TLS versions and cipher suites that a change sets. The controller's own file stands in for
 /// that of the broker.
 fn check_listener_configs(image: &Image, given: &BrokerConfigs, change: &ConfigChange) -> Result<(), String> {
-    let set = |name: &str| change.set.get(name).and_then(Option::as_deref);
+    let set = |key: Key<String>| change.set.get(key.name()).and_then(Option::as_deref);
     set(MECHANISMS).map(logins::parse_mechanisms).transpose().map_err(|error| error.to_string())?;
-    if set(algorithms::PROTOCOLS).or(set(algorithms::SUITES)).is_none() {
+    if set(PROTOCOLS).or(set(SUITES)).is_none() {
         return Ok(());
     }
-    let known = image.configs.of(&change.resource);
-    let kept = |name: &str| known.get(name).filter(|_| !change.set.contains_key(name)).map(String::as_str);
-    let value = |name: &str| set(name).or(kept(name)).unwrap_or(given.text(name)).to_string();
+    let value = |key: Key<String>| key.stored(own_after(image, change)).unwrap_or_else(|| given.get(key));
     algorithms::allowed(value).map(drop).map_err(|error| error.to_string())
 }
 
 /// Checks that a topic's compaction lags fit each other, if the change sets one of them.
 fn check_lags(image: &Image, change: &ConfigChange) -> Result<(), IntentError> {
-    let sets = |name: &str| change.set.get(name).is_some_and(Option::is_some);
-    if !sets(topic::MIN_COMPACTION_LAG) && !sets(topic::MAX_COMPACTION_LAG) {
+    let lags = [topic::MIN_COMPACTION_LAG, topic::MAX_COMPACTION_LAG];
+    if !lags.iter().any(|lag| change.set.get(lag.name()).is_some_and(Option::is_some)) {
         return Ok(());
     }
-    let known = image.configs.of(&change.resource);
-    let own = |name: &str| match change.set.get(name) {
-        Some(changed) => changed.as_deref(),
-        None => known.get(name).map(String::as_str),
-    };
-    topic::validate_lags(own).map_err(|error| IntentError::InvalidConfig(error.to_string()))
+    topic::validate_lags(own_after(image, change)).map_err(|error| IntentError::InvalidConfig(error.to_string()))
 }
 
 /// Checks a topic's tiering, if the change concerns it or the retention.
 fn check_tiering(image: &Image, given: &BrokerConfigs, change: &ConfigChange) -> Result<(), IntentError> {
     let is_concerned = change.set.keys().any(|name| name.starts_with("remote.") || name.contains("retention."));
     let (ConfigResource::Topic(topic), true) = (&change.resource, is_concerned) else { return Ok(()) };
-    let known = image.configs.of(&change.resource);
-    let own = |name: &str| match change.set.get(name) {
-        Some(changed) => changed.as_deref(),
-        None => known.get(name).map(String::as_str),
-    };
-    tiers::check_configs(image, TierDefaults::of(given), topic, own)
+    tiers::check_configs(image, TierDefaults::of(given), topic, own_after(image, change))
 }
 
 /// Checks that a group's session timeout and heartbeat interval fit each other, if the change sets or deletes one of
 /// them.
-fn check_pair(image: &Image, given: &BrokerConfigs, change: &ConfigChange, protocol: &str) -> Result<(), IntentError> {
-    let names = group::pair_of(protocol);
-    if !names.iter().any(|name| change.set.contains_key(name)) {
+fn check_pair(
+    image: &Image,
+    given: &BrokerConfigs,
+    change: &ConfigChange,
+    keys: SessionKeys,
+) -> Result<(), IntentError> {
+    if !keys.iter().any(|key| change.set.contains_key(key.name())) {
         return Ok(());
     }
-    let known = image.configs.of(&change.resource);
-    let [session, interval] = names.each_ref().map(|name| match change.set.get(name) {
-        Some(changed) => changed.as_deref(),
-        None => known.get(name).map(String::as_str),
-    });
-    group::validate_pair(protocol, session, interval, given)
-        .map_err(|error| IntentError::InvalidConfig(error.to_string()))
+    group::validate_pair(keys, own_after(image, change), given).map_err(|error| IntentError::InvalidConfig(error.0))
 }
 
 /// Normalises the values that are set. Deleting an override is always allowed, because an older version may have set
@@ -275,8 +269,8 @@ mod tests {
 
     #[test]
     fn a_record_is_not_compacted_before_it_may_be() {
-        const MIN: &str = topic::MIN_COMPACTION_LAG;
-        const MAX: &str = topic::MAX_COMPACTION_LAG;
+        const MIN: &str = topic::MIN_COMPACTION_LAG.name();
+        const MAX: &str = topic::MAX_COMPACTION_LAG.name();
         let mut image = image_with(&[1]);
         topic(&mut image, "t", 1, &[&[1]]);
         let resource = || ConfigResource::Topic("t".into());

@@ -9,6 +9,7 @@ use super::unclean::Leaderless;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use highwater_config::general::AUTO_LEADER_REBALANCE;
 use highwater_ids::*;
 use highwater_metadata::command::{Answer, Command, Election, ElectionReason};
 use highwater_metadata::event::Event;
@@ -89,7 +90,7 @@ impl Controller {
 
     fn watch_all(&self) -> Watched {
         let (image, now) = (self.quorum.image(), clock::now());
-        let hands_back = self.config.kafka.boolean("auto.leader.rebalance.enable");
+        let hands_back = self.config.kafka.get(AUTO_LEADER_REBALANCE);
         let mut watched = Watched { preferred: PreferredElections::new(hands_back), leaderless: Leaderless::default() };
         watched.preferred.rebuild(&image, now);
         watched.leaderless.rebuild(&image, now);

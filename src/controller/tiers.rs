@@ -3,7 +3,7 @@
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::releases::check_all_know_mirrors_and_tiers;
 use highwater_config::broker::BrokerConfigs;
-use highwater_config::definition::find_known;
+use highwater_config::key::{Key, Topic};
 use highwater_config::topic_tiering::{self, COPY_DISABLE, DELETE_ON_DISABLE, ENABLE};
 use highwater_config::{tier, topic};
 use highwater_ids::{BrokerId, TopicPartition};
@@ -32,8 +32,8 @@ impl TierDefaults {
     pub fn of(given: &BrokerConfigs) -> TierDefaults {
         TierDefaults {
             has_bucket: !given.text(tier::URL).is_empty(),
-            retention_ms: given.int("log.retention.ms"),
-            retention_bytes: given.int("log.retention.bytes"),
+            retention_ms: given.inherited(topic::RETENTION_MS),
+            retention_bytes: given.inherited(topic::RETENTION_BYTES),
         }
     }
 }
@@ -46,9 +46,9 @@ pub fn check_configs<'a>(
     own: impl Fn(&str) -> Option<&'a str>,
 ) -> Result<(), IntentError> {
     let refuse = |reason: String| Err(IntentError::InvalidConfig(reason));
-    let is_set = |config: &str| own(config) == Some("true");
+    let is_set = |key: Key<bool, Topic>| key.stored_or_default(&own);
     let was_tiered = image.configs.is_tiered(name);
-    let is_compacted = own("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    let is_compacted = topic::CLEANUP_POLICY.stored(&own).is_some_and(|policy| policy.contains("compact"));
     if !is_set(ENABLE) {
         if was_tiered && !is_set(DELETE_ON_DISABLE) {
             let keys = if is_compacted { ", and so every key that was not written again" } else { "" };
@@ -78,20 +78,13 @@ pub fn check_configs<'a>(
         }
         check_all_know_mirrors_and_tiers(image, FEATURE).or_else(|error| refuse(error.to_string()))?;
     }
-    let all_brokers = image.configs.of(&ConfigResource::BrokerDefault);
-    let int = |config: &str| {
-        let definition = find_known(topic::definitions(), config);
-        let number = |value: Option<&str>| value?.parse::<i64>().ok();
-        // An inherited local retention or lag is lowered where it is used, so only the topic's own are checked.
-        let inherited = |of_file| number(all_brokers.get(definition?.broker_synonym?).map(String::as_str)).or(of_file);
-        let fallback = match config {
-            "retention.ms" => inherited(Some(defaults.retention_ms)),
-            "retention.bytes" => inherited(Some(defaults.retention_bytes)),
-            _ => number(definition.map(|definition| definition.default)),
-        };
-        number(own(config)).or(fallback).unwrap_or(-1)
-    };
-    topic_tiering::validate(int, is_set(COPY_DISABLE)).or_else(|error| refuse(error.to_string()))
+    let all_brokers = image.configs.own(&ConfigResource::BrokerDefault);
+    let of_file = [(topic::RETENTION_MS, defaults.retention_ms), (topic::RETENTION_BYTES, defaults.retention_bytes)];
+    let retentions = of_file.map(|(key, of_file)| {
+        let inherited = key.stored(|_| all_brokers(key.definition().broker_name()));
+        (key, key.stored(&own).or(inherited).unwrap_or(of_file))
+    });
+    topic_tiering::validate(retentions, own).or_else(|error| refuse(error.to_string()))
 }
 
 /// Returns words such as " (offsets 0 to 99 of partition 0)", or none if the bucket has no records of the topic.

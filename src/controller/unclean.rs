@@ -6,6 +6,7 @@
 //! ```
 
 use super::replica_states::ReplicaState;
+use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_ids::*;
 use highwater_metadata::command::{Election, ElectionReason, MetadataError};
 use highwater_metadata::image::Image;
@@ -14,7 +15,6 @@ use highwater_metadata::intent::IntentError;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 /// Time after which a partition that still has no leader is checked again.
 const RETRY: Duration = Duration::from_secs(1);
 /// Time that the brokers of a partition have to come back. Most leaderless partitions recover by themselves.
@@ -70,7 +70,7 @@ impl Leaderless {
 /// Reads the config of the topic, or else the default of all brokers.
 fn is_allowed(image: &Image, topic: TopicId) -> bool {
     let name = image.topic(topic).map_or("", |topic| topic.name.as_str());
-    image.configs.topic_value(name, UNCLEAN_LEADER_ELECTION) == Some("true")
+    image.configs.is_on(name, UNCLEAN_LEADER_ELECTION)
 }
 
 fn live(image: &Image, partition: &Partition) -> Vec<BrokerId> {

@@ -278,7 +278,7 @@ fn print_start_message(
         output::line(format!("  Sign in with the `token` in {}.", client.join("highwater.toml").display()))?;
     }
     let tiered = if file.tiered { " --config remote.storage.enable=true" } else { "" };
-    if file.tiered && !file.set.contains_key(highwater_config::tier::URL) {
+    if file.tiered && !file.set.contains_key(highwater_config::tier::URL.name()) {
         output::line(format!(
             "Bucket:  {}; see `highwater tier status`",
             wanted.folder.dir.join(folder::BUCKET).display()

@@ -5,7 +5,9 @@ use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::{AdminParts, LocalShares, LocalTransactions};
 use highwater_admin_context::views;
+use highwater_config::limits::MAX_CONNECTIONS;
 use highwater_config::node::NodeConfig;
+use highwater_config::storage::CANARY_INTERVAL;
 use highwater_metadata::handicap::Handicap;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -140,7 +142,7 @@ impl LocalNode {
             link_problems: self.link_problems(),
             recent_crashes: u32::try_from(count_recent(&canary.crashes_ms, clock::wall_ms())).unwrap_or(u32::MAX),
             avoids_leading: canary.handicaps.worst().is_some(),
-            is_canary_off: self.config.is_broker && self.config.kafka.int("highwater.canary.interval.ms") == 0,
+            is_canary_off: self.config.is_broker && self.config.kafka.get(CANARY_INTERVAL).is_zero(),
             connection_failure: canary.connection_failure.unwrap_or_default(),
             produces_fail: canary.produces_fail,
             fetches_fail: canary.fetches_fail,
@@ -162,8 +164,8 @@ impl LocalNode {
     }
 
     fn full_listeners(&self, image: &Image) -> Vec<String> {
-        let max = ConfigLayers::new(&image.configs, &self.config.kafka, self.config.node_id).int("max.connections");
-        let full = totals::listeners().into_iter().filter(|listener| listener.open() >= max.unsigned_abs());
+        let max = ConfigLayers::new(&image.configs, &self.config.kafka, self.config.node_id).get(MAX_CONNECTIONS);
+        let full = totals::listeners().into_iter().filter(|listener| listener.open() >= max as u64);
         full.map(|listener| listener.name.clone()).collect()
     }
 

@@ -1,42 +1,29 @@
 //! Keeps a group's assignments apart by its assignment interval (KIP-1263). Members join and leave at once all the same.
 
 use super::timers::Millis;
-use highwater_config::assignment_interval::{CONFIGS, Protocol};
+use highwater_config::assignment_interval::{INTERVALS, Protocol};
+use highwater_config::bounded::Bounded;
 use highwater_config::broker::BrokerConfigs;
 use highwater_ids::BrokerId;
-use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
 
 /// A broker's own part of the configs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct AssignmentIntervals {
     broker: BrokerId,
-    /// The default, minimum and maximum of each protocol in the node's file.
-    file_ms: [[i64; 3]; 3],
+    /// The values in the node's file, by protocol.
+    file_ms: [Bounded; 3],
 }
 
 impl AssignmentIntervals {
-    #[cfg(test)]
-    pub const FOR_TESTS: AssignmentIntervals =
-        AssignmentIntervals { broker: BrokerId(1), file_ms: [[0, 0, 15_000]; 3] };
-
     pub fn of(file: &BrokerConfigs, broker: BrokerId) -> AssignmentIntervals {
-        let file_ms = CONFIGS.each_ref().map(|configs| configs.broker.map(|definition| file.int(definition.name)));
-        AssignmentIntervals { broker, file_ms }
+        AssignmentIntervals { broker, file_ms: INTERVALS.map(|key| Bounded::of(file, key)) }
     }
 
     /// Returns the group's own interval within the brokers' bounds, or else the brokers' default.
     pub fn in_force(&self, protocol: Protocol, group: &str, image: &Image) -> Millis {
-        let (configs, file_ms) = (&CONFIGS[protocol as usize], self.file_ms[protocol as usize]);
-        let stored = |resource: ConfigResource, name: &str| {
-            image.configs.overrides.get(&resource)?.get(name)?.parse::<i64>().ok()
-        };
-        let [default, min, max] = [0, 1, 2].map(|place: usize| {
-            let layers = [ConfigResource::Broker(self.broker), ConfigResource::BrokerDefault];
-            layers.into_iter().find_map(|layer| stored(layer, configs.broker[place].name)).unwrap_or(file_ms[place])
-        });
-        let own = stored(ConfigResource::Group(group.to_string()), configs.group.name);
-        Millis::try_from(own.map_or(default, |own| own.min(max).max(min))).unwrap_or(0)
+        let bounded = self.file_ms[protocol as usize].with_stored(image.configs.of_broker(self.broker));
+        Millis::try_from(bounded.in_force(image.configs.own_of_group(group))).unwrap_or(0)
     }
 }
 

@@ -15,6 +15,7 @@ use super::offsets::expirer::Expirer;
 use super::offsets_partition::LedGroup;
 use super::runtime::{GroupRuntime, ImageSource};
 use super::settings::{MEMBER_ID_PREFIX_BYTES_MAX, Settings};
+use highwater_config::coordinator::LAG_INTERVAL;
 use highwater_config::node::NodeConfig;
 use highwater_ids::BrokerId;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
@@ -59,8 +60,8 @@ impl Coordinator {
         let interval = Duration::from_millis(runtime.settings.expiry_interval_ms.unsigned_abs());
         tokio::spawn(Expirer::run(Arc::downgrade(&runtime), interval));
         let lag = LagWatch::new(parts.log_ends);
-        let interval = parts.config.kafka.int("highwater.group.lag.interval.ms");
-        tokio::spawn(lag.clone().run(Arc::downgrade(&runtime), Duration::from_millis(interval.unsigned_abs())));
+        let interval = parts.config.kafka.get(LAG_INTERVAL);
+        tokio::spawn(lag.clone().run(Arc::downgrade(&runtime), interval));
         Coordinator { runtime, lag }
     }
 

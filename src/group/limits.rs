@@ -1,9 +1,10 @@
 //! The configurable limits of groups. Kafka has none of them.
 
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::coordinator;
 use highwater_telemetry::limits::{self, Limit};
 
-/// The highest allowed values. `config/general.rs` describes each.
+/// The highest allowed values. `config/coordinator.rs` describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub group_id_bytes: usize,
@@ -20,18 +21,17 @@ pub struct Limits {
 
 impl Limits {
     pub fn of(config: &BrokerConfigs) -> Limits {
-        let count = |name: &str| usize::try_from(config.int(name)).unwrap_or(usize::MAX);
         Limits {
-            group_id_bytes: count("highwater.group.id.max.bytes"),
-            lag_offsets: count("highwater.group.lag.offsets.max"),
-            group_bytes: count("highwater.group.max.bytes"),
-            member_bytes: count("highwater.group.member.max.bytes"),
-            protocols: count("highwater.group.member.protocols.max"),
-            memory_bytes: count("highwater.group.memory.max.bytes"),
-            name_bytes: count("highwater.group.name.max.bytes"),
-            pattern_bytes: count("highwater.group.pattern.max.bytes"),
-            patterns: count("highwater.group.patterns.max"),
-            groups: count("highwater.groups.per.partition.max"),
+            group_id_bytes: config.get(coordinator::GROUP_ID_MAX_BYTES),
+            lag_offsets: config.get(coordinator::LAG_OFFSETS_MAX),
+            group_bytes: config.get(coordinator::GROUP_MAX_BYTES),
+            member_bytes: config.get(coordinator::MEMBER_MAX_BYTES),
+            protocols: config.get(coordinator::MEMBER_PROTOCOLS_MAX),
+            memory_bytes: config.get(coordinator::MEMORY_MAX_BYTES),
+            name_bytes: config.get(coordinator::NAME_MAX_BYTES),
+            pattern_bytes: config.get(coordinator::PATTERN_MAX_BYTES),
+            patterns: config.get(coordinator::PATTERNS_MAX),
+            groups: config.get(coordinator::GROUPS_PER_PARTITION_MAX),
         }
     }
 }
@@ -68,21 +68,4 @@ impl MemberPeaks {
         limits::GROUP_NAME_BYTES.note_usage(self.name_bytes, max.name_bytes);
         limits::GROUP_PATTERN_BYTES.note_usage(self.pattern_bytes, max.pattern_bytes);
     }
-}
-
-#[cfg(test)]
-impl Limits {
-    /// The defaults.
-    pub const FOR_TESTS: Limits = Limits {
-        group_id_bytes: 4_096,
-        lag_offsets: 200_000,
-        group_bytes: 16_777_216,
-        member_bytes: 4_194_304,
-        protocols: 64,
-        memory_bytes: 536_870_912,
-        name_bytes: 1_024,
-        pattern_bytes: 4_096,
-        patterns: 256,
-        groups: 10_000,
-    };
 }

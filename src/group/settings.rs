@@ -2,9 +2,10 @@
 
 use super::assignment_pace::AssignmentIntervals;
 use super::limits::Limits;
+use highwater_config::bounded::MemberSessions;
 use highwater_config::broker::BrokerConfigs;
-use highwater_config::share::{MemberSessions, ShareDefaults};
 use highwater_config::streams::StreamsDefaults;
+use highwater_config::{consumer, coordinator, share};
 use highwater_ids::BrokerId;
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ pub const EXPIRED_PER_PASS_MAX: usize = 50_000;
 pub const EXPIRED_PER_GROUP_MAX: usize = 5_000;
 
 /// The part of the configuration that the state machines need. Times are in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct Rules {
     pub initial_delay_ms: u64,
     pub session_min_ms: u64,
@@ -66,31 +67,16 @@ pub struct Rules {
 }
 
 /// Rules of share groups (KIP-932).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub struct ShareRules {
     pub sessions: MemberSessions,
     pub size_max: usize,
 }
 
-impl ShareRules {
-    #[cfg(test)]
-    pub const FOR_TESTS: ShareRules = ShareRules { sessions: MemberSessions::FOR_TESTS, size_max: 200 };
-
-    fn of(config: &BrokerConfigs) -> ShareRules {
-        let defaults = ShareDefaults::of(config);
-        ShareRules { sessions: defaults.member_sessions, size_max: defaults.group_size_max }
-    }
-}
-
-/// Rules of the consumer protocol (KIP-848). A group may have its own times within these bounds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Rules of the consumer protocol (KIP-848).
+#[derive(Clone, Copy, Debug)]
 pub struct ConsumerRules {
-    pub session_ms: i32,
-    pub session_min_ms: i32,
-    pub session_max_ms: i32,
-    pub interval_ms: i32,
-    pub interval_min_ms: i32,
-    pub interval_max_ms: i32,
+    pub sessions: MemberSessions,
     pub size_max: usize,
     /// A classic group with members may be converted to the consumer protocol.
     pub upgrades: bool,
@@ -105,18 +91,10 @@ impl ConsumerRules {
     }
 
     fn of(config: &BrokerConfigs) -> ConsumerRules {
-        let int = |name: &str| i32::try_from(config.int(name)).unwrap_or(i32::MAX);
-        let (session_min_ms, interval_min_ms) =
-            (int("group.consumer.min.session.timeout.ms"), int("group.consumer.min.heartbeat.interval.ms"));
-        let policy = config.text("group.consumer.migration.policy");
+        let policy = config.text(consumer::MIGRATION_POLICY);
         ConsumerRules {
-            session_ms: int("group.consumer.session.timeout.ms"),
-            session_min_ms,
-            session_max_ms: int("group.consumer.max.session.timeout.ms").max(session_min_ms),
-            interval_ms: int("group.consumer.heartbeat.interval.ms"),
-            interval_min_ms,
-            interval_max_ms: int("group.consumer.max.heartbeat.interval.ms").max(interval_min_ms),
-            size_max: usize::try_from(config.int("group.consumer.max.size")).unwrap_or(1).max(1),
+            sessions: MemberSessions::of(config, consumer::SESSION_KEYS).with_bounded_defaults(),
+            size_max: config.get(consumer::GROUP_SIZE_MAX),
             upgrades: matches!(policy, "bidirectional" | "upgrade"),
             downgrades: matches!(policy, "bidirectional" | "downgrade"),
             has_acls: config.has_acls(),
@@ -124,7 +102,7 @@ impl ConsumerRules {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     pub rules: Rules,
     /// Length of one offset's metadata, counted as Kafka does: in UTF-16 units.
@@ -144,75 +122,46 @@ pub struct Settings {
 
 impl Settings {
     pub fn of(config: &BrokerConfigs, broker: BrokerId) -> Settings {
-        let milliseconds = |name: &str| u64::try_from(config.int(name)).unwrap_or(0);
-        let count = |name: &str| usize::try_from(config.int(name)).unwrap_or(0);
         Settings {
             rules: Rules {
-                initial_delay_ms: milliseconds("group.initial.rebalance.delay.ms"),
-                session_min_ms: milliseconds("group.min.session.timeout.ms"),
-                session_max_ms: milliseconds("group.max.session.timeout.ms"),
-                group_size_max: count("group.max.size").max(1),
-                empty_check_ms: milliseconds("offsets.retention.check.interval.ms"),
+                initial_delay_ms: config.get(coordinator::INITIAL_DELAY_MS),
+                session_min_ms: config.get(coordinator::MIN_SESSION_TIMEOUT_MS),
+                session_max_ms: config.get(coordinator::MAX_SESSION_TIMEOUT_MS),
+                group_size_max: config.get(coordinator::GROUP_MAX_SIZE),
+                empty_check_ms: config.get(coordinator::OFFSETS_RETENTION_CHECK_INTERVAL_MS).into(),
                 consumer: ConsumerRules::of(config),
                 limits: Limits::of(config),
-                share: ShareRules::of(config),
+                share: ShareRules {
+                    sessions: MemberSessions::of(config, share::SESSION_KEYS),
+                    size_max: config.get(share::GROUP_SIZE_MAX),
+                },
                 assignment_intervals: AssignmentIntervals::of(config, broker),
                 streams: StreamsDefaults::of(config),
             },
-            metadata_units_max: count("offset.metadata.max.bytes"),
-            commit_timeout: Duration::from_millis(milliseconds("offsets.commit.timeout.ms")),
-            assignment_timeout: Duration::from_millis(milliseconds("offsets.commit.timeout.ms")),
-            offsets_retention_ms: config.int("offsets.retention.minutes").saturating_mul(60_000),
-            expiry_interval_ms: config.int("offsets.retention.check.interval.ms"),
-            topic_partitions: i32::try_from(config.int("offsets.topic.num.partitions")).unwrap_or(50).max(1),
-            topic_replication_factor: i16::try_from(config.int("offsets.topic.replication.factor")).unwrap_or(3).max(1),
-            topic_segment_bytes: config.int("offsets.topic.segment.bytes"),
+            metadata_units_max: config.get(coordinator::OFFSET_METADATA_MAX_BYTES),
+            commit_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
+            assignment_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
+            offsets_retention_ms: config.get(coordinator::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+            expiry_interval_ms: config.get(coordinator::OFFSETS_RETENTION_CHECK_INTERVAL_MS).into(),
+            topic_partitions: config.get(coordinator::OFFSETS_TOPIC_PARTITIONS),
+            topic_replication_factor: config.get(coordinator::OFFSETS_TOPIC_REPLICATION_FACTOR),
+            topic_segment_bytes: config.get(coordinator::OFFSETS_TOPIC_SEGMENT_BYTES),
         }
     }
 }
 
 #[cfg(test)]
-impl ConsumerRules {
-    /// Kafka's defaults.
-    pub const FOR_TESTS: ConsumerRules = ConsumerRules {
-        session_ms: 45_000,
-        session_min_ms: 6_000,
-        session_max_ms: 60_000,
-        interval_ms: 3_000,
-        interval_min_ms: 1_000,
-        interval_max_ms: 15_000,
-        size_max: 5_000,
-        upgrades: true,
-        downgrades: true,
-        has_acls: false,
-    };
-}
-
-#[cfg(test)]
 impl Settings {
-    /// Kafka's defaults, but without an initial delay.
+    /// The defaults, but without initial delays, and with smaller groups and shorter sessions.
     pub fn for_tests() -> Settings {
-        Settings {
-            rules: Rules {
-                initial_delay_ms: 0,
-                session_min_ms: 6_000,
-                session_max_ms: 1_800_000,
-                group_size_max: 100,
-                empty_check_ms: 600_000,
-                consumer: ConsumerRules::FOR_TESTS,
-                limits: Limits::FOR_TESTS,
-                share: ShareRules::FOR_TESTS,
-                assignment_intervals: AssignmentIntervals::FOR_TESTS,
-                streams: StreamsDefaults::FOR_TESTS,
-            },
-            metadata_units_max: 4_096,
-            commit_timeout: Duration::from_secs(5),
-            assignment_timeout: Duration::from_secs(5),
-            offsets_retention_ms: 7 * 24 * 3_600_000,
-            expiry_interval_ms: 600_000,
-            topic_partitions: 50,
-            topic_replication_factor: 3,
-            topic_segment_bytes: 16_777_216,
-        }
+        let config = BrokerConfigs::default().with_overrides([
+            ("group.initial.rebalance.delay.ms", "0"),
+            ("group.max.size", "100"),
+            ("group.share.min.heartbeat.interval.ms", "1000"),
+            ("group.share.min.session.timeout.ms", "6000"),
+            ("group.streams.initial.rebalance.delay.ms", "0"),
+            ("group.streams.max.size", "5000"),
+        ]);
+        Settings::of(&config, BrokerId(1))
     }
 }

@@ -4,6 +4,9 @@ use super::connection;
 use super::context::{RequestContext, Services};
 use super::handshake::Handshake;
 use super::outcome::CloseReason;
+use highwater_config::limits::{
+    CONNECTIONS_MAX_IDLE, MAX_CONNECTIONS, REQUEST_RECEIVE_TIMEOUT, SOCKET_REQUEST_MAX_BYTES,
+};
 use highwater_config::node::{ListenerConfig, NodeConfig};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -41,11 +44,10 @@ pub async fn serve(
     let socket = network::listen(&listener.bind).await?;
     let address = socket.local_addr()?;
     let kafka = &services.config.kafka;
-    let size = |name| usize::try_from(kafka.int(name)).unwrap_or(usize::MAX);
-    let idle = Duration::from_millis(kafka.int("connections.max.idle.ms").unsigned_abs());
+    let idle = kafka.get(CONNECTIONS_MAX_IDLE);
     let frames = FrameLimits {
-        size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { size("socket.request.max.bytes") },
-        frame_deadline: Duration::from_millis(kafka.int("highwater.request.receive.timeout.ms").unsigned_abs()),
+        size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { kafka.get(SOCKET_REQUEST_MAX_BYTES) },
+        frame_deadline: kafka.get(REQUEST_RECEIVE_TIMEOUT),
         idle: (!is_replica).then_some(idle),
     };
     let handshake = Handshake::new(tls, &services, &listener, is_replica)?;
@@ -58,7 +60,7 @@ pub async fn serve(
 /// Returns how many connections a listener may have. The value can change while the node runs.
 fn connections_max(image: &Image, node: &NodeConfig) -> usize {
     let configs = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-    usize::try_from(configs.int("max.connections")).unwrap_or(usize::MAX)
+    configs.get(MAX_CONNECTIONS)
 }
 
 struct Acceptor {

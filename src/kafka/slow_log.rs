@@ -1,5 +1,6 @@
 //! Logs requests that took too long, with their client, their partition and their longest stage.
 
+use highwater_config::general::SLOW_REQUEST_MS;
 use highwater_config::node::NodeConfig;
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -50,9 +51,8 @@ impl SlowLog {
     ) {
         let mut updates = quorum.subscribe();
         loop {
-            let ms =
-                ConfigLayers::new(&quorum.image().configs, &node.kafka, node.node_id).int("highwater.slow.request.ms");
-            self.threshold_ms.store(u64::try_from(ms).unwrap_or(u64::MAX), Relaxed);
+            let ms = ConfigLayers::new(&quorum.image().configs, &node.kafka, node.node_id).get(SLOW_REQUEST_MS);
+            self.threshold_ms.store(ms.unwrap_or(u64::MAX), Relaxed);
             tokio::select! {
                 () = stopped(&mut stop) => return,
                 update = updates.recv() => if matches!(update, Err(RecvError::Closed)) { return },

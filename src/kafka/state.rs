@@ -7,7 +7,9 @@ use super::disk_reads::DiskReads;
 use super::handlers::fetch::session_cache::SessionCache;
 use super::producer_owners::ProducerOwners;
 use super::slow_log::SlowLog;
+use highwater_config::limits::FETCH_SESSIONS_MAX;
 use highwater_config::node::NodeConfig;
+use highwater_config::storage::CATCH_UP_RATE_MIN;
 use highwater_platform::clock;
 use highwater_platform::log_limit::LogLimit;
 use highwater_quota::clients::ClientQuotas;
@@ -62,7 +64,7 @@ pub struct KafkaState {
 
 impl KafkaState {
     pub fn new(config: &NodeConfig) -> KafkaState {
-        let slots = usize::try_from(config.kafka.int("max.incremental.fetch.session.cache.slots")).unwrap_or(0);
+        let slots = config.kafka.get(FETCH_SESSIONS_MAX);
         KafkaState {
             request_bytes: Budget::new(REQUEST_BYTES_MAX),
             reply_bytes: Budget::new(REPLY_BYTES_MAX),
@@ -72,7 +74,7 @@ impl KafkaState {
             host_overrides: Arc::default(),
             connections: ConnectionQuotas::new(&config.kafka),
             disk_reads: DiskReads::default(),
-            catch_up: CatchUpPace::new(config.kafka.int("highwater.catch.up.min.bytes.per.second"), clock::now()),
+            catch_up: CatchUpPace::new(config.kafka.get(CATCH_UP_RATE_MIN), clock::now()),
             client_sessions: SessionCache::of_clients(slots, CLIENT_SESSION_PARTITIONS_MAX),
             replica_sessions: SessionCache::of_replicas(REPLICA_SESSIONS_MAX, REPLICA_SESSION_PARTITIONS_MAX),
             topic_rules: TopicRules::default(),

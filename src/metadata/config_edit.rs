@@ -7,7 +7,7 @@ use super::image::config_layers::ConfigLayers;
 use super::intent::IntentError;
 use highwater_config::broker::{self, BrokerConfigs};
 use highwater_config::definition::{self, ConfigError, Definition, Kind, items};
-use highwater_config::dynamic::{self, is_dynamic};
+use highwater_config::dynamic;
 use highwater_config::{client_metrics, group, topic};
 use highwater_ids::BrokerId;
 use std::collections::BTreeMap;
@@ -56,19 +56,16 @@ pub fn change(
         }
         let definition = changeable(&target, edit.name)?;
         // The resource's present value: its own, or else the one that it inherits.
-        let current = match (own.get(definition.name), &target, definition.broker_synonym) {
-            (Some(value), ..) => value.clone(),
-            (None, _, Some(synonym)) => layers.text(synonym).into_owned(),
-            (None, ConfigResource::Broker(_) | ConfigResource::BrokerDefault, None) => {
-                layers.text(definition.name).into_owned()
-            }
-            (None, _, None) => definition.default.to_string(),
+        let current = match (own.get(definition.name), &target) {
+            (Some(value), _) => value.into(),
+            (None, ConfigResource::Broker(_) | ConfigResource::BrokerDefault) => layers.text_of(definition),
+            (None, _) => layers.inherited(definition),
         };
         let value = edited(definition, edit, &current)?;
         // A value below Kafka's bounds may be in force, because of a file or an earlier release. It may be sent back
         // unchanged.
         if current != value {
-            definition::check_kafkas_bounds(definition.name, &value).map_err(invalid)?;
+            definition.check_kafkas_bounds(&value).map_err(invalid)?;
         }
         insert_once(&mut set, definition.name, Some(value))?;
     }
@@ -113,7 +110,7 @@ fn changeable(target: &ConfigResource, name: &str) -> Result<&'static Definition
     }
     let definition = definition::find(definitions(target), name).map_err(invalid)?;
     let is_broker = matches!(target, ConfigResource::Broker(_) | ConfigResource::BrokerDefault);
-    if is_broker && !is_dynamic(name) {
+    if is_broker && !definition.change.is_dynamic() {
         return Err(IntentError::InvalidRequest(dynamic::refusal(name)));
     }
     Ok(definition)

@@ -3,15 +3,14 @@
 use super::command::ConfigResource;
 use super::image::Image;
 use super::image::config_layers::{ConfigLayer, ConfigLayers, ConfigValue};
-use super::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
-use highwater_config::balance::is_balancer_config;
-use highwater_config::broker::{self, CLUSTER_WIDE};
+use super::image::configs::min_isr;
+use highwater_config::broker;
 use highwater_config::client_metrics;
 use highwater_config::definition::{Definition, Kind};
-use highwater_config::dynamic::is_dynamic;
+use highwater_config::general::DEFAULT_REPLICATION_FACTOR;
 use highwater_config::group;
 use highwater_config::node::NodeConfig;
-use highwater_config::topic::{self, INTERNAL_SEGMENT_BYTES};
+use highwater_config::topic::{self, INTERNAL_SEGMENT_BYTES, MIN_INSYNC_REPLICAS};
 use std::collections::BTreeMap;
 
 /// The source of a value, by Kafka's numbers.
@@ -60,8 +59,7 @@ pub struct DescribedConfig {
 /// broker, because only that broker knows its file.
 pub fn of_resource(image: &Image, node: &NodeConfig, resource: &ConfigResource) -> Option<Vec<DescribedConfig>> {
     let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-    let stored = image.configs.overrides.get(resource);
-    let own = |config: &str| stored?.get(config).map(String::as_str);
+    let own = image.configs.own(resource);
     match resource {
         ConfigResource::Topic(name) => {
             let replicas = image.topic_by_name(name)?.partitions.front().map_or(1, |first| first.counted_replicas());
@@ -78,7 +76,7 @@ pub fn of_resource(image: &Image, node: &NodeConfig, resource: &ConfigResource) 
 
 /// Returns how many replicas a topic gets if its creator names no number.
 fn default_replicas(image: &Image, node: &NodeConfig) -> usize {
-    let by_default = node.kafka.int("default.replication.factor");
+    let by_default = node.kafka.get(DEFAULT_REPLICATION_FACTOR);
     let automatic = || image.brokers.values().filter(|broker| !broker.draining).count().clamp(1, 3);
     usize::try_from(by_default).ok().filter(|count| *count > 0).unwrap_or_else(automatic)
 }
@@ -94,12 +92,11 @@ fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replic
             }
             None => sourced(layers.of_broker(definition), Source::Broker),
         };
-        if name == "default.replication.factor" {
+        if name == DEFAULT_REPLICATION_FACTOR.name() {
             // -1 leaves the choice to the controller, and tools would create topics with it or show it as a count.
             values[0].1 = replicas.to_string();
         }
-        // Configs of the whole cluster can be set only on the default of all brokers.
-        let read_only = !is_dynamic(name) || CLUSTER_WIDE.contains(&name) || is_balancer_config(name);
+        let read_only = !definition.change.is_dynamic() || definition.change.is_only_for_all_brokers();
         DescribedConfig::new(
             definition,
             with_min_isr(name, values, |value, _| min_isr(Some(value), replicas)),
@@ -115,7 +112,7 @@ fn of_all_brokers(layers: &ConfigLayers<'_>, replicas: usize) -> Vec<DescribedCo
         let value = layers.of_broker(definition).find(|value| value.layer == ConfigLayer::AllBrokers)?;
         let values = sourced([value].into_iter(), Source::AllBrokers);
         let values = with_min_isr(definition.name, values, |value, _| min_isr(Some(value), replicas));
-        Some(DescribedConfig::new(definition, values, !is_dynamic(definition.name)))
+        Some(DescribedConfig::new(definition, values, !definition.change.is_dynamic()))
     });
     set.collect()
 }
@@ -135,7 +132,7 @@ fn of_topic<'a>(
             if source == Source::Topic { number } else { number.min(replicas) }
         });
         let mut shown = DescribedConfig::new(definition, values, false);
-        if shown.source != Source::Topic && definition.name == INTERNAL_SEGMENT_BYTES {
+        if shown.source != Source::Topic && definition.name == INTERNAL_SEGMENT_BYTES.name() {
             return None;
         }
         // Tools that copy a topic to Kafka copy every value that is not a default, and Kafka refuses names that it
@@ -155,7 +152,7 @@ fn with_min_isr(
     mut values: Vec<SourcedValue>,
     number: impl Fn(&str, Source) -> usize,
 ) -> Vec<SourcedValue> {
-    if name == MIN_INSYNC_REPLICAS {
+    if name == MIN_INSYNC_REPLICAS.name() {
         values.iter_mut().for_each(|(_, value, source)| *value = number(value, *source).to_string());
     }
     values

@@ -3,6 +3,7 @@
 use super::command::MetadataError;
 use super::image::Image;
 use super::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
+use highwater_config::topic::{CLEANUP_POLICY, COMPRESSION_TYPE};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -58,7 +59,7 @@ fn topic_to_create(image: &Image, topic: &InternalTopic) -> Option<TopicIntent> 
     if replication_factor == 0 || active < usize::from(replication_factor.unsigned_abs()) {
         return None;
     }
-    let configs = [("cleanup.policy", "compact".to_string()), ("compression.type", "producer".to_string())];
+    let configs = [(CLEANUP_POLICY.name(), "compact".to_string()), (COMPRESSION_TYPE.name(), "producer".to_string())];
     Some(TopicIntent {
         name: topic.name.to_string(),
         partitions: topic.partitions,

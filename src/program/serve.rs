@@ -78,8 +78,8 @@ pub fn run(serve: Serve) -> ExitCode {
         }
     }
     let Some(config) = configuration(&serve) else { return ExitCode::from(EXIT_CONFIGURATION) };
-    let workers = match usize::try_from(config.kafka.int(DATA_THREADS)) {
-        Ok(threads @ 1..) => threads,
+    let workers = match config.kafka.get(DATA_THREADS) {
+        threads @ 1.. => threads,
         _ => std::thread::available_parallelism().map_or(DATA_THREADS_MAX, |cores| cores.get().min(DATA_THREADS_MAX)),
     };
     let runtime =

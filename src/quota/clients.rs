@@ -4,6 +4,10 @@ use super::buckets::{Buckets, Limit, WAIT_MAX};
 use super::kind::QuotaKind;
 use super::precedence;
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::key::Key;
+use highwater_config::limits::{
+    CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SECONDS, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SECONDS,
+};
 use highwater_metadata::image::access::Access;
 use parking_lot::Mutex;
 use std::hash::{BuildHasher, RandomState};
@@ -32,8 +36,8 @@ impl ClientLimits {
 impl ClientQuotas {
     pub fn new(configs: &BrokerConfigs) -> ClientQuotas {
         ClientQuotas {
-            window: window(configs, "quota"),
-            mutation_window: window(configs, "controller.quota"),
+            window: window(configs),
+            mutation_window: window_of(configs, CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SECONDS),
             hasher: RandomState::new(),
             buckets: Mutex::default(),
         }
@@ -75,9 +79,12 @@ impl ClientQuotas {
 }
 
 /// Returns the time over which rates are measured. Kafka gives it as a number of samples and their length.
-pub(super) fn window(configs: &BrokerConfigs, prefix: &str) -> Duration {
-    let value = |name| configs.int(&format!("{prefix}.window.{name}")).unsigned_abs();
-    Duration::from_secs(value("num") * value("size.seconds"))
+fn window_of(configs: &BrokerConfigs, samples: Key<u64>, seconds: Key<u64>) -> Duration {
+    Duration::from_secs(configs.get(samples) * configs.get(seconds))
+}
+
+pub(super) fn window(configs: &BrokerConfigs) -> Duration {
+    window_of(configs, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SECONDS)
 }
 
 #[cfg(test)]

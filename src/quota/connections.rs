@@ -5,6 +5,7 @@ use super::kind::QuotaKind;
 use super::overrides::HostOverrides;
 use super::{clients, counts, precedence};
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::limits::{MAX_CONNECTION_CREATION_RATE, MAX_CONNECTIONS, MAX_CONNECTIONS_PER_IP};
 use highwater_metadata::image::access::Access;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use parking_lot::Mutex;
@@ -49,17 +50,15 @@ impl ConnectionRules {
     ) -> ConnectionRules {
         // A listener on `[::]` sees an IPv4 client as `::ffff:a.b.c.d`.
         let address = address.to_canonical();
-        let count = |name| usize::try_from(configs.int(name)).ok();
         let own = overrides.connections_max(address, configs);
         // One stranger must not take all connections of a secured listener. A plaintext listener trusts its network.
-        let automatic =
-            count("max.connections").filter(|_| is_secured).map(|all| (all / 2).max(AUTOMATIC_CONNECTIONS_MIN));
+        let automatic = is_secured.then(|| (configs.get(MAX_CONNECTIONS) / 2).max(AUTOMATIC_CONNECTIONS_MIN));
         let entities = precedence::of_address(address);
         ConnectionRules {
             address,
-            connections_max: own.or(count("max.connections.per.ip")).or(automatic).unwrap_or(usize::MAX),
+            connections_max: own.or(configs.get(MAX_CONNECTIONS_PER_IP)).or(automatic).unwrap_or(usize::MAX),
             address_rate: precedence::in_force(access, &entities, QuotaKind::Connections).map(|(_, rate)| rate),
-            broker_rate: configs.int("max.connection.creation.rate") as f64,
+            broker_rate: configs.get(MAX_CONNECTION_CREATION_RATE).into(),
         }
     }
 }
@@ -92,7 +91,7 @@ pub struct Admission {
 
 impl ConnectionQuotas {
     pub fn new(configs: &BrokerConfigs) -> Arc<ConnectionQuotas> {
-        let window = clients::window(configs, "quota");
+        let window = clients::window(configs);
         Arc::new(ConnectionQuotas { window, hasher: RandomState::new(), usage: Mutex::default() })
     }
 

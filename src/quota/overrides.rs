@@ -2,6 +2,7 @@
 //! server never holds up a listener.
 
 use highwater_config::definition::address_counts;
+use highwater_config::limits::PER_IP_OVERRIDES;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::quorum::Quorum;
@@ -16,7 +17,6 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a starting broker waits for the first addresses.
 const START_WAIT: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ impl HostOverrides {
             Ok(named) => named.to_canonical() == address,
             Err(_) => self.addresses.lock().get(host).is_some_and(|all| all.contains(&address)),
         };
-        address_counts(&configs.text(OVERRIDES)).flatten().find(|(host, _)| covers(host)).map(|(_, max)| max)
+        address_counts(&configs.text(PER_IP_OVERRIDES)).flatten().find(|(host, _)| covers(host)).map(|(_, max)| max)
     }
 
     /// Keeps the addresses current until `stop` is true. Returns once the first ones are known.
@@ -50,8 +50,7 @@ impl HostOverrides {
     }
 
     async fn follow_config(&self, quorum: &Quorum, node: &NodeConfig, resolved: oneshot::Sender<()>) {
-        let in_force =
-            || ConfigLayers::new(&quorum.image().configs, &node.kafka, node.node_id).text(OVERRIDES).into_owned();
+        let in_force = || ConfigLayers::new(&quorum.image().configs, &node.kafka, node.node_id).get(PER_IP_OVERRIDES);
         let mut updates = quorum.subscribe();
         let mut list = in_force();
         self.resolve(&list).await;
@@ -77,7 +76,9 @@ impl HostOverrides {
         for name in names {
             match network::resolve(name).await {
                 Ok(found) => drop(self.addresses.lock().insert(name.to_string(), found)),
-                Err(error) => logging::warn!(name, %error, "cannot resolve a host of {OVERRIDES}; check its name"),
+                Err(error) => {
+                    logging::warn!(name, %error, "cannot resolve a host of {PER_IP_OVERRIDES}; check its name")
+                }
             }
         }
     }

@@ -9,6 +9,7 @@
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
+use highwater_config::storage;
 use highwater_ids::*;
 use highwater_log::partition::compaction::error::CompactionError;
 use highwater_metadata::image::Image;
@@ -48,16 +49,14 @@ pub(super) struct Settings {
 impl Settings {
     pub fn of(registry: &PartitionRegistry, image: &Image) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
-        let number = |name| usize::try_from(layers.int(name)).unwrap_or(0);
-        let threads = number("log.cleaner.threads");
-        let rate: f64 = layers.text("log.cleaner.io.max.bytes.per.second").parse().unwrap_or(f64::MAX);
+        let threads = layers.get(storage::CLEANER_THREADS);
         Settings {
-            is_enabled: layers.boolean("log.cleaner.enable") && threads > 0,
+            is_enabled: layers.get(storage::CLEANER_ENABLE) && threads > 0,
             threads,
-            backoff: Duration::from_millis(number("log.cleaner.backoff.ms").max(10) as u64),
-            map_bytes_max: (number("log.cleaner.dedupe.buffer.size") / threads.max(1)).max(MAP_BYTES_MIN),
+            backoff: layers.get(storage::CLEANER_BACKOFF).max(Duration::from_millis(10)),
+            map_bytes_max: (layers.get(storage::CLEANER_BUFFER_BYTES) / threads.max(1)).max(MAP_BYTES_MIN),
             // A rate beyond the range of the type means no limit.
-            bytes_per_second: rate as i64,
+            bytes_per_second: layers.get(storage::CLEANER_RATE) as i64,
         }
     }
 }

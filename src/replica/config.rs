@@ -1,5 +1,7 @@
 //! Settings of replicas, and the settings that their logs take from the topic.
 
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::storage;
 use highwater_config::topic::TopicConfig;
 use highwater_log::config::LogConfig;
 use highwater_platform::tls::connector::Connector;
@@ -32,22 +34,28 @@ pub struct ReplicaConfig {
     pub bucket: Option<Bucket>,
 }
 
+impl ReplicaConfig {
+    pub fn of(configs: &BrokerConfigs, connector: Connector, bucket: Option<Bucket>) -> ReplicaConfig {
+        ReplicaConfig {
+            lag_time_max: configs.get(storage::REPLICA_LAG_TIME_MAX),
+            fetch_bytes_max: configs.get(storage::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            fetch_partition_bytes_max: configs.get(storage::REPLICA_FETCH_MAX_BYTES),
+            fetch_wait_max: configs.get(storage::REPLICA_FETCH_WAIT_MAX),
+            retention_check_interval: configs.get(storage::RETENTION_CHECK_INTERVAL),
+            throttled_rate: configs.get(storage::FOLLOWER_RATE),
+            leader_throttled_rate: configs.get(storage::LEADER_RATE),
+            scrub_bytes_per_second: configs.get(storage::SCRUB_BYTES_PER_SECOND),
+            scrub_interval: configs.get(storage::SCRUB_INTERVAL),
+            stray_retention_ms: configs.get(storage::STRAY_RETENTION_MS),
+            connector,
+            bucket,
+        }
+    }
+}
+
 impl Default for ReplicaConfig {
     fn default() -> Self {
-        ReplicaConfig {
-            lag_time_max: Duration::from_secs(2),
-            fetch_bytes_max: 10 << 20,
-            fetch_partition_bytes_max: 1 << 20,
-            fetch_wait_max: Duration::from_millis(500),
-            retention_check_interval: Duration::from_secs(300),
-            throttled_rate: 50 << 20,
-            leader_throttled_rate: i64::MAX,
-            scrub_bytes_per_second: 4 << 20,
-            scrub_interval: Duration::from_secs(7 * 86_400),
-            stray_retention_ms: 7 * 86_400_000,
-            connector: Connector::default(),
-            bucket: None,
-        }
+        ReplicaConfig::of(&BrokerConfigs::default(), Connector::default(), None)
     }
 }
 

@@ -4,6 +4,7 @@
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
+use highwater_config::storage::LOG_DIR_MOVE_RATE;
 use highwater_ids::*;
 use highwater_log::disk::folder_set::copy::LogCopy;
 use highwater_log::error::MoveError;
@@ -13,7 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// The pause while no move gets on.
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
 /// The longest turn of one move. Its progress shows after each turn.
@@ -119,7 +119,7 @@ impl Mover {
         self.bucket.take(usize::try_from(bytes).unwrap_or(usize::MAX));
         while !self.is_stopped() && is_wanted() {
             let (node, config) = (&self.registry.node, &self.registry.config);
-            let rate = ConfigLayers::new(&node.image.load().configs, &config.kafka, node.broker).int(RATE);
+            let rate = ConfigLayers::new(&node.image.load().configs, &config.kafka, node.broker).get(LOG_DIR_MOVE_RATE);
             let Some(until) = self.bucket.wait(rate, clock::now()) else { return true };
             threads::sleep(until.saturating_duration_since(clock::now()).min(SLEEP_MAX));
         }

@@ -3,6 +3,7 @@
 
 use super::compaction::old_brokers;
 use super::registry::PartitionRegistry;
+use highwater_config::storage::DISK_RESERVE_BYTES;
 use highwater_ids::*;
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -39,8 +40,8 @@ pub(super) async fn watch(registry: Arc<PartitionRegistry>, number: usize) {
 async fn check_for_ever(registry: &PartitionRegistry, number: usize) {
     loop {
         let reserve = ConfigLayers::new(&registry.quorum.image().configs, &registry.config.kafka, registry.node.broker)
-            .int("highwater.disk.reserve.bytes");
-        let (folders, reserve) = (registry.folders.clone(), u64::try_from(reserve).ok());
+            .get(DISK_RESERVE_BYTES);
+        let folders = registry.folders.clone();
         let _checked = threads::spawn_blocking(move || folders.members()[number].check(reserve)).await;
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

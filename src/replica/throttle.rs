@@ -5,6 +5,9 @@
 //! tokens, and a leader answers with no records of it. Bytes of replicas in sync are not counted at either end.
 
 use highwater_config::definition::names_replica;
+use highwater_config::key::Key;
+use highwater_config::storage::{FOLLOWER_RATE, LEADER_RATE};
+use highwater_config::topic::{FOLLOWER_THROTTLED_REPLICAS, LEADER_THROTTLED_REPLICAS};
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
@@ -12,10 +15,6 @@ use std::time::{Duration, Instant};
 
 /// The rate that means no limit, as Kafka writes it.
 const UNLIMITED: i64 = i64::MAX;
-const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
-const LEADER_RATE: &str = "leader.replication.throttled.rate";
-const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
-const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 
 /// The shortest pause, because a fetch for a few bytes costs as much as one for many.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -65,7 +64,7 @@ pub(super) fn is_throttled(image: &Image, id: TopicPartition, follower: BrokerId
 }
 
 fn is_named(image: &Image, id: TopicPartition, follower: BrokerId, me: BrokerId) -> bool {
-    let config = if me == follower { FOLLOWER_REPLICAS } else { LEADER_REPLICAS };
+    let config = if me == follower { FOLLOWER_THROTTLED_REPLICAS } else { LEADER_THROTTLED_REPLICAS };
     let list = image.topic(id.topic).and_then(|topic| image.configs.topic_value(&topic.name, config));
     list.is_some_and(|list| names_replica(list, id.partition, me.0))
 }
@@ -81,10 +80,8 @@ pub(super) fn leader_rate(image: &Image, me: BrokerId, own: i64) -> i64 {
     rate(image, me, LEADER_RATE).unwrap_or(own)
 }
 
-fn rate(image: &Image, me: BrokerId, name: &str) -> Option<i64> {
-    let value = |resource: ConfigResource| {
-        image.configs.overrides.get(&resource)?.get(name)?.trim().parse::<i64>().ok().filter(|rate| *rate > 0)
-    };
+fn rate(image: &Image, me: BrokerId, key: Key<i64>) -> Option<i64> {
+    let value = |resource: ConfigResource| key.stored(image.configs.own(&resource)).filter(|rate| *rate > 0);
     value(ConfigResource::Broker(me)).or_else(|| value(ConfigResource::BrokerDefault))
 }
 
@@ -140,19 +137,19 @@ mod tests {
         let [one, two, three] = [1, 2, 3].map(BrokerId);
         let bound = |image: &Image, follower, me| is_throttled(image, testing::id(), follower, me);
         assert!(!bound(&image, three, three) && !bound(&image, three, one));
-        let mut name = |config: &str, list: &str| {
+        let mut name = |config: Key<String, highwater_config::key::Topic>, list: &str| {
             let set = [(config.to_string(), Some(list.to_string()))].into();
             let changes = vec![ConfigChange { resource: ConfigResource::Topic("t".into()), set }];
             image.apply(RaftIndex(1), &Command::SetConfigs { changes });
             image.clone()
         };
-        let followers = name(FOLLOWER_REPLICAS, "0:2,0:3");
+        let followers = name(FOLLOWER_THROTTLED_REPLICAS, "0:2,0:3");
         assert!(bound(&followers, three, three));
         assert!(!bound(&followers, two, two), "in sync");
         assert!(!bound(&followers, three, one), "the leader's end has a list of its own");
-        let leaders = name(LEADER_REPLICAS, "0:1");
+        let leaders = name(LEADER_THROTTLED_REPLICAS, "0:1");
         assert!(bound(&leaders, three, one) && !bound(&leaders, two, one));
-        let others = name(LEADER_REPLICAS, "1:1,0:3");
+        let others = name(LEADER_THROTTLED_REPLICAS, "1:1,0:3");
         assert!(!bound(&others, three, one), "another partition's leader, and this one's follower");
     }
 

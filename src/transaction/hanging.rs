@@ -10,6 +10,7 @@ use self::suspects::Suspects;
 use super::coordinator::Coordinator;
 use super::types::{Description, PartitionName};
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::transaction::{HANGING_ABORT_AFTER, HANGING_CHECK_INTERVAL};
 use highwater_ids::*;
 use highwater_log::partition::transactions::types::ProducerState;
 use highwater_metadata::image::Image;
@@ -104,9 +105,8 @@ impl Hanging {
         partitions: LocalPartitions,
         mut stop: watch::Receiver<bool>,
     ) -> Hanging {
-        let duration = |name| u64::try_from(configs.int(name)).ok().map(Duration::from_millis);
-        let interval = duration("highwater.transaction.hanging.check.interval.ms").unwrap_or(Duration::MAX);
-        let suspects = Suspects::new(duration("highwater.transaction.hanging.abort.after.ms"));
+        let interval = configs.get(HANGING_CHECK_INTERVAL);
+        let suspects = Suspects::new(configs.get(HANGING_ABORT_AFTER));
         let hanging = Hanging { coordinator, partitions, count: Arc::default(), aborted_total: Arc::default() };
         let checks = hanging.clone().keep_checking(interval, suspects);
         tokio::spawn(async move {

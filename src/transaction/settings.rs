@@ -1,6 +1,7 @@
 //! The coordinator's configs, limits and waits.
 
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::{topic, transaction};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::internal_topic::InternalTopic;
 use highwater_platform::backoff::Backoff;
@@ -35,28 +36,24 @@ pub struct Settings {
 
 impl Settings {
     pub fn of(configs: &BrokerConfigs) -> Settings {
-        let interval = |name| Duration::from_millis(configs.int(name).unsigned_abs());
         Settings {
-            timeout_ms_max: configs.int("transaction.max.timeout.ms"),
-            timeout_interval: interval("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-            expiration_ms: configs.int("transactional.id.expiration.ms"),
-            expiration_interval: interval("transaction.remove.expired.transaction.cleanup.interval.ms"),
-            state_bytes_max: usize::try_from(configs.int("highwater.transaction.state.max.bytes"))
-                .unwrap_or(usize::MAX),
-            partitions_bytes_max: usize::try_from(configs.int("highwater.transaction.partitions.max.bytes"))
-                .unwrap_or(usize::MAX),
+            timeout_ms_max: configs.get(transaction::MAX_TIMEOUT_MS),
+            timeout_interval: configs.get(transaction::TIMEOUT_CHECK_INTERVAL),
+            expiration_ms: configs.get(transaction::ID_EXPIRATION_MS),
+            expiration_interval: configs.get(transaction::EXPIRATION_CHECK_INTERVAL),
+            state_bytes_max: configs.get(transaction::STATE_MAX_BYTES),
+            partitions_bytes_max: configs.get(transaction::PARTITIONS_MAX_BYTES),
             topic: InternalTopic {
                 name: TRANSACTIONS_TOPIC,
-                partitions: i32::try_from(configs.int("transaction.state.log.num.partitions")).unwrap_or(i32::MAX),
-                replication_factor: i16::try_from(configs.int("transaction.state.log.replication.factor"))
-                    .unwrap_or(i16::MAX),
+                partitions: configs.get(transaction::STATE_LOG_PARTITIONS),
+                replication_factor: configs.get(transaction::STATE_LOG_REPLICATION_FACTOR),
                 // A lost decision tears a transaction, so the cluster's defaults must not weaken this topic.
                 configs: vec![
-                    ("highwater.durability", "sync".to_string()),
-                    ("max.message.bytes", "1048588".to_string()),
-                    ("min.insync.replicas", configs.int("transaction.state.log.min.isr").to_string()),
-                    ("segment.bytes", configs.int("transaction.state.log.segment.bytes").to_string()),
-                    ("unclean.leader.election.enable", "false".to_string()),
+                    (topic::DURABILITY.name(), "sync".to_string()),
+                    (topic::MAX_MESSAGE_BYTES.name(), "1048588".to_string()),
+                    (topic::MIN_INSYNC_REPLICAS.name(), configs.get(transaction::STATE_LOG_MIN_ISR).to_string()),
+                    (topic::SEGMENT_BYTES.name(), configs.get(transaction::STATE_LOG_SEGMENT_BYTES).to_string()),
+                    (topic::UNCLEAN_LEADER_ELECTION.name(), "false".to_string()),
                 ],
             },
         }

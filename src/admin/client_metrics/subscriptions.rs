@@ -1,6 +1,6 @@
 //! Translates between subscriptions as messages and as configs.
 
-use highwater_config::client_metrics::{INTERVAL, INTERVAL_DEFAULT_MS, MATCH, METRICS};
+use highwater_config::client_metrics::{INTERVAL, MATCH, METRICS};
 use highwater_config::definition::items;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::configs::Configs;
@@ -8,12 +8,12 @@ use highwater_proto::admin::MetricsSubscription;
 
 pub fn list(configs: &Configs) -> Vec<MetricsSubscription> {
     let subscriptions = configs.subscriptions().map(|(name, configs)| {
-        let text = |config: &str| configs.get(config).map_or("", String::as_str);
+        let own = |name: &str| configs.get(name).map(String::as_str);
         MetricsSubscription {
             name: name.to_string(),
-            metrics: items(text(METRICS)).map(String::from).collect(),
-            interval_ms: Some(text(INTERVAL).parse().unwrap_or(INTERVAL_DEFAULT_MS)),
-            matches: items(text(MATCH)).map(String::from).collect(),
+            metrics: items(&METRICS.stored_or_default(own)).map(String::from).collect(),
+            interval_ms: Some(INTERVAL.stored_or_default(own)),
+            matches: items(&MATCH.stored_or_default(own)).map(String::from).collect(),
         }
     });
     subscriptions.collect()
@@ -22,7 +22,11 @@ pub fn list(configs: &Configs) -> Vec<MetricsSubscription> {
 /// Returns the change that replaces all configs of a subscription. Without any config, the subscription is deleted.
 pub fn change(MetricsSubscription { name, metrics, interval_ms, matches }: MetricsSubscription) -> ConfigChange {
     let joined = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
-    let set = [(METRICS, joined(metrics)), (INTERVAL, interval_ms.map(|ms| ms.to_string())), (MATCH, joined(matches))];
+    let set = [
+        (METRICS.name(), joined(metrics)),
+        (INTERVAL.name(), interval_ms.map(|ms| ms.to_string())),
+        (MATCH.name(), joined(matches)),
+    ];
     ConfigChange {
         resource: ConfigResource::ClientMetrics(name),
         set: set.into_iter().map(|(config, value)| (config.to_string(), value)).collect(),

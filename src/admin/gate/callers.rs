@@ -106,7 +106,7 @@ impl Callers {
             "" if !has_credentials => Some(Role::Admin),
             role => role.parse().ok(),
         };
-        let anonymous_reads_records = anonymous_role.is_some() && config.kafka.boolean(ANONYMOUS_RECORDS);
+        let anonymous_reads_records = anonymous_role.is_some() && config.kafka.get(ANONYMOUS_RECORDS);
         Ok(Callers { tokens, certificate_roles, anonymous_role, anonymous_reads_records, tls })
     }
 

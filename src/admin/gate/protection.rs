@@ -32,7 +32,7 @@ impl Protection {
                  the cluster; set admin_listener.protocol = SSL and {TOKENS_FILE}, and leave out {ANONYMOUS_ROLE}"
             );
         }
-        if config.kafka.boolean(ANONYMOUS_RECORDS) && callers.anonymous_role().is_some() && guards_other_ports(config) {
+        if config.kafka.get(ANONYMOUS_RECORDS) && callers.anonymous_role().is_some() && guards_other_ports(config) {
             logging::warn!(
                 address = config.admin_listener.bind,
                 "anybody who reaches the admin port can read all records, whatever the ACLs say; leave out \

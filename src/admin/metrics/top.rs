@@ -1,6 +1,7 @@
 //! The metrics of the busiest topics and clients.
 
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::general::{METRICS_CLIENTS_MAX, METRICS_TOPICS_MAX};
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use highwater_telemetry::metrics as names;
@@ -25,8 +26,7 @@ pub struct TopTraffic {
 
 impl TopTraffic {
     pub fn new(configs: &BrokerConfigs) -> TopTraffic {
-        let limit = |name| usize::try_from(configs.int(name)).unwrap_or(0);
-        let (topics_max, clients_max) = (limit("highwater.metrics.topics.max"), limit("highwater.metrics.clients.max"));
+        let (topics_max, clients_max) = (configs.get(METRICS_TOPICS_MAX), configs.get(METRICS_CLIENTS_MAX));
         TopTraffic {
             topics_max,
             topics: Mutex::new(TopList::new(topics_max, [1.0, 0.0, 1.0, 0.0])),

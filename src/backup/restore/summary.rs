@@ -76,7 +76,7 @@ pub fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummary {
 
 /// Returns the warning about topics whose uploads were stopped.
 pub fn stopped_uploads(topics: &[SavedTopic]) -> Option<String> {
-    let stopped = topics.iter().filter(|topic| topic.configs.get(COPY_DISABLE).is_some_and(|on| on == "true"));
+    let stopped = topics.iter().filter(|topic| topic.configs.get(COPY_DISABLE.name()).is_some_and(|on| on == "true"));
     let stopped: Vec<&str> = stopped.map(|topic| topic.name.as_str()).collect();
     (!stopped.is_empty()).then(|| {
         format!("the bucket lacks the records that {} got since {COPY_DISABLE} was set", named("topic", &stopped))

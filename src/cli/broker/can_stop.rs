@@ -8,8 +8,9 @@ use crate::output::{self, Format};
 use clap::Args;
 use highwater_admin_api::can_stop::decision::{LedPartition, StopDecision};
 use highwater_admin_api::can_stop::roll_call;
+use highwater_config::topic::MIN_INSYNC_REPLICAS;
 use highwater_ids::BrokerId;
-use highwater_metadata::image::configs::{MIN_INSYNC_REPLICAS, min_isr};
+use highwater_metadata::image::configs::min_isr;
 use highwater_proto::admin::configs_client::ConfigsClient;
 use highwater_proto::admin::{
     CanStopRequest, CanStopResponse, DescribeClusterRequest, DescribeQuorumRequest, DescribeTopicRequest,
@@ -119,7 +120,7 @@ async fn decide_here(channel: &AdminChannel, node: i32) -> Result<StopDecision, 
         let request = ListConfigsRequest { topic: Some(topic.name.clone()), ..ListConfigsRequest::default() };
         let configs = ConfigsClient::new(channel.clone()).list(request).await?.into_inner().configs;
         let minimum =
-            configs.into_iter().find(|config| config.name == MIN_INSYNC_REPLICAS).and_then(|found| found.value);
+            configs.into_iter().find(|config| config.name == MIN_INSYNC_REPLICAS.name()).and_then(|found| found.value);
         let topic = topics.describe(DescribeTopicRequest { name: topic.name, local_only: true }).await?.into_inner();
         for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
             let replicas =

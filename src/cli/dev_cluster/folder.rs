@@ -3,6 +3,7 @@
 use super::secure::{self, SecureConfig};
 use anyhow::Context;
 use highwater_config::admin::ANONYMOUS_RECORDS;
+use highwater_config::coordinator::INITIAL_DELAY_MS;
 use highwater_config::general::{DATA_THREADS, DATA_THREADS_MAX};
 use highwater_config::tier;
 use highwater_platform::disk;
@@ -141,22 +142,22 @@ impl ClusterFile {
             ("replica_listener", ports.replica),
         ];
         // A person who starts one consumer should not wait for more members of its group.
-        let mut defaults = BTreeMap::from([("group.initial.rebalance.delay.ms".to_string(), "0".to_string())]);
+        let mut defaults = BTreeMap::from([(INITIAL_DELAY_MS.to_string(), "0".to_string())]);
         // All nodes share one disk, so a move takes no space from it.
         defaults.insert(highwater_config::balance::DISK_FREE_PERCENT.to_string(), "0".to_string());
         // All nodes share the cores too. More threads than a node has cores to itself only wake each other.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let data_threads = (cores / usize::from(self.nodes - self.added).max(1)).clamp(1, DATA_THREADS_MAX);
-        defaults.insert(DATA_THREADS.into(), data_threads.to_string());
+        defaults.insert(DATA_THREADS.to_string(), data_threads.to_string());
         if let Some(root) = Path::new(data).ancestors().nth(2).filter(|_| self.tiered) {
-            defaults.insert(tier::URL.into(), format!("file://{}", root.join(BUCKET).display()));
-            defaults.insert(tier::ENCRYPTION_KEY.into(), ENCRYPTION_KEY.into());
+            defaults.insert(tier::URL.to_string(), format!("file://{}", root.join(BUCKET).display()));
+            defaults.insert(tier::ENCRYPTION_KEY.to_string(), ENCRYPTION_KEY.into());
         }
         if let Some(secure) = secure {
             text += &secure.network_sections;
             defaults.extend(secure.broker_configs);
         } else {
-            defaults.insert(ANONYMOUS_RECORDS.into(), "true".into());
+            defaults.insert(ANONYMOUS_RECORDS.to_string(), "true".into());
             for (name, port) in listeners {
                 let _ = writeln!(text, "\n[{name}]\nbind = \"127.0.0.1:{port}\"\nadvertised = \"127.0.0.1:{port}\"");
             }
@@ -346,8 +347,8 @@ mod tests {
         assert_eq!(config.replica_listener.advertised, "127.0.0.1:9125");
         assert_eq!(config.controllers.len(), 3);
         assert_eq!(config.controllers[2].1, "127.0.0.1:9113");
-        assert_eq!(config.kafka.int("num.partitions"), 6);
-        assert_eq!(config.kafka.int("group.initial.rebalance.delay.ms"), 0);
+        assert_eq!(config.kafka.get(highwater_config::general::NUM_PARTITIONS), 6);
+        assert_eq!(config.kafka.get(INITIAL_DELAY_MS), 0);
     }
 
     #[test]

@@ -36,9 +36,9 @@ pub async fn run(Config { command, yes }: Config, access: &ClusterAccess, format
 fn group_losing_its_topic(command: &Command<GroupName>) -> Option<&str> {
     let (target, is_removed) = match command {
         Command::Set { target, configs, validate_only: false, .. } => {
-            (target, configs.iter().any(|(name, value)| name == DEAD_LETTER_TOPIC && value.is_empty()))
+            (target, configs.iter().any(|(name, value)| name == DEAD_LETTER_TOPIC.name() && value.is_empty()))
         }
-        Command::Unset { target, names, .. } => (target, names.iter().any(|name| name == DEAD_LETTER_TOPIC)),
+        Command::Unset { target, names, .. } => (target, names.iter().any(|name| name == DEAD_LETTER_TOPIC.name())),
         _ => return None,
     };
     is_removed.then_some(target.group.as_str())

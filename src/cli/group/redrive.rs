@@ -97,7 +97,7 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
     let partitions: Vec<usize> = (0..metadata.partitions(TOPIC_DEADLINE).await?).collect();
     // Records that die again meanwhile get letters beyond these ends, so the command cannot run in circles.
     let ends = start_offsets(&metadata, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
-    let starts_at_earliest = config_of(&mut broker, GROUP_RESOURCE, &group, OFFSET_RESET)
+    let starts_at_earliest = config_of(&mut broker, GROUP_RESOURCE, &group, OFFSET_RESET.name())
         .await
         .is_ok_and(|start| start.is_some_and(|start| start == "earliest"));
     let mut topics = Topics::new(access.clone(), broker);
@@ -144,7 +144,7 @@ pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> an
 }
 
 async fn configured_topic(broker: &mut AnyBroker, group: &str) -> anyhow::Result<String> {
-    let topic = config_of(broker, GROUP_RESOURCE, group, DEAD_LETTER_TOPIC).await?;
+    let topic = config_of(broker, GROUP_RESOURCE, group, DEAD_LETTER_TOPIC.name()).await?;
     topic.filter(|topic| !topic.is_empty()).with_context(|| {
         format!(
             "group '{group}' has no {DEAD_LETTER_TOPIC}; check the group's name, or name a former topic with \

@@ -4,6 +4,7 @@ use super::authority::NODE_DOMAIN;
 use super::files::quoted;
 use anyhow::{Context, ensure};
 use highwater_config::admin::TOKENS_FILE;
+use highwater_config::{acl, sasl, tls};
 use highwater_platform::address::host_and_port;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -110,12 +111,12 @@ impl Plan {
     pub fn broker_configs(&self, folder: &Path, delegation_key: &str) -> BTreeMap<String, String> {
         let file = |name| folder.join(name).display().to_string();
         let configs = [
-            ("authorizer.class.name", "standard".into()),
-            ("super.users", format!("User:{}", self.user)),
-            ("sasl.enabled.mechanisms", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN".into()),
-            ("ssl.principal.mapping.rules", "RULE:^CN=([^,]+)$/$1/,DEFAULT".into()),
-            ("delegation.token.secret.key", delegation_key.into()),
-            ("highwater.initial.users.file", file("users")),
+            (acl::AUTHORIZER, "standard".into()),
+            (acl::SUPER_USERS, format!("User:{}", self.user)),
+            (sasl::MECHANISMS, "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN".into()),
+            (tls::MAPPING_RULES, "RULE:^CN=([^,]+)$/$1/,DEFAULT".into()),
+            (sasl::TOKEN_SECRET_KEY, delegation_key.into()),
+            (sasl::INITIAL_USERS_FILE, file("users")),
             (TOKENS_FILE, file("admin-tokens")),
         ];
         configs.map(|(name, value)| (name.to_string(), value)).into()

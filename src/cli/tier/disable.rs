@@ -59,7 +59,7 @@ pub async fn confirm_deletion(
     is_trial: bool,
 ) -> anyhow::Result<()> {
     let is_set_to = |name: &str, wanted: &str| set.get(name).is_some_and(|it| it.trim().eq_ignore_ascii_case(wanted));
-    if !is_set_to(ENABLE, "false") && !unset.iter().any(|name| name == ENABLE) {
+    if !is_set_to(ENABLE.name(), "false") && !unset.iter().any(|name| name == ENABLE.name()) {
         return Ok(());
     }
     let (mut lost, mut fullest) = (Vec::new(), Vec::new());
@@ -97,7 +97,7 @@ pub async fn confirm_deletion(
         return confirmation::ask("delete", "the topic stays tiered");
     }
     ensure!(
-        is_trial || is_set_to(DELETE_ON_DISABLE, "true"),
+        is_trial || is_set_to(DELETE_ON_DISABLE.name(), "true"),
         "the topic stays tiered; to delete these records, set {ENABLE}=false and {DELETE_ON_DISABLE}=true \
          in one command"
     );

@@ -7,10 +7,11 @@ use crate::dynamic_configs::{self, Command, TopicName};
 use crate::output::{self, Format};
 use anyhow::ensure;
 use clap::Args;
+use highwater_config::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
 use highwater_proto::admin::AlterConfigsRequest;
 use highwater_proto::admin::configs_client::ConfigsClient;
 
-const DELETING_CONFIGS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+const DELETING_CONFIGS: [&str; 3] = [RETENTION_MS.name(), RETENTION_BYTES.name(), CLEANUP_POLICY.name()];
 
 #[derive(Debug, Args)]
 pub struct Config {

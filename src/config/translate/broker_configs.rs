@@ -71,7 +71,8 @@ fn adapt(t: &mut Translation<'_>) {
         idle.value = (365 * 86_400_000_i64).to_string();
     }
     for name in WITHOUT_MINIMUM {
-        if let (Some(setting), Kind::Int { min, .. }) = (t.settings.by_name.get_mut(name), broker::defined(name).kind)
+        if let Some(setting) = t.settings.by_name.get_mut(name)
+            && let Some(Kind::Int { min, .. }) = broker::find(name).map(|definition| definition.kind)
             && setting.value.parse().is_ok_and(|value: i64| value < min)
         {
             t.findings.note(format!("{}: {name}={} counts as {min}", setting.origin, setting.value));

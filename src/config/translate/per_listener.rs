@@ -5,8 +5,8 @@ use crate::broker;
 use std::collections::BTreeMap;
 
 pub const JAAS: &str = "sasl.jaas.config";
-pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
-pub const CLIENT_AUTH: &str = "ssl.client.auth";
+pub const MECHANISMS: &str = crate::sasl::MECHANISMS.name();
+pub const CLIENT_AUTH: &str = crate::tls::CLIENT_AUTH.name();
 /// Kafka's settings of stores, with the fields that they become.
 pub const STORE_FIELDS: [(&str, &str); 8] = [
     ("ssl.keystore.location", "certificate"),

@@ -5,7 +5,7 @@ use super::per_listener::{CLIENT_AUTH, ListenerSettings, MECHANISMS};
 use super::settings::{Settings, Translation};
 use super::{between_nodes, broker_configs, logins, ports, stores};
 use crate::acl::{ALLOW_EVERYONE, AUTHORIZER, SUPER_USERS};
-use crate::definition::items;
+use crate::definition::{Change, items};
 use crate::findings::Findings;
 use crate::tls::{FlatKeys, SecurityProtocol};
 use crate::{broker, keys};
@@ -53,7 +53,7 @@ fn is_secured(t: &Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSe
 }
 
 fn has_authorizer(t: &Translation<'_>) -> bool {
-    t.settings.get(AUTHORIZER).is_some() || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
+    t.settings.get(AUTHORIZER.name()).is_some() || t.own.contains_key(&format!("kafka.{AUTHORIZER}"))
 }
 
 /// Takes settings such as `highwater.admin_listener.bind`, which name one of the node's own keys.
@@ -171,8 +171,8 @@ fn warn_of_idle_safeguards(t: &mut Translation<'_>, endpoints: &Endpoints, liste
     for (name, works, reason) in [
         (CLIENT_AUTH, has_ssl, "no listener speaks SSL; SASL_SSL follows only listener.name.NAME.ssl.client.auth"),
         (MECHANISMS, has_sasl, "no listener of this node speaks SASL"),
-        (SUPER_USERS, has_acls, "authorizer.class.name is not set"),
-        (ALLOW_EVERYONE, has_acls, "authorizer.class.name is not set"),
+        (SUPER_USERS.name(), has_acls, "authorizer.class.name is not set"),
+        (ALLOW_EVERYONE.name(), has_acls, "authorizer.class.name is not set"),
     ] {
         if let Some(setting) = t.settings.by_name.get(name).filter(|setting| !works && setting.value != "none") {
             t.findings.warn(format!("{}: {name} protects nothing, because {reason}", setting.origin));
@@ -190,7 +190,7 @@ fn warn_of_idle_safeguards(t: &mut Translation<'_>, endpoints: &Endpoints, liste
 
 /// Kafka's users set these on brokers, but only the values of a controller reach the cluster's metadata.
 fn warn_of_cluster_wide(t: &mut Translation<'_>) {
-    for name in broker::CLUSTER_WIDE {
+    for name in broker::definitions().iter().filter(|one| one.change == Change::ClusterWide).map(|one| one.name) {
         if let Some(setting) = t.settings.by_name.get(name) {
             t.findings.warn(format!(
                 "{}: {name} is not used on a node that is only a broker; set it on the controllers, or with \

@@ -171,7 +171,7 @@ mod tests {
     use crate::balance::planner::layout::Tolerance;
     use crate::replica_states::FolderSpace;
     use crate::testing::{image_with, topic};
-    use highwater_config::balance::PINNED;
+    use highwater_config::topic::PINNED;
     use highwater_metadata::command::ConfigResource;
 
     #[test]

@@ -2,10 +2,9 @@
 
 use super::notes;
 use super::planner::layout::Tolerance;
-use highwater_config::balance::{
-    DISK_FREE_PERCENT, ENABLE, HOLD_MS, MOVES_MAX, PINNED, TOLERANCE_BYTES, TOLERANCE_PERCENT,
-};
+use highwater_config::balance::{DISK_FREE_PERCENT, ENABLE, HOLD_MS, MOVES_MAX, TOLERANCE_BYTES, TOLERANCE_PERCENT};
 use highwater_config::node::NodeConfig;
+use highwater_config::topic::PINNED;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
@@ -23,13 +22,12 @@ pub struct Settings {
 impl Settings {
     pub fn of(image: &Image, config: &NodeConfig) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &config.kafka, config.node_id);
-        let number = |name| layers.int(name).unsigned_abs();
         Settings {
             enabled: layers.text(ENABLE).parse().unwrap_or_else(|_| notes::is_on_by_default(image)),
-            tolerance: Tolerance { percent: number(TOLERANCE_PERCENT), bytes: number(TOLERANCE_BYTES) },
-            moves_max: usize::try_from(number(MOVES_MAX)).unwrap_or(1),
-            disk_free_percent: number(DISK_FREE_PERCENT),
-            hold_ms: layers.int(HOLD_MS),
+            tolerance: Tolerance { percent: layers.get(TOLERANCE_PERCENT), bytes: layers.get(TOLERANCE_BYTES) },
+            moves_max: layers.get(MOVES_MAX),
+            disk_free_percent: layers.get(DISK_FREE_PERCENT),
+            hold_ms: layers.get(HOLD_MS),
         }
     }
 }
@@ -44,7 +42,7 @@ pub enum Initiative {
 }
 
 pub fn is_pinned(image: &Image, topic: &Topic) -> bool {
-    image.configs.topic_value(&topic.name, PINNED) == Some("true")
+    image.configs.is_on(&topic.name, PINNED)
 }
 
 /// Tells whether a plan must leave the topic as it is.

@@ -51,7 +51,7 @@ pub(super) struct ChosenOffsets {
 
 /// Tells whether the topic's new records go to the bucket.
 pub(super) fn is_uploading(image: &Image, topic: &str) -> bool {
-    image.configs.is_tiered(topic) && image.configs.topic_value(topic, COPY_DISABLE) != Some("true")
+    image.configs.is_tiered(topic) && !image.configs.is_on(topic, COPY_DISABLE)
 }
 
 impl Cuts {

@@ -13,12 +13,17 @@ use highwater_tier::checkpoint::contents::ConfigsByResource;
 use highwater_tier::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
 use std::collections::BTreeMap;
 
-pub const RETENTION_MS: &str = "retention.ms";
-pub const RETENTION_BYTES: &str = "retention.bytes";
-const CLEANUP_POLICY: &str = "cleanup.policy";
+pub const RETENTION_MS: &str = topic::RETENTION_MS.name();
+pub const RETENTION_BYTES: &str = topic::RETENTION_BYTES.name();
+const CLEANUP_POLICY: &str = topic::CLEANUP_POLICY.name();
 /// The configs for which a higher number keeps more records. A negative one is no limit.
-const LIMITS: [&str; 5] =
-    [RETENTION_MS, RETENTION_BYTES, "delete.retention.ms", topic::MIN_COMPACTION_LAG, topic::MAX_COMPACTION_LAG];
+const LIMITS: [&str; 5] = [
+    RETENTION_MS,
+    RETENTION_BYTES,
+    topic::DELETE_RETENTION_MS.name(),
+    topic::MIN_COMPACTION_LAG.name(),
+    topic::MAX_COMPACTION_LAG.name(),
+];
 
 pub type TopicConfigs = BTreeMap<String, String>;
 
@@ -91,16 +96,17 @@ impl ClusterConfigs {
 
     /// Returns the shortest retention that a topic with these configs has on any broker.
     pub fn retention(&self, own: &TopicConfigs) -> Retention {
-        let values = |name: &str| match (own.get(name), definition::find_known(topic::definitions(), name)) {
-            (Some(value), _) => vec![value.clone()],
-            (None, found) => found.into_iter().flat_map(|found| self.inherited(found)).map(|one| one.0).collect(),
+        let values = |definition: &'static Definition| match own.get(definition.name) {
+            Some(value) => vec![value.clone()],
+            None => self.inherited(definition).into_iter().map(|(value, _)| value).collect(),
         };
-        let deletes = values(CLEANUP_POLICY).iter().any(|policy| definition::items(policy).any(|one| one == "delete"));
-        let limit = |name: &str| {
-            let lowest = values(name).iter().map(|value| amount(value)).min().filter(|_| deletes);
+        let policies = values(topic::CLEANUP_POLICY.definition());
+        let deletes = policies.iter().any(|policy| definition::items(policy).any(|one| one == "delete"));
+        let [ms, bytes] = [topic::RETENTION_MS, topic::RETENTION_BYTES].map(|key| {
+            let lowest = values(key.definition()).iter().map(|value| amount(value)).min().filter(|_| deletes);
             lowest.and_then(|lowest| i64::try_from(lowest).ok()).unwrap_or(-1)
-        };
-        Retention { ms: limit(RETENTION_MS), bytes: limit(RETENTION_BYTES) }
+        });
+        Retention { ms, bytes }
     }
 }
 
@@ -145,10 +151,13 @@ pub fn pinned_without_files(old: &ClusterConfigs, new: &ClusterConfigs, trusts_n
 
 /// Returns the configs that only files can set and that differ in `new`, as `name=old value`.
 pub fn changed_file_configs(old: &ClusterConfigs, new: &ClusterConfigs) -> Vec<String> {
-    let changed = FILE_ONLY_CONFIGS.iter().filter_map(|name| {
-        let before: Vec<&str> = old.files.values().map(|file| file.text(name)).collect();
+    let changed = FILE_ONLY_CONFIGS.iter().filter_map(|definition| {
+        let before: Vec<&str> = old.files.values().map(|file| file.text_of(definition)).collect();
         let first = before.first()?;
-        new.files.values().any(|file| !before.contains(&file.text(name))).then(|| format!("{name}={first}"))
+        new.files
+            .values()
+            .any(|file| !before.contains(&file.text_of(definition)))
+            .then(|| format!("{}={first}", definition.name))
     });
     changed.collect()
 }

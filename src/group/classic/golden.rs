@@ -9,8 +9,7 @@ use super::requests::{Join, Joined, Leaver, SyncGroup};
 use super::*;
 use crate::effect::{Attempt, Effect, Ticket};
 use crate::error::GroupError;
-use crate::limits::Limits;
-use crate::settings::{ConsumerRules, Rules};
+use crate::settings::{Rules, Settings};
 use crate::supporters::Supporters;
 use crate::timers::Millis;
 use bytes::Bytes;
@@ -21,18 +20,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-pub(super) const RULES: Rules = Rules {
-    initial_delay_ms: 3_000,
-    session_min_ms: 6_000,
-    session_max_ms: 60_000,
-    group_size_max: 3,
-    empty_check_ms: 600_000,
-    consumer: ConsumerRules::FOR_TESTS,
-    limits: Limits::FOR_TESTS,
-    share: crate::settings::ShareRules::FOR_TESTS,
-    assignment_intervals: crate::assignment_pace::AssignmentIntervals::FOR_TESTS,
-    streams: highwater_config::streams::StreamsDefaults::FOR_TESTS,
-};
+pub(super) fn default_rules() -> Rules {
+    Rules { initial_delay_ms: 3_000, session_max_ms: 60_000, group_size_max: 3, ..Settings::for_tests().rules }
+}
 
 pub(super) struct Harness {
     rules: Rules,
@@ -298,12 +288,12 @@ impl Harness {
 fn rules(line: &Line<'_>) -> Rules {
     let delay = line.number("delay").expect("rules have a delay").unsigned_abs();
     let size = line.number("size").expect("rules have a size").unsigned_abs();
-    Rules { initial_delay_ms: delay.into(), group_size_max: size as usize, ..RULES }
+    Rules { initial_delay_ms: delay.into(), group_size_max: size as usize, ..default_rules() }
 }
 
 /// Plays a script, and returns its text with the present outcomes. The outcomes in `script` are ignored.
 fn play(script: &str) -> String {
-    let mut harness = Harness::new(RULES);
+    let mut harness = Harness::new(default_rules());
     for line in script.lines().map(str::trim) {
         if line.starts_with("->") {
             continue;

@@ -1,7 +1,7 @@
 //! Plays random events of members, Raft and coordinators. The counts must always be right, and the committed state must
 //! equal the state in memory.
 
-use super::golden::{Harness, Line, RULES};
+use super::golden::{Harness, Line, default_rules};
 use crate::settings::Rules;
 use crate::timers::Millis;
 use highwater_metadata::group_change::GroupMember;
@@ -51,7 +51,7 @@ proptest! {
             1..120,
         ),
     ) {
-        let mut harness = Harness::new(Rules { initial_delay_ms: 0, group_size_max: 4, ..RULES });
+        let mut harness = Harness::new(Rules { initial_delay_ms: 0, group_size_max: 4, ..default_rules() });
         let mut now: Millis = 0;
         for (kind, who, what, passes) in events {
             now += passes;

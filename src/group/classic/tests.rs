@@ -4,24 +4,14 @@ use super::requests::{Join, Leaver, SyncGroup};
 use super::*;
 use crate::effect::{Attempt, Effect, Ticket};
 use crate::error::GroupError;
-use crate::limits::Limits;
-use crate::settings::{ConsumerRules, Rules};
+use crate::settings::{Rules, Settings};
 use bytes::Bytes;
 use highwater_metadata::group_change::{ClassicMember, GroupHeader, GroupMember, GroupWrite};
 use highwater_metadata::image::groups;
 
-const RULES: Rules = Rules {
-    initial_delay_ms: 0,
-    session_min_ms: 6_000,
-    session_max_ms: 60_000,
-    group_size_max: 5_000,
-    empty_check_ms: 600_000,
-    consumer: ConsumerRules::FOR_TESTS,
-    limits: Limits::FOR_TESTS,
-    share: crate::settings::ShareRules::FOR_TESTS,
-    assignment_intervals: crate::assignment_pace::AssignmentIntervals::FOR_TESTS,
-    streams: highwater_config::streams::StreamsDefaults::FOR_TESTS,
-};
+fn default_rules() -> Rules {
+    Rules { initial_delay_ms: 0, session_max_ms: 60_000, group_size_max: 5_000, ..Settings::for_tests().rules }
+}
 
 #[test]
 fn unused_member_ids_count_towards_the_groups_bytes() {
@@ -32,12 +22,12 @@ fn unused_member_ids_count_towards_the_groups_bytes() {
         member_id_required: true,
         ..Join::default()
     };
-    let mut group = Group::new(Rules { group_size_max: 100_000, ..RULES }, 0);
+    let mut group = Group::new(Rules { group_size_max: 100_000, ..default_rules() }, 0);
     let refused = (0..100_000u64).find(|n| {
         let id = format!("{n:01000}");
         group.join(Ticket(*n), &join, id, 1) == [Effect::Joined(Ticket(*n), Err(GroupError::GroupFull))]
     });
-    assert!(refused.is_some_and(|n| (n as usize) < RULES.limits.group_bytes / 1_000), "{refused:?}");
+    assert!(refused.is_some_and(|n| (n as usize) < default_rules().limits.group_bytes / 1_000), "{refused:?}");
     // A member that uses its id is not counted twice.
     join.member = format!("{:01000}", 0);
     join.client_id = "c".repeat(10);
@@ -80,12 +70,12 @@ fn stable_group() -> Group {
     };
     let mut stored = groups::Group::new(header);
     stored.members.insert("a-1".into(), GroupMember::Classic(member).into());
-    Group::restore(RULES, &stored, 0)
+    Group::restore(default_rules(), &stored, 0)
 }
 
 #[test]
 fn members_and_assignments_that_are_too_large_are_refused() {
-    let big = Bytes::from(vec![0; RULES.limits.member_bytes]);
+    let big = Bytes::from(vec![0; default_rules().limits.member_bytes]);
     let mut join = Join {
         member: "a-1".into(),
         session_timeout_ms: 10_000,
@@ -143,7 +133,7 @@ fn assign(group: &mut Group, changed: u64, now: u64) -> (Attempt, GroupWrite) {
 
 #[test]
 fn a_rebalance_writes_only_the_changed_members() {
-    let mut group = Group::new(Rules { initial_delay_ms: 100, ..RULES }, 0);
+    let mut group = Group::new(Rules { initial_delay_ms: 100, ..default_rules() }, 0);
     for n in 0..MANY {
         assert_eq!(group.join(Ticket(n), &many_join(n, ""), format!("m{n:04}"), 1), []);
     }

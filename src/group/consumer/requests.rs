@@ -127,11 +127,12 @@ mod tests {
 
     #[test]
     fn each_field_has_its_rules() {
-        assert_eq!(join().check(&Limits::FOR_TESTS), Ok(()));
+        let limits = Limits::of(&Default::default());
+        assert_eq!(join().check(&limits), Ok(()));
         let some = || Some(TopicPartitions::from([(TopicId(Uuid::nil()), vec![1])]));
         for bad in [
             Heartbeat { member: String::new(), ..join() },
-            Heartbeat { member: "m".repeat(Limits::FOR_TESTS.name_bytes + 1), ..join() },
+            Heartbeat { member: "m".repeat(limits.name_bytes + 1), ..join() },
             Heartbeat { instance: Some(String::new()), ..join() },
             Heartbeat { rack: Some(String::new()), ..join() },
             Heartbeat { rebalance_timeout_ms: None, ..join() },
@@ -141,7 +142,7 @@ mod tests {
             Heartbeat { epoch: LEAVE_STATIC, ..join() },
             Heartbeat { epoch: -3, ..join() },
         ] {
-            assert!(matches!(bad.check(&Limits::FOR_TESTS), Err(GroupError::InvalidRequest(_))), "{bad:?}");
+            assert!(matches!(bad.check(&limits), Err(GroupError::InvalidRequest(_))), "{bad:?}");
         }
         for good in [
             Heartbeat { topics: None, regex: Some("a.*".into()), ..join() },
@@ -149,11 +150,11 @@ mod tests {
             Heartbeat { epoch: 5, owned: some(), ..join() },
             Heartbeat { assignor: Some("range".into()), ..join() },
         ] {
-            assert_eq!(good.check(&Limits::FOR_TESTS), Ok(()), "{good:?}");
+            assert_eq!(good.check(&limits), Ok(()), "{good:?}");
         }
         let other = Heartbeat { assignor: Some("sticky".into()), ..join() };
-        assert_eq!(other.check(&Limits::FOR_TESTS), Err(GroupError::UnsupportedAssignor));
+        assert_eq!(other.check(&limits), Err(GroupError::UnsupportedAssignor));
         let large = Heartbeat { topics: Some(vec!["t".repeat(249); 20_000]), ..join() };
-        assert_eq!(large.check(&Limits::FOR_TESTS), Err(GroupError::MemberTooLarge));
+        assert_eq!(large.check(&limits), Err(GroupError::MemberTooLarge));
     }
 }

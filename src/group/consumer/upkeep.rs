@@ -8,7 +8,6 @@ use crate::effect::Effect;
 use crate::error::GroupError;
 use crate::timers::{Millis, to_millis};
 use highwater_ids::TopicId;
-use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_change::{MemberState, RebalanceReason};
 use imbl::ordmap::DiffItem;
 use std::collections::BTreeMap;
@@ -17,17 +16,7 @@ impl Group {
     /// Returns the session timeout and the heartbeat interval, in milliseconds. The group's own configs override those
     /// of the brokers.
     pub(super) fn session_and_heartbeat_ms(&self) -> (Millis, i32) {
-        let rules = &self.rules.consumer;
-        let own = self.image.configs.overrides.get(&ConfigResource::Group(self.name.clone()));
-        let own = |name: &str| own?.get(name)?.trim().parse::<i32>().ok();
-        let session = own(highwater_config::group::SESSION_TIMEOUT).unwrap_or(rules.session_ms);
-        let interval = own(highwater_config::group::HEARTBEAT_INTERVAL).unwrap_or(rules.interval_ms);
-        // The brokers' limits apply even if they became narrower after the group's configs were set.
-        let session = session.clamp(rules.session_min_ms, rules.session_max_ms);
-        let interval = interval.clamp(rules.interval_min_ms, rules.interval_max_ms);
-        // The interval may still be as long as the session, because of these limits, or because the values were set
-        // before they were checked. Members would then expire between two heartbeats and join again without end.
-        let interval = if interval < session { interval } else { (session / 3).max(1) };
+        let (session, interval) = self.rules.consumer.sessions.in_force(self.image.configs.own_of_group(&self.name));
         (to_millis(session), interval)
     }
 
@@ -197,6 +186,7 @@ mod tests {
     use super::*;
     use crate::settings::Settings;
     use highwater_ids::RaftIndex;
+    use highwater_metadata::command::ConfigResource;
     use highwater_metadata::image::Image;
     use std::sync::Arc;
 
@@ -204,8 +194,8 @@ mod tests {
     fn the_interval_is_less_than_the_session() {
         let times = |session: &str, interval: &str| {
             let own = [
-                (highwater_config::group::SESSION_TIMEOUT, session),
-                (highwater_config::group::HEARTBEAT_INTERVAL, interval),
+                (highwater_config::consumer::SESSION_TIMEOUT.name(), session),
+                (highwater_config::consumer::HEARTBEAT_INTERVAL.name(), interval),
             ];
             let own = own.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
             let mut image = Image { index: RaftIndex(1), ..Image::default() };

@@ -15,7 +15,6 @@ use crate::error::GroupError;
 use crate::settings::{COMMIT_RETRY_MS, Rules};
 use crate::timers::{Millis, to_millis};
 use highwater_ids::{TopicId, TopicPartition};
-use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_change::*;
 use highwater_metadata::image::{Image, groups};
 use highwater_telemetry::limits;
@@ -199,8 +198,7 @@ impl Group {
     }
 
     fn session_and_heartbeat_ms(&self) -> (Millis, i32) {
-        let own = self.image.configs.overrides.get(&ConfigResource::Group(self.name.clone()));
-        let (session_ms, interval_ms) = self.rules.share.sessions.in_force(|name| own?.get(name).map(String::as_str));
+        let (session_ms, interval_ms) = self.rules.share.sessions.in_force(self.image.configs.own_of_group(&self.name));
         (to_millis(session_ms), interval_ms)
     }
 

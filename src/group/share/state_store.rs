@@ -12,7 +12,6 @@ use crate::runtime::GroupRuntime;
 use futures::future::BoxFuture;
 use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::NO_START;
 use highwater_platform::clock;
@@ -144,8 +143,8 @@ impl GroupRuntime {
         if records == 0 {
             return Ok(());
         }
-        let configs = image.configs.of(&ConfigResource::Group(group.to_string()));
-        let has_topic = configs.get(DEAD_LETTER_TOPIC).is_some_and(|name| !name.is_empty());
+        let has_topic =
+            DEAD_LETTER_TOPIC.stored(image.configs.own_of_group(group)).is_some_and(|name| !name.is_empty());
         if has_topic && letters == WaitingLetters::Protect {
             logging::info!(group, records, "refused to reset or delete a share group whose dead letters wait");
             return Err(GroupError::WaitingLetters(records));

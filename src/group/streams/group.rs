@@ -13,7 +13,6 @@ use crate::settings::Rules;
 use crate::timers::Millis;
 use bytes::Bytes;
 use highwater_config::streams::StreamsSettings;
-use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_change::{BlobId, Rebalance, RebalanceReason};
 use highwater_metadata::image::Image;
 use highwater_metadata::streams_group::{StreamsMember, Topology};
@@ -131,8 +130,7 @@ impl Group {
     }
 
     pub(super) fn settings(&self) -> StreamsSettings {
-        let own = self.image.configs.overrides.get(&ConfigResource::Group(self.name.clone()));
-        self.rules.streams.for_group(|name| own?.get(name).map(String::as_str))
+        self.rules.streams.for_group(self.image.configs.own_of_group(&self.name))
     }
 
     pub(super) fn check_alive(&self) -> Result<(), GroupError> {

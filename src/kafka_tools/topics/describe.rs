@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use highwater_cli::output;
 use highwater_client::any_broker::AnyBroker;
+use highwater_config::topic::MIN_INSYNC_REPLICAS;
 use highwater_text::words::joined;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -71,7 +72,7 @@ pub async fn print(
         let overrides: Vec<String> = (configs.iter().filter(|config| config.config_source != SOURCE_DEFAULT))
             .map(|config| format!("{}={}", config.name.as_str(), value(config)))
             .collect();
-        let min_isr = configs.iter().find(|config| config.name.as_str() == "min.insync.replicas");
+        let min_isr = configs.iter().find(|config| config.name.as_str() == MIN_INSYNC_REPLICAS.name());
         let min_isr = min_isr.and_then(|config| value(config).parse().ok()).unwrap_or(1);
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|partition| partition.partition_index);

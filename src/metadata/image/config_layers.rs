@@ -6,16 +6,16 @@
 //!
 //! The first value is in force. A stored value counts as not given if it is not valid, or not valid any more.
 //!
-//! The configs of the whole cluster ([`CLUSTER_WIDE`]) mean the same on every node. So a single broker and a node's
+//! The configs of the whole cluster ([`Change::ClusterWide`]) mean the same on every node. So a single broker and a node's
 //! file give them no value. `apply` and the controller decide by their stored text. Text that these do not know means
 //! the built-in default.
 
-use super::configs::{Configs, DURABILITY, DURABILITY_PAGE_CACHE, MIN_INSYNC_REPLICAS, given_min_isr};
+use super::configs::{Configs, given_min_isr};
 use crate::command::ConfigResource;
-use highwater_config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
-use highwater_config::definition::{self, Definition};
-use highwater_config::topic::{self, Durability, INTERNAL_SEGMENT_BYTES, TopicConfig};
-use highwater_config::topic_tiering::{COPY_DISABLE, DOWNLOAD, Tiering};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::{Change, Definition};
+use highwater_config::key::{Key, Value};
+use highwater_config::topic::{MIN_INSYNC_REPLICAS, TopicConfig};
 use highwater_ids::BrokerId;
 use imbl::OrdMap;
 use std::borrow::Cow;
@@ -58,9 +58,9 @@ impl<'a> ConfigLayers<'a> {
     }
 
     /// Returns the values of a broker config, the one in force first.
-    pub fn of_broker(&self, definition: &'static Definition) -> impl Iterator<Item = ConfigValue<'a>> + use<'a> {
+    pub fn of_broker(&self, definition: &Definition) -> impl Iterator<Item = ConfigValue<'a>> + use<'a> {
         let name = definition.name;
-        let is_cluster_wide = CLUSTER_WIDE.contains(&name);
+        let is_cluster_wide = definition.change == Change::ClusterWide;
         let of = |layer: Option<&'a OrdMap<String, String>>| read(definition, layer?.get(name)?);
         let values = [
             (ConfigLayer::Broker, of(self.broker.filter(|_| !is_cluster_wide))),
@@ -76,86 +76,45 @@ impl<'a> ConfigLayers<'a> {
     /// the topic or group itself. A group's coordinator also keeps the value in force within the brokers' limits.
     pub fn of_resource(
         &self,
-        definition: &'static Definition,
+        definition: &Definition,
         own: Option<&'a str>,
     ) -> impl Iterator<Item = ConfigValue<'a>> + use<'a> {
         let (name, synonym) = (definition.name, definition.broker_synonym);
         let own = own.and_then(|value| read(definition, value));
         let own = own.map(|value| ConfigValue { layer: ConfigLayer::Own, name, value });
-        let inherited = synonym.map(|synonym| self.of_broker(broker::defined(synonym)));
+        let inherited = definition.synonym().map(|synonym| self.of_broker(&synonym));
         let built_in = ConfigValue { layer: ConfigLayer::BuiltIn, name, value: definition.default.into() };
         own.into_iter().chain(inherited.into_iter().flatten()).chain(synonym.is_none().then_some(built_in))
     }
 
-    /// Returns the value in force of a broker config. An undefined name is a bug in the caller.
-    pub fn text(&self, name: &str) -> Cow<'a, str> {
-        in_force(self.of_broker(broker::defined(name)))
+    /// Returns the value in force of a broker config.
+    pub fn get<T: Value>(&self, key: Key<T>) -> T {
+        key.checked(&self.text_of(key.definition()))
     }
 
-    /// Returns the value in force of a broker config that is a whole number.
-    pub fn int(&self, name: &str) -> i64 {
-        self.text(name).parse().expect("the definition allows only whole numbers")
+    /// Like [`ConfigLayers::get`], without a copy.
+    pub fn text(&self, key: Key<String>) -> Cow<'a, str> {
+        self.text_of(key.definition())
     }
 
-    pub fn boolean(&self, name: &str) -> bool {
-        self.text(name) == "true"
+    /// Returns the value in force of a broker config.
+    pub fn text_of(&self, definition: &Definition) -> Cow<'a, str> {
+        in_force(self.of_broker(definition))
+    }
+
+    /// Returns the value of a topic or group that does not set this config.
+    pub fn inherited(&self, definition: &Definition) -> Cow<'a, str> {
+        in_force(self.of_resource(definition, None))
     }
 
     /// Returns the configs in force of a topic.
     pub fn topic_config(&self, topic: &str) -> TopicConfig {
-        let own = self.stored.overrides.get(&ConfigResource::Topic(topic.to_string()));
-        let text = |name: &str| {
-            let definition = definition::find_known(topic::definitions(), name).expect("a defined topic config");
-            in_force(self.of_resource(definition, own.and_then(|own| own.get(name)).map(String::as_str)))
-        };
-        let int = |name: &str| -> i64 { text(name).parse().expect("the definition allows only whole numbers") };
-        let policies = text("cleanup.policy");
-        let has_policy = |policy: &str| definition::items(&policies).any(|item| item == policy);
-        let compression_type = text("compression.type").into_owned();
-        let level = |codec: &str| {
-            let name = format!("compression.{codec}.level");
-            let definition = definition::find_known(topic::definitions(), &name)?;
-            let level = text(&name);
-            if level == definition.default { None } else { level.parse().ok() }
-        };
-        let internal = text(INTERNAL_SEGMENT_BYTES).parse::<u64>();
-        TopicConfig {
-            segment_bytes: internal.unwrap_or_else(|_| int("segment.bytes").unsigned_abs()),
-            segment_ms: int("segment.ms"),
-            segment_jitter_ms: int("segment.jitter.ms"),
-            segment_index_bytes: int("segment.index.bytes").unsigned_abs(),
-            preallocate: text("preallocate") == "true",
-            retention_bytes: int("retention.bytes"),
-            retention_ms: int("retention.ms"),
-            compact: has_policy("compact"),
-            delete: has_policy("delete"),
-            min_compaction_lag_ms: int("min.compaction.lag.ms"),
-            max_compaction_lag_ms: int("max.compaction.lag.ms"),
-            min_cleanable_dirty_ratio: text("min.cleanable.dirty.ratio")
-                .parse()
-                .expect("the definition allows only numbers"),
-            delete_retention_ms: int("delete.retention.ms"),
-            index_interval_bytes: u32::try_from(int("index.interval.bytes")).unwrap_or(u32::MAX),
-            max_message_bytes: u32::try_from(int("max.message.bytes")).unwrap_or(u32::MAX),
-            log_append_time: text("message.timestamp.type") == "LogAppendTime",
-            timestamp_before_max_ms: int("message.timestamp.before.max.ms"),
-            timestamp_after_max_ms: int("message.timestamp.after.max.ms"),
-            compression_level: level(&compression_type),
-            compression_type,
-            durability: if text(DURABILITY) == DURABILITY_PAGE_CACHE {
-                Durability::PageCache
-            } else {
-                Durability::Sync
-            },
-            flush_messages: int("flush.messages"),
-            flush_ms: int("flush.ms"),
-            producer_id_expiration_ms: self.int("producer.id.expiration.ms"),
-            producers_max: usize::try_from(self.int("highwater.partition.producers.max")).unwrap_or(usize::MAX),
-            tiering: self.stored.is_tiered(topic).then(|| Tiering {
-                downloads: text(DOWNLOAD) == "true",
-                ..Tiering::resolve(int, text(COPY_DISABLE) == "true")
-            }),
-        }
+        let own = self.stored.own(&ConfigResource::Topic(topic.to_string()));
+        TopicConfig::resolve(
+            &|definition| in_force(self.of_resource(definition, own(definition.name))),
+            &|definition| self.text_of(definition),
+            self.stored.is_tiered(topic),
+        )
     }
 }
 
@@ -164,14 +123,14 @@ fn in_force<'a>(mut values: impl Iterator<Item = ConfigValue<'a>>) -> Cow<'a, st
 }
 
 /// Reads a stored value. Returns `None` if it counts as not given.
-fn read<'a>(definition: &'static Definition, stored: &'a str) -> Option<Cow<'a, str>> {
+fn read<'a>(definition: &Definition, stored: &'a str) -> Option<Cow<'a, str>> {
     let normal = definition.normalise(stored).ok();
-    if !CLUSTER_WIDE.contains(&definition.name) {
+    if definition.change != Change::ClusterWide {
         return normal.map(Cow::Owned);
     }
     Some(match definition.name {
         // 0 and -1 both leave the choice to the brokers. They stay apart, because clients may send either back.
-        MIN_INSYNC_REPLICAS => {
+        name if name == MIN_INSYNC_REPLICAS.name() => {
             let number = given_min_isr(stored).map(|count| count.to_string()).or(normal);
             number.map_or(definition.default.into(), Cow::Owned)
         }
@@ -185,6 +144,7 @@ fn read<'a>(definition: &'static Definition, stored: &'a str) -> Option<Cow<'a, 
 mod tests {
     use super::*;
     use crate::image::configs::min_isr;
+    use highwater_config::topic::{Durability, INTERNAL_SEGMENT_BYTES};
 
     const ME: BrokerId = BrokerId(1);
 
@@ -234,7 +194,7 @@ mod tests {
         assert_eq!(ConfigLayers::new(&configs, &file, ME).topic_config("u").segment_bytes, 1 << 30);
         let own = resolved(&configs);
         assert_eq!((own.retention_ms, own.segment_bytes), (604_800_000, 1_024), "small ones of earlier releases work");
-        assert_eq!(resolved(&with(&[(topic(), INTERNAL_SEGMENT_BYTES, "1024")])).segment_bytes, 1_024);
+        assert_eq!(resolved(&with(&[(topic(), INTERNAL_SEGMENT_BYTES.name(), "1024")])).segment_bytes, 1_024);
     }
 
     #[test]
@@ -286,10 +246,11 @@ mod tests {
                 assert_eq!(durability == Durability::PageCache, configs.is_page_cache("t"), "{own:?} {all:?}");
             }
         }
-        let file = BrokerConfigs::default().with_overrides([(MIN_INSYNC_REPLICAS, "3")]);
+        let file = BrokerConfigs::default().with_overrides([(MIN_INSYNC_REPLICAS.name(), "3")]);
         for all in [None, Some("1"), Some(" 1"), Some("0"), Some("-1"), Some("all"), Some("3000000000")] {
-            let configs = with(all.map(|all| (ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS, all)).as_slice());
-            let number = ConfigLayers::new(&configs, &file, ME).text(MIN_INSYNC_REPLICAS);
+            let configs =
+                with(all.map(|all| (ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS.name(), all)).as_slice());
+            let number = ConfigLayers::new(&configs, &file, ME).inherited(MIN_INSYNC_REPLICAS.definition());
             assert_eq!(min_isr(Some(&number), 3), configs.min_insync_replicas("t", 3), "{all:?}");
         }
     }

@@ -3,15 +3,12 @@
 
 use super::persistent;
 use crate::command::ConfigResource;
-use highwater_config::{share, topic_tiering};
+use highwater_config::key::{Key, Topic, Value};
+use highwater_config::topic::{ACCEPTS_DEAD_LETTERS, DURABILITY, MIN_INSYNC_REPLICAS, PAGE_CACHE};
+use highwater_config::topic_tiering;
 use highwater_ids::BrokerId;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-
-/// The configs that `apply` itself reads, beside `remote.storage.enable`.
-pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-pub const DURABILITY: &str = "highwater.durability";
-pub const DURABILITY_PAGE_CACHE: &str = "page-cache";
 
 /// The feature that the first subscription to client metrics sets. It stays, as the metadata log may keep that command.
 pub const CLIENT_METRICS_FEATURE: &str = "highwater.client.metrics";
@@ -43,15 +40,37 @@ impl Configs {
         })
     }
 
-    /// A topic's own value, else the default of all brokers.
-    pub fn topic_value(&self, topic: &str, config: &str) -> Option<&str> {
-        let of = |resource: &ConfigResource| Some(self.overrides.get(resource)?.get(config)?.as_str());
-        of(&ConfigResource::Topic(topic.to_string())).or_else(|| of(&ConfigResource::BrokerDefault))
+    /// Returns a function that looks up the resource's own values by name.
+    pub fn own<'a>(&'a self, resource: &ConfigResource) -> impl Fn(&str) -> Option<&'a str> + Copy + use<'a> {
+        let values = self.overrides.get(resource);
+        move |name| values?.get(name).map(String::as_str)
+    }
+
+    pub fn own_of_group<'a>(&'a self, group: &str) -> impl Fn(&str) -> Option<&'a str> + Copy + use<'a> {
+        self.own(&ConfigResource::Group(group.to_string()))
+    }
+
+    /// Returns a function that looks up a broker's own values by name, else the defaults of all brokers.
+    pub fn of_broker<'a>(&'a self, broker: BrokerId) -> impl Fn(&str) -> Option<&'a str> + use<'a> {
+        move |name| {
+            self.own(&ConfigResource::Broker(broker))(name).or_else(|| self.own(&ConfigResource::BrokerDefault)(name))
+        }
+    }
+
+    /// A topic's own value, else the default of all brokers under the same name. No node's file counts.
+    pub fn topic_value<T: Value>(&self, topic: &str, key: Key<T, Topic>) -> Option<&str> {
+        let own = self.own(&ConfigResource::Topic(topic.to_string()))(key.name());
+        own.or_else(|| self.own(&ConfigResource::BrokerDefault)(key.name()))
+    }
+
+    /// Like [`Configs::topic_value`], for a switch.
+    pub fn is_on(&self, topic: &str, key: Key<bool, Topic>) -> bool {
+        key.stored_or_default(|_| self.topic_value(topic, key))
     }
 
     /// Whether share groups may write dead letters to the topic.
     pub fn accepts_dead_letters(&self, topic: &str) -> bool {
-        self.topic_value(topic, share::ACCEPTS_DEAD_LETTERS) == Some("true")
+        self.is_on(topic, ACCEPTS_DEAD_LETTERS)
     }
 
     /// The topic's min.insync.replicas, not yet bounded by the replica count: see
@@ -63,11 +82,11 @@ impl Configs {
     /// Whether the topic counts a record as held once it is in the page cache. A lost page cache then loses acked
     /// records.
     pub fn is_page_cache(&self, topic: &str) -> bool {
-        self.topic_value(topic, DURABILITY) == Some(DURABILITY_PAGE_CACHE)
+        self.topic_value(topic, DURABILITY) == Some(PAGE_CACHE)
     }
 
     pub fn is_tiered(&self, topic: &str) -> bool {
-        self.topic_value(topic, topic_tiering::ENABLE) == Some("true")
+        self.is_on(topic, topic_tiering::ENABLE)
     }
 
     /// Sets and deletes overrides of one resource.

@@ -2,7 +2,6 @@
 
 use super::groups::Group;
 use super::root::Image;
-use crate::command::ConfigResource;
 use crate::group_change::GroupHeader;
 use highwater_config::share::{ShareDefaults, ShareSettings};
 
@@ -34,7 +33,6 @@ impl Image {
 
     /// Returns the configs in force of a share group, which need not exist.
     pub fn share_settings(&self, defaults: &ShareDefaults, group: &str) -> ShareSettings {
-        let own = self.configs.overrides.get(&ConfigResource::Group(group.to_string()));
-        defaults.settings(|name| own?.get(name).map(String::as_str))
+        defaults.settings(self.configs.own_of_group(group))
     }
 }

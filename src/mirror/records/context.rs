@@ -83,7 +83,7 @@ impl CopyContext {
 
     /// Returns how many bytes a fetcher may ask for now, or else when to ask again.
     pub fn allowance(&self) -> Result<usize, Instant> {
-        let rate = self.configs(&self.quorum.image()).int(THROTTLED_RATE);
+        let rate = self.configs(&self.quorum.image()).get(THROTTLED_RATE);
         if let Some(later) = self.throttle.lock().wait(rate, clock::now()) {
             return Err(later);
         }

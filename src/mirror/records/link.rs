@@ -123,7 +123,7 @@ impl Dispatcher {
         active: &[Arc<PartitionCopy>],
         changes: &mut Vec<MirrorChange>,
     ) -> BTreeMap<TopicId, StopReason> {
-        let lanes = self.context.config.kafka.int(FETCHERS).unsigned_abs();
+        let lanes = self.context.config.kafka.get(FETCHERS);
         let (mut assignments, mut changed) = (BTreeMap::<(BrokerId, u64), Assignment>::new(), BTreeMap::new());
         for copy in active {
             let Some((topic, mirrored)) =

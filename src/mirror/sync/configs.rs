@@ -16,29 +16,29 @@ const TOPICS_PER_REQUEST: usize = 200;
 const TOPIC_RESOURCE: i8 = 2;
 const SET_ON_TOPIC: i8 = 1;
 
-const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
-const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
+const TIMESTAMP_AFTER: &str = topic::TIMESTAMP_AFTER_MAX_MS.name();
+const TIMESTAMP_BEFORE: &str = topic::TIMESTAMP_BEFORE_MAX_MS.name();
 /// Before Kafka 4 this config limits both directions.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 /// Configs that decide which records a topic takes and keeps. The copy gets their values even where the source's topic
 /// only inherits them: a cluster that keeps records for ever must not lose them to this cluster's default.
 const ALWAYS_COPIED: [&str; 11] = [
-    "cleanup.policy",
-    "compression.type",
-    "delete.retention.ms",
-    topic::MAX_COMPACTION_LAG,
-    "max.message.bytes",
+    topic::CLEANUP_POLICY.name(),
+    topic::COMPRESSION_TYPE.name(),
+    topic::DELETE_RETENTION_MS.name(),
+    topic::MAX_COMPACTION_LAG.name(),
+    topic::MAX_MESSAGE_BYTES.name(),
     TIMESTAMP_AFTER,
     TIMESTAMP_BEFORE,
-    "message.timestamp.type",
-    topic::MIN_COMPACTION_LAG,
-    "retention.bytes",
-    "retention.ms",
+    topic::TIMESTAMP_TYPE.name(),
+    topic::MIN_COMPACTION_LAG.name(),
+    topic::RETENTION_BYTES.name(),
+    topic::RETENTION_MS.name(),
 ];
 
 /// These are set on the copy even if they equal this node's defaults, because another node's file may keep less.
-const ALWAYS_SET: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const ALWAYS_SET: [&str; 3] = [topic::CLEANUP_POLICY.name(), topic::RETENTION_BYTES.name(), topic::RETENTION_MS.name()];
 
 /// The value in force of one config at the source.
 #[derive(Clone, Debug)]
@@ -89,8 +89,7 @@ pub async fn describe(source: &Source, topics: &[String]) -> Result<TopicConfigs
 /// Returns the values that a topic of this cluster has unless it sets others.
 pub fn defaults(image: &Image, node: &NodeConfig) -> BTreeMap<&'static str, String> {
     let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-    let in_force = |definition| layers.of_resource(definition, None).next().map(|first| first.value.into_owned());
-    topic::definitions().iter().filter_map(|definition| Some((definition.name, in_force(definition)?))).collect()
+    topic::definitions().iter().map(|definition| (definition.name, layers.inherited(definition).into_owned())).collect()
 }
 
 pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) -> ConfigPlan {
@@ -137,7 +136,7 @@ pub fn changes(image: &Image, topic: &str, plan: &ConfigPlan) -> BTreeMap<String
 
 /// Whether a config concerns the replicas or the storage of one cluster.
 fn is_local(name: &str) -> bool {
-    ["min.insync.replicas", "unclean.leader.election.enable"].contains(&name)
+    [topic::MIN_INSYNC_REPLICAS.name(), topic::UNCLEAN_LEADER_ELECTION.name()].contains(&name)
         || name.ends_with(".throttled.replicas")
         || ["highwater.", "local.retention.", "remote."].iter().any(|prefix| name.starts_with(prefix))
 }

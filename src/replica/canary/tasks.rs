@@ -7,6 +7,7 @@ use crate::config::untiered_log_config;
 use crate::registry::PartitionRegistry;
 use futures::future::join_all;
 use highwater_client::connection::{ClientError, Connection};
+use highwater_config::storage::{CANARY_INTERVAL, LEADER_HANDOVER_ENABLE};
 use highwater_log::disk::folder_set::member::FolderState;
 use highwater_metadata::handicap::{Handicap, Handicaps};
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -40,7 +41,7 @@ struct DiskTest {
 pub async fn run(registry: Arc<PartitionRegistry>) {
     // This cannot fail, because the registry holds the sender.
     let _ = registry.ready.subscribe().wait_for(|are_logs_open| *are_logs_open).await;
-    let interval = Duration::from_millis(registry.config.kafka.int("highwater.canary.interval.ms").unsigned_abs());
+    let interval = registry.config.kafka.get(CANARY_INTERVAL);
     let tests: Vec<Mutex<DiskTest>> = registry.folders.members().iter().map(|_| Mutex::default()).collect();
     let judging = judge_results(&registry, &tests, interval);
     if interval.is_zero() {
@@ -92,7 +93,7 @@ async fn test_connections(registry: &PartitionRegistry, interval: Duration) {
 async fn judge_results(registry: &PartitionRegistry, tests: &[Mutex<DiskTest>], interval: Duration) {
     let mut judges: Vec<DiskJudge> = tests.iter().map(|_| DiskJudge::new(interval)).collect();
     let (mut produces, mut fetches, began) = (ErrorJudge::default(), ErrorJudge::default(), clock::now());
-    let hands_over = registry.config.kafka.boolean("highwater.leader.handover.enable");
+    let hands_over = registry.config.kafka.get(LEADER_HANDOVER_ENABLE);
     let (mut refused, mut refused_at) = (0, None::<Instant>);
     loop {
         let (now, before) = (clock::now(), registry.canary.report());

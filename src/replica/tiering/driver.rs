@@ -139,8 +139,8 @@ impl Driver {
         let image = registry.node.image.load_full();
         if let Some(remote) = &registry.node.remote {
             let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
-            remote.upload_limit.set(layers.int(COPY_RATE));
-            remote.download_limit.set(layers.int(FETCH_RATE));
+            remote.upload_limit.set(layers.get(COPY_RATE));
+            remote.download_limit.set(layers.get(FETCH_RATE));
         }
         let settings = CompactionSettings::of(&registry, &image);
         let compactions_max = if settings.is_enabled { settings.threads } else { 0 };

@@ -17,7 +17,7 @@ impl AclSettings {
     pub fn of(config: &NodeConfig) -> Option<AclSettings> {
         config.kafka.has_acls().then(|| AclSettings {
             super_users: acl::super_users(config.kafka.text(acl::SUPER_USERS)).filter_map(Principal::parse).collect(),
-            allows_without_acl: config.kafka.boolean(acl::ALLOW_EVERYONE),
+            allows_without_acl: config.kafka.get(acl::ALLOW_EVERYONE),
         })
     }
 }

@@ -32,7 +32,7 @@ impl AuditLog {
             "" => return Ok(None),
             path => path.into(),
         };
-        let files = AuditFiles { path, file_bytes: config.kafka.int(AUDIT_FILE_BYTES).unsigned_abs() };
+        let files = AuditFiles { path, file_bytes: config.kafka.get(AUDIT_FILE_BYTES) };
         // A node must be able to start on a full disk.
         if let Err(error) = files.append("")
             && !disk::is_full(&error)

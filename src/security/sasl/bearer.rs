@@ -1,10 +1,14 @@
 //! OAUTHBEARER (RFC 7628) with signed JSON Web Tokens.
 
 use super::error::Refusal::{self, InvalidBearer};
-use super::jwks::{self, IssuerKeys};
+use super::jwks::IssuerKeys;
 use super::{keys, scram};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{ConfigError, items};
+use highwater_config::key::Key;
+use highwater_config::sasl::{
+    BEARER_ALGORITHMS, BEARER_AUDIENCE, BEARER_CLOCK_SKEW_SECONDS, BEARER_ISSUER, BEARER_USER_CLAIM, JWKS_URL,
+};
 use highwater_platform::clock;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{DecodingKey, Validation};
@@ -14,11 +18,6 @@ use rsasl::prelude::{Registry, SASLConfig, SASLServer, SessionError};
 use rsasl::property::{AuthzId, OAuthBearerToken};
 use rsasl::validate::{Validate, ValidationError};
 use serde_json::Value;
-
-const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
-const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
-const ALGORITHMS: &str = "highwater.oauthbearer.algorithms";
-const USER_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
 
 /// The conditions that a bearer token must meet.
 pub struct BearerRules {
@@ -37,8 +36,8 @@ pub struct UnverifiedToken {
 
 impl BearerRules {
     pub async fn open(configs: &BrokerConfigs) -> Result<BearerRules, ConfigError> {
-        let required = [jwks::URL, ISSUER, AUDIENCE, ALGORITHMS, USER_CLAIM];
-        let missing: Vec<_> = required.into_iter().filter(|name| configs.text(name).is_empty()).collect();
+        let required = [JWKS_URL, BEARER_ISSUER, BEARER_AUDIENCE, BEARER_ALGORITHMS, BEARER_USER_CLAIM];
+        let missing: Vec<_> = required.into_iter().filter(|key| configs.text(*key).is_empty()).map(Key::name).collect();
         if !missing.is_empty() {
             let missing = missing.join(" and ");
             return Err(ConfigError(format!(
@@ -46,17 +45,17 @@ impl BearerRules {
             )));
         }
         let mut validation = Validation {
-            algorithms: items(configs.text(ALGORITHMS)).filter_map(|name| name.parse().ok()).collect(),
-            leeway: configs.int("sasl.oauthbearer.clock.skew.seconds").unsigned_abs(),
+            algorithms: items(configs.text(BEARER_ALGORITHMS)).filter_map(|name| name.parse().ok()).collect(),
+            leeway: configs.get(BEARER_CLOCK_SKEW_SECONDS),
             validate_nbf: true,
             ..Validation::default()
         };
         // The library compares a claim only if the token has it.
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[configs.text(ISSUER)]);
-        validation.set_audience(&items(configs.text(AUDIENCE)).collect::<Vec<_>>());
+        validation.set_issuer(&[configs.text(BEARER_ISSUER)]);
+        validation.set_audience(&items(configs.text(BEARER_AUDIENCE)).collect::<Vec<_>>());
         let keys = IssuerKeys::open(configs).await?;
-        Ok(BearerRules { keys, validation, user_claim: configs.text(USER_CLAIM).into() })
+        Ok(BearerRules { keys, validation, user_claim: configs.text(BEARER_USER_CLAIM).into() })
     }
 
     /// Reads the client's message and finds the issuer's keys for it. Keys and URLs inside the token are never used.

@@ -5,6 +5,7 @@ use super::error::Refusal;
 use super::key_set::{self, PublicKey};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::ConfigError;
+use highwater_config::sasl::{JWKS_BACKOFF, JWKS_BACKOFF_MAX, JWKS_REFRESH, JWKS_URL};
 use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, disk, http, threads};
 use jsonwebtoken::{DecodingKey, Header};
@@ -14,7 +15,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-pub const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// The most keys against which one token is checked. Several keys fit a token that names none.
 const CANDIDATES_MAX: usize = 8;
@@ -44,12 +44,12 @@ impl IssuerKeys {
     /// Reads the keys for the first time. An unusable file is an error. A server that fails is asked again later,
     /// because brokers must be able to restart while the issuer is down.
     pub async fn open(configs: &BrokerConfigs) -> Result<IssuerKeys, ConfigError> {
-        let url = configs.text(URL);
+        let url = configs.text(JWKS_URL);
         check_url(url)?;
         let (publisher, known) = watch::channel(KnownKeys::default());
         let mut reader = Reader { url: url.into(), document: None, publisher };
         let first = reader.refresh().await;
-        let unusable = |reason: String| ConfigError(format!("cannot use {URL} {url}: {reason}"));
+        let unusable = |reason: String| ConfigError(format!("cannot use {JWKS_URL} {url}: {reason}"));
         match (file_path(url), &first) {
             (Some(_), Err(error)) => return Err(unusable(error.to_string())),
             (Some(_), Ok(())) if known.borrow().keys.is_empty() => {
@@ -103,10 +103,10 @@ impl Reader {
     ) {
         let is_file = file_path(&self.url).is_some();
         let pause_max = if is_file { FILE_INTERVAL } else { Duration::MAX };
-        let pause = |name| Duration::from_millis(configs.int(name).unsigned_abs()).min(pause_max);
-        let interval = pause("sasl.oauthbearer.jwks.endpoint.refresh.ms");
-        let backoff_first = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms");
-        let backoff_max = pause("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms");
+        let pause = |key| pause_max.min(configs.get(key));
+        let interval = pause(JWKS_REFRESH);
+        let backoff_first = pause(JWKS_BACKOFF);
+        let backoff_max = pause(JWKS_BACKOFF_MAX);
         let (mut backoff, mut reported) = (Backoff::new(backoff_first, backoff_max), None);
         loop {
             match outcome.map_err(|error| error.to_string()) {
@@ -167,11 +167,11 @@ fn check_url(url: &str) -> Result<(), ConfigError> {
     match url.split_once("://") {
         _ if file_path(url).is_some() => {}
         Some((_, rest)) if names_user(rest) => {
-            return Err(ConfigError(format!("{URL} must not hold a user or a password")));
+            return Err(ConfigError(format!("{JWKS_URL} must not hold a user or a password")));
         }
         Some(("https", _)) => {}
         Some(("http", _)) => logging::warn!(url, "the issuer's keys could be replaced on their way here; use https"),
-        _ => return Err(ConfigError(format!("{URL} must begin with https://, http:// or file://"))),
+        _ => return Err(ConfigError(format!("{JWKS_URL} must begin with https://, http:// or file://"))),
     }
     Ok(())
 }

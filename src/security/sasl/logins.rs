@@ -8,12 +8,15 @@ use super::users_file::{self, Users};
 use super::workers::Workers;
 use highwater_config::definition::{ConfigError, items};
 use highwater_config::node::NodeConfig;
+use highwater_config::sasl::{
+    BEARER_REQUEST_BYTES_MAX, FAILED_LOGIN_DELAY, INITIAL_USERS_FILE, LOGIN_TIMEOUT, MECHANISMS, REAUTH_MS,
+    TOKEN_CHECK_INTERVAL,
+};
 use highwater_config::secret::Secret;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// Clients convert a session's lifetime to nanoseconds, and a much longer one would overflow there.
 const SESSION_MS_MAX: i64 = 365 * 24 * 3_600_000;
 
@@ -42,7 +45,7 @@ impl Logins {
         let mechanisms = check(config)?;
         let has_bearer = mechanisms.contains(&Mechanism::OAuthBearer);
         let bearer = if has_bearer { Some(BearerRules::open(configs).await?) } else { None };
-        let mut first_users = match configs.text("highwater.initial.users.file") {
+        let mut first_users = match configs.text(INITIAL_USERS_FILE) {
             "" => Vec::new(),
             path => users_file::read(path)?,
         };
@@ -50,7 +53,6 @@ impl Logins {
         let derive = |(name, password): (&String, &Secret)| (name.clone(), keys::for_all_mechanisms(password.text()));
         first_users.extend(config.initial_users.iter().map(derive));
         let listeners = || config.kafka_listeners.iter();
-        let millis = |name| Duration::from_millis(configs.int(name).unsigned_abs());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Logins {
             mechanisms,
@@ -61,14 +63,14 @@ impl Logins {
                 .filter(|one| !one.plain_users.is_empty())
                 .map(|one| (one.name.clone(), one.plain_users.clone()))
                 .collect(),
-            timeout: millis("highwater.login.timeout.ms"),
-            failure_delay: millis("connection.failed.authentication.delay.ms"),
-            bearer_request_bytes_max: usize::try_from(configs.int("sasl.server.max.receive.size")).unwrap_or(0),
+            timeout: configs.get(LOGIN_TIMEOUT),
+            failure_delay: configs.get(FAILED_LOGIN_DELAY),
+            bearer_request_bytes_max: configs.get(BEARER_REQUEST_BYTES_MAX),
             tokens: TokenRules::of(configs)?,
-            token_check_interval: millis("delegation.token.expiry.check.interval.ms"),
+            token_check_interval: configs.get(TOKEN_CHECK_INTERVAL),
             bearer,
             first_users,
-            session_ms: Some(configs.int("connections.max.reauth.ms")).filter(|ms| *ms > 0),
+            session_ms: Some(configs.get(REAUTH_MS)).filter(|ms| *ms > 0),
             workers: Workers::new((cores / 2).max(1)),
         })
     }

@@ -4,6 +4,7 @@ use super::keys;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::ConfigError;
+use highwater_config::sasl::{TOKEN_EXPIRY_MS, TOKEN_MAX_LIFETIME_MS, TOKEN_SECRET_KEY};
 use highwater_metadata::access::credential::{DelegationToken, ScramMechanism};
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::image::access::Access;
@@ -22,7 +23,7 @@ pub struct TokenRules {
 impl TokenRules {
     /// Returns `None` if delegation tokens are off.
     pub fn of(configs: &BrokerConfigs) -> Result<Option<TokenRules>, ConfigError> {
-        let secret_key = configs.text("delegation.token.secret.key");
+        let secret_key = configs.text(TOKEN_SECRET_KEY);
         if (1..SECRET_KEY_BYTES_MIN).contains(&secret_key.len()) {
             return Err(ConfigError(format!(
                 "delegation.token.secret.key must have at least {SECRET_KEY_BYTES_MIN} bytes; use a random text"
@@ -30,8 +31,8 @@ impl TokenRules {
         }
         Ok((!secret_key.is_empty()).then(|| TokenRules {
             secret_key: secret_key.into(),
-            renewal_ms_max: configs.int("delegation.token.expiry.time.ms"),
-            lifetime_ms_max: configs.int("delegation.token.max.lifetime.ms"),
+            renewal_ms_max: configs.get(TOKEN_EXPIRY_MS),
+            lifetime_ms_max: configs.get(TOKEN_MAX_LIFETIME_MS),
         }))
     }
 

@@ -1,17 +1,15 @@
 //! Applies the TLS configs that were changed while the broker runs to the handshakes of a Kafka listener.
 
-use super::algorithms::{self, PROTOCOLS, SUITES};
+use super::algorithms;
 use super::credentials::Credentials;
 use highwater_config::node::{ListenerConfig, NodeConfig};
-use highwater_config::tls::ClientAuth;
+use highwater_config::tls::{CLIENT_AUTH, ClientAuth, PROTOCOLS, SUITES};
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::log_limit::LogLimit;
 use rustls::ServerConfig;
 use std::sync::Arc;
-
-const CLIENT_AUTH: &str = "ssl.client.auth";
 
 pub struct ListenerConfigs {
     node: Arc<NodeConfig>,
@@ -32,14 +30,15 @@ impl ListenerConfigs {
         let (image, me) = (self.quorum.image(), self.node.node_id);
         let changed = image.configs.overrides.get(&ConfigResource::Broker(me));
         if !changed
-            .is_some_and(|changed| [CLIENT_AUTH, PROTOCOLS, SUITES].iter().any(|name| changed.contains_key(*name)))
+            .is_some_and(|changed| [CLIENT_AUTH, PROTOCOLS, SUITES].iter().any(|key| changed.contains_key(key.name())))
         {
             return credentials.server.clone();
         }
         let layers = ConfigLayers::new(&image.configs, &self.node.kafka, me);
-        let inherited = || ClientAuth::parse(CLIENT_AUTH, &layers.text(CLIENT_AUTH)).unwrap_or(ClientAuth::Required);
+        let inherited =
+            || ClientAuth::parse(CLIENT_AUTH.name(), &layers.text(CLIENT_AUTH)).unwrap_or(ClientAuth::Required);
         let client_auth = self.own_client_auth.unwrap_or_else(inherited);
-        let algorithms = algorithms::allowed(|name| layers.text(name).into()).inspect_err(|error| {
+        let algorithms = algorithms::allowed(|key| layers.get(key)).inspect_err(|error| {
             if let Some(left_out) = self.log_limit.admit() {
                 logging::warn!(%error, left_out, "the TLS versions and suites of the node's file stay in use");
             }

@@ -2,6 +2,7 @@
 
 use super::{java_pattern, subject};
 use crate::identity::{Identity, Proof};
+use highwater_config::tls::MAPPING_RULES;
 use highwater_metadata::access::principal::Principal;
 use highwater_platform::tls::error::TlsError;
 use highwater_platform::tls::stream::Peer;
@@ -30,7 +31,7 @@ impl MappingRules {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while rules.is_empty() || !rest.is_empty() {
             let (rule, after) =
-                first_rule(rest).map_err(|reason| TlsError::Setting { name: "ssl.principal.mapping.rules", reason })?;
+                first_rule(rest).map_err(|reason| TlsError::Setting { name: MAPPING_RULES.name(), reason })?;
             rules.push(rule);
             rest = after.trim_start();
         }

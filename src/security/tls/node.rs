@@ -8,6 +8,7 @@ use super::{algorithms, node_names};
 use crate::identity::Identity;
 use highwater_config::node::{ListenerConfig, NodeConfig};
 use highwater_config::tls::{BetweenNodes, ClientAuth, SecurityProtocol, TlsConfig};
+use highwater_config::tls::{HANDSHAKE_TIMEOUT, MAPPING_RULES};
 use highwater_platform::clock;
 use highwater_platform::threads::worker::{self, Next, Signal};
 use highwater_platform::tls::acceptor::{Acceptor, AcceptorSettings, Plaintext};
@@ -42,7 +43,7 @@ pub struct NodeTls {
 impl NodeTls {
     /// Reads and checks the files of all ports.
     pub fn load(config: &NodeConfig) -> Result<NodeTls, TlsError> {
-        let (tls, algorithms) = (&config.tls, algorithms::allowed(|name| config.kafka.text(name).into())?);
+        let (tls, algorithms) = (&config.tls, algorithms::allowed(|key| config.kafka.get(key))?);
         let load = |listener: &ListenerConfig, purpose| {
             let settings = PortSettings {
                 name: listener.name.clone(),
@@ -67,11 +68,10 @@ impl NodeTls {
             purpose: Purpose::Nodes { names: tls.node_names.clone() },
         };
         let listeners = config.kafka_listeners.iter().filter(|_| config.is_broker);
-        let timeout_ms = config.kafka.int("highwater.tls.handshake.timeout.ms");
         Ok(NodeTls {
             config: tls.clone(),
-            rules: MappingRules::parse(config.kafka.text("ssl.principal.mapping.rules"))?,
-            handshake_timeout: Duration::from_millis(timeout_ms.unsigned_abs()),
+            rules: MappingRules::parse(config.kafka.text(MAPPING_RULES))?,
+            handshake_timeout: config.kafka.get(HANDSHAKE_TIMEOUT),
             listeners: listeners.filter_map(|listener| load(listener, Purpose::Clients)).collect::<Result<_, _>>()?,
             admin_requires_tls: config.admin_listener.protocol.has_tls(),
             admin: load(&admin_port(config), Purpose::Admin { node_files: Box::new(tls.files.clone()) }).transpose()?,

@@ -3,10 +3,8 @@
 //! No ACL is asked, so the prefix and the topic's own consent keep a group from writing to other people's topics.
 
 use highwater_config::node::NodeConfig;
-use highwater_config::share::{
-    ACCEPTS_DEAD_LETTERS, DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC,
-};
-use highwater_metadata::command::ConfigResource;
+use highwater_config::share::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};
+use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
@@ -55,10 +53,9 @@ pub enum TargetError {
 impl Target {
     /// Returns `None` if the group has no dead-letter topic.
     pub fn of(image: &Image, group: &str) -> Option<Target> {
-        let configs = image.configs.of(&ConfigResource::Group(group.to_string()));
-        let topic = configs.get(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty())?;
-        let copies_records = configs.get(DEAD_LETTER_COPY).is_some_and(|value| value == "true");
-        Some(Target { topic: topic.clone(), copies_records })
+        let own = image.configs.own_of_group(group);
+        let topic = DEAD_LETTER_TOPIC.stored(own).filter(|name| !name.is_empty())?;
+        Some(Target { topic, copies_records: DEAD_LETTER_COPY.stored_or_default(own) })
     }
 
     pub fn check(&self, image: &Image, node: &NodeConfig) -> Result<TargetTopic, TargetError> {
@@ -69,7 +66,7 @@ impl Target {
         }
         let Some(topic) = image.topic_by_name(&name) else {
             return layers
-                .boolean(DEAD_LETTER_AUTO_CREATE)
+                .get(DEAD_LETTER_AUTO_CREATE)
                 .then_some(TargetTopic::ToBeCreated)
                 .ok_or(TargetError::Missing(name));
         };

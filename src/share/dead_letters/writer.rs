@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use highwater_client::inter_broker::{PeerError, Peers};
 use highwater_config::node::NodeConfig;
-use highwater_config::share::ACCEPTS_DEAD_LETTERS;
+use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::image::topics::Topic;

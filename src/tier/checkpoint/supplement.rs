@@ -2,22 +2,22 @@
 //! be added.
 
 use super::contents::TopicOffsets;
-use highwater_config::broker::{self, BrokerConfigs, CLUSTER_WIDE};
-use highwater_config::definition::{Definition, Effect};
-use highwater_config::{acl, topic};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::definition::{Change, Definition, Effect};
+use highwater_config::{acl, coordinator, general, tier, topic, transaction};
 use highwater_ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The configs of a node's file that decide who has access or what is kept, and that only the file can set.
-pub const FILE_ONLY_CONFIGS: [&str; 7] = [
-    acl::ALLOW_EVERYONE,
-    acl::AUTHORIZER,
-    acl::SUPER_USERS,
-    "auto.create.topics.enable",
-    "highwater.tier.checkpoint.retention.ms",
-    "offsets.retention.minutes",
-    "transactional.id.expiration.ms",
+pub const FILE_ONLY_CONFIGS: [&Definition; 7] = [
+    acl::ALLOW_EVERYONE.definition(),
+    acl::AUTHORIZER.definition(),
+    acl::SUPER_USERS.definition(),
+    general::AUTO_CREATE_TOPICS.definition(),
+    tier::CHECKPOINT_RETENTION_MS.definition(),
+    coordinator::OFFSETS_RETENTION_MINUTES.definition(),
+    transaction::ID_EXPIRATION_MS.definition(),
 ];
 
 /// The values that one node's file gives to [`FILE_ONLY_CONFIGS`] and to the defaults of topics.
@@ -57,16 +57,16 @@ pub struct OwnerContact {
 pub fn inherited_configs() -> impl Iterator<Item = (&'static Definition, &'static str)> {
     let working = topic::definitions().iter().filter(|definition| definition.effect == Effect::Works);
     let inherited = working.filter_map(|definition| Some((definition, definition.broker_synonym?)));
-    inherited.filter(|(_, synonym)| !CLUSTER_WIDE.contains(synonym))
+    inherited.filter(|(definition, _)| definition.change != Change::ClusterWide)
 }
 
 pub fn saved_configs(file: &BrokerConfigs) -> SavedConfigs {
-    let names = inherited_configs().map(|(_, synonym)| synonym).chain(FILE_ONLY_CONFIGS);
+    let names =
+        inherited_configs().map(|(_, synonym)| synonym).chain(FILE_ONLY_CONFIGS.map(|definition| definition.name));
     names.filter_map(|name| Some((name.to_string(), file.given.get(name)?.clone()))).collect()
 }
 
 /// The reverse of [`saved_configs`]. Leaves out the values that this release does not accept.
 pub fn file_of(saved: &SavedConfigs) -> BrokerConfigs {
-    let valid = saved.iter().filter_map(|(name, value)| Some((name.clone(), broker::normalise(name, value).ok()?)));
-    BrokerConfigs { given: valid.collect() }
+    BrokerConfigs::default().with_overrides(saved.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }

@@ -7,6 +7,7 @@ use highwater_client::errors::code_name;
 use highwater_client::group::coordinator::Coordinator;
 use highwater_client::messages::{metadata_of_topics, text};
 use highwater_client::metadata::Metadata;
+use highwater_config::topic::{CLEANUP_POLICY, MAX_MESSAGE_BYTES};
 use highwater_ids::TopicId;
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
@@ -68,10 +69,10 @@ impl Topics {
     }
 
     async fn describe(&mut self, name: &str) -> anyhow::Result<Option<OpenTopic>> {
-        let Some(policy) = config_of(&mut self.broker, TOPIC_RESOURCE, name, "cleanup.policy").await? else {
+        let Some(policy) = config_of(&mut self.broker, TOPIC_RESOURCE, name, CLEANUP_POLICY.name()).await? else {
             return Ok(None);
         };
-        let limit = config_of(&mut self.broker, TOPIC_RESOURCE, name, "max.message.bytes").await?;
+        let limit = config_of(&mut self.broker, TOPIC_RESOURCE, name, MAX_MESSAGE_BYTES.name()).await?;
         let metadata = Metadata::open(self.access.bootstrap.clone(), self.access.settings.clone(), name);
         let partitions = metadata.partitions(DEADLINE).await?;
         let response = self.broker.call(METADATA_VERSION, &metadata_of_topics([name])).await?;

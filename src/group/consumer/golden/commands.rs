@@ -172,7 +172,7 @@ impl World {
     }
 
     fn send(&mut self, who: &str, beat: Heartbeat) {
-        if let Err(error) = beat.check(&crate::limits::Limits::FOR_TESTS) {
+        if let Err(error) = beat.check(&self.rules.limits) {
             return self.note(who, Err(error), "");
         }
         let ticket = self.ticket(who);

@@ -99,7 +99,7 @@ async fn refused_requests_create_no_group() {
     assert_eq!(stage.groups.join(short).await, Err(GroupError::InvalidSessionTimeout));
     let none = Join { protocols: Vec::new(), ..join("a", "") };
     assert_eq!(stage.groups.join(none).await, Err(GroupError::InconsistentProtocol));
-    let long = "g".repeat(Limits::FOR_TESTS.group_id_bytes + 1);
+    let long = "g".repeat(Limits::of(&Default::default()).group_id_bytes + 1);
     let named = Join { group: long.clone(), ..join("a", "") };
     assert_eq!(stage.groups.join(named).await, Err(GroupError::InvalidGroupId));
     let committed = stage.groups.commit_offsets(OffsetCommit { group: long.clone(), ..commit("", -1, 7) }).await;

@@ -69,7 +69,7 @@ fn incremental(image: &Image, resource: &AlterConfigsResource) -> Result<Increme
     let changing = changing.filter(|name| !is_broker || is_dynamic(name));
     let known = changing.chain(own.keys().map(String::as_str));
     // A tool that knows only Kafka's configs must not turn the balancer on or off by accident.
-    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name) && *name != balance::ENABLE).collect();
+    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name) && *name != balance::ENABLE.name()).collect();
     let one = |name, operation, value| {
         AlterableConfig::default().with_name(name).with_config_operation(operation).with_value(value)
     };
@@ -92,7 +92,7 @@ mod tests {
         let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_resource_name(text(""));
         let change = incremental(&testing::image(), &resource).unwrap();
         let gone: Vec<&str> = change.configs.iter().map(|config| &*config.name).collect();
-        assert!(gone.contains(&balance::MOVES_MAX) && !gone.contains(&balance::ENABLE));
+        assert!(gone.contains(&balance::MOVES_MAX.name()) && !gone.contains(&balance::ENABLE.name()));
     }
 
     #[test]

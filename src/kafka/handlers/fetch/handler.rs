@@ -19,7 +19,7 @@ use crate::names::{is_valid_topic, text};
 use crate::reply::HandlerTiming;
 use crate::throttle::Meter;
 use bytes::Bytes;
-use highwater_config::general::RACK_AWARE_SELECTOR;
+use highwater_config::storage::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_platform::{clock, random};
@@ -236,7 +236,7 @@ fn update(session: &mut Session, version: i16, request: &FetchRequest) -> Vec<Pa
 
 /// Returns the consumer's rack, if this broker is configured to heed it.
 fn consumer_rack<'a>(context: &RequestContext, fetcher: Fetcher, request: &'a FetchRequest) -> Option<&'a str> {
-    let heeded = || context.services.config.kafka.text("replica.selector.class") == RACK_AWARE_SELECTOR;
+    let heeded = || context.services.config.kafka.text(REPLICA_SELECTOR) == RACK_AWARE_SELECTOR;
     let rack = (fetcher == Fetcher::Consumer && context.version >= WITH_RACK).then_some(&*request.rack_id)?;
     (!rack.is_empty() && heeded()).then_some(rack)
 }

@@ -10,7 +10,8 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{submit_valid, timeout};
 use crate::names::{QUORUM_TOPIC, text, topic_name};
-use highwater_config::{definition, topic};
+use highwater_config::general::DELETE_TOPIC_ENABLE;
+use highwater_config::topic;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::config_view::{self, DescribedConfig};
@@ -85,10 +86,7 @@ fn creatable(topic: &CreatableTopic) -> Result<TopicIntent, ErrorReply> {
         let Some(value) = &config.value else {
             return Err(ErrorReply::new(Code::InvalidConfig, format!("config {} has no value", &*config.name)));
         };
-        let value = topic::normalise(&config.name, value).and_then(|value| {
-            definition::check_kafkas_bounds(&config.name, &value)?;
-            Ok(value)
-        });
+        let value = topic::normalise_for_client(&config.name, value);
         let value = value.map_err(|error| ErrorReply::new(Code::InvalidConfig, error.to_string()))?;
         configs.insert(config.name.to_string(), value);
     }
@@ -171,7 +169,7 @@ pub async fn delete(
         request.topic_names.into_iter().map(|name| NamedTopic { name: Some(name), id: Uuid::nil() }).collect()
     };
     let layers = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
-    let items = deletable(&image, layers.boolean("delete.topic.enable"), &named);
+    let items = deletable(&image, layers.get(DELETE_TOPIC_ENABLE), &named);
     let (items, charges) = mutation_quota::admit(context, false, items);
     let results = submit_valid(items, async |topics| {
         let intent = Intent::DeleteTopics { topics };

@@ -11,6 +11,7 @@ use crate::endpoints::{ListenerRef, controller_for_clients};
 use crate::errors::{self, Code};
 use crate::handlers::operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use crate::names::{is_valid_topic, text, topic_name};
+use highwater_config::general::AUTO_CREATE_TOPICS;
 use highwater_group::topic::is_internal;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
@@ -67,7 +68,7 @@ pub async fn handle(
     let creatable = creatable(&image, &requested_topics);
     if !creatable.is_empty() {
         let configs = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
-        if request.allow_auto_topic_creation && configs.boolean("auto.create.topics.enable") {
+        if request.allow_auto_topic_creation && configs.get(AUTO_CREATE_TOPICS) {
             let (allowed, denied) = scope.creatable(context, creatable);
             if !allowed.is_empty() {
                 failures = create(context, allowed).await;

@@ -3,6 +3,7 @@
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::throttle::Meter;
+use highwater_config::general::NUM_PARTITIONS;
 use highwater_ids::TopicId;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -127,5 +128,5 @@ pub fn admit_automatic(context: &RequestContext, topics: usize) -> usize {
 
 fn default_partitions(context: &RequestContext, image: &Image) -> usize {
     let node = &context.services.config;
-    usize::try_from(ConfigLayers::new(&image.configs, &node.kafka, node.node_id).int("num.partitions")).unwrap_or(1)
+    usize::try_from(ConfigLayers::new(&image.configs, &node.kafka, node.node_id).get(NUM_PARTITIONS)).unwrap_or(1)
 }

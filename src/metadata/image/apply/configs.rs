@@ -4,8 +4,9 @@ use super::Change;
 use super::transition::Decision;
 use crate::command::*;
 use crate::event::Event;
-use crate::image::configs::{CLIENT_METRICS_FEATURE, CONTROLLER_NOTES, DURABILITY, MIN_INSYNC_REPLICAS};
+use crate::image::configs::{CLIENT_METRICS_FEATURE, CONTROLLER_NOTES};
 use crate::image::topics::Topic;
+use highwater_config::topic::{DURABILITY, MIN_INSYNC_REPLICAS};
 use highwater_ids::*;
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ impl Change<'_> {
         }
         let mut configs = self.image.configs.clone();
         configs.change(&change.resource, change.set.iter().map(|(name, value)| (name, value.as_ref())));
-        let leaving: Vec<TopicId> = if change.set.contains_key(DURABILITY) {
+        let leaving: Vec<TopicId> = if change.set.contains_key(DURABILITY.name()) {
             let leaves =
                 |topic: &Topic| self.image.configs.is_page_cache(&topic.name) && !configs.is_page_cache(&topic.name);
             self.topics_of(&change.resource).filter(|topic| leaves(topic)).map(|topic| topic.id).collect()
@@ -49,7 +50,7 @@ impl Change<'_> {
         if !names.is_empty() && change.resource != CONTROLLER_NOTES {
             self.events.push(Event::ConfigChanged { resource: change.resource.clone(), names });
         }
-        if change.set.contains_key(MIN_INSYNC_REPLICAS) {
+        if change.set.contains_key(MIN_INSYNC_REPLICAS.name()) {
             let ids: Vec<TopicId> = self.topics_of(&change.resource).map(|topic| topic.id).collect();
             ids.into_iter().for_each(|id| self.recheck_elr(id));
         }

@@ -2,7 +2,7 @@
 
 use super::stories::{AFTER_KILL, AFTER_POWER_LOSS, Restart, World};
 use crate::command::{ConfigResource, MetadataError};
-use crate::image::configs::{DURABILITY, DURABILITY_PAGE_CACHE};
+use highwater_config::topic::{DURABILITY, PAGE_CACHE};
 
 #[test]
 fn power_loss_costs_what_was_only_in_the_page_cache() {
@@ -49,12 +49,12 @@ fn ways_out() -> [(ConfigResource, Option<&'static str>); 2] {
 #[test]
 fn a_replica_that_was_away_when_its_topic_left_page_cache_mode_is_not_eligible() {
     for (resource, value) in ways_out() {
-        let mut w = World::three_with(&[(DURABILITY, DURABILITY_PAGE_CACHE)]);
+        let mut w = World::three_with(&[(DURABILITY.name(), PAGE_CACHE)]);
         w.fences(&[1, 2]);
         w.expects("leader 3 · isr 3 · elr 1 2 · epochs 1/1");
         w.registers(1, AFTER_KILL);
         w.unfences(1);
-        w.sets(resource, DURABILITY, value);
+        w.sets(resource, DURABILITY.name(), value);
         // A new epoch began. Records that a follower held before it heard of the change no longer count for the leader.
         w.expects("leader 3 · isr 3 · elr 1 · epochs 2/2");
         w.fences(&[3]);
@@ -71,12 +71,12 @@ fn a_replica_that_was_away_when_its_topic_left_page_cache_mode_is_not_eligible()
 fn a_topic_leaves_page_cache_mode_only_while_all_of_it_is_led() {
     for by_default in [false, true] {
         let topic = ConfigResource::Topic("t".into());
-        let own: &[(&str, &str)] = if by_default { &[] } else { &[(DURABILITY, DURABILITY_PAGE_CACHE)] };
+        let own: &[(&str, &str)] = if by_default { &[] } else { &[(DURABILITY.name(), PAGE_CACHE)] };
         let mut w = World::three_with(own);
         let resource = if by_default { ConfigResource::BrokerDefault } else { topic };
-        w.sets(resource.clone(), DURABILITY, Some(DURABILITY_PAGE_CACHE));
+        w.sets(resource.clone(), DURABILITY.name(), Some(PAGE_CACHE));
         w.fences(&[1, 2, 3]);
-        let refused = w.tries_to_set(resource.clone(), DURABILITY, Some("sync"));
+        let refused = w.tries_to_set(resource.clone(), DURABILITY.name(), Some("sync"));
         assert!(matches!(&refused, Err(MetadataError::Invalid(why)) if why.contains("partition 0 has no leader")));
         w.sets(resource.clone(), "retention.ms", Some("1"));
         // The last replica lost power, so it is out, as before.
@@ -85,7 +85,7 @@ fn a_topic_leaves_page_cache_mode_only_while_all_of_it_is_led() {
         w.registers(2, AFTER_KILL);
         w.unfences(2);
         w.expects("leader 2 · isr 2 · elr 1 · epochs 2/3");
-        w.sets(resource, DURABILITY, Some("sync"));
+        w.sets(resource, DURABILITY.name(), Some("sync"));
         w.expects("leader 2 · isr 2 · elr - · epochs 3/4");
     }
 }

@@ -6,7 +6,7 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::submit_valid;
 use crate::handlers::topics::mutation_quota;
-use highwater_config::{definition, topic};
+use highwater_config::topic;
 use highwater_group::streams::plan::listed;
 use highwater_metadata::intent::{Intent, TopicIntent};
 use highwater_metadata::streams_group::InternalTopic;
@@ -47,8 +47,7 @@ pub async fn create(
 fn intent(name: &str, settings: &InternalTopic) -> Result<TopicIntent, ErrorReply> {
     let mut configs = BTreeMap::new();
     for (config, value) in &settings.configs {
-        let value = topic::normalise(config, value)
-            .and_then(|value| definition::check_kafkas_bounds(config, &value).map(|()| value))
+        let value = topic::normalise_for_client(config, value)
             .map_err(|error| ErrorReply::new(Code::InvalidConfig, error.to_string()))?;
         configs.insert(config.clone(), value);
     }
