@@ -5,7 +5,7 @@
 //!              ├→ partition/flush: the leader's disk has them ─────────────────────────────────────────┐
 //!              └→ followers: fetch/fetcher ─→ partition/follow ─→ partition/flush ─→ next fetch        │
 //!                                                                       └→ the leader: partition/read ─┤
-//! acknowledgement: Partition::perform ←─ PartitionState::apply_effects ←─ leader.rs: high watermark ←──┘
+//! acknowledgement: Partition::perform ←─ Watermarks::apply ←─ leader.rs: high watermark ←──────────────┘
 //!
 //! metadata image ─→ reconcile.rs ─┬→ partition/roles: lead, follow, new configs ─→ fetch/fetchers, listeners
 //!                                 ├→ reconcile/opening: open the logs of new partitions
@@ -14,7 +14,7 @@
 //!
 //! | folder or file | job |
 //! |---|---|
-//! | `partition/` | one partition: its state behind a lock, and a file for each kind of event |
+//! | `partition/` | one partition: the parts of its state behind a lock, and a file for each kind of event |
 //! | `produce/` | the checks of a client's records, by the rules of their topic |
 //! | `leader/` | the leader's decisions on the high watermark, the ISR and the pace of producers; pure |
 //! | `fetch/` | the followers' fetches over the network |

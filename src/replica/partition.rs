@@ -6,14 +6,16 @@
 //!
 //! Each kind of event has a file in the folder. `append` takes the records of a produce. `flush` notes that they are on
 //! the leader's disk, and `read` how far the followers have got. Both may acknowledge the produce. `follow` appends the
-//! records on followers. `roles` makes leaders and followers.
+//! records on followers. `roles` makes leaders and followers. The events change the parts in `state/`, which keep the
+//! rules.
 
-use self::state::tier::{TierState, visible_start};
-use self::state::{PartitionState, PendingActions, Role, epoch_before};
+use self::state::actions::PendingActions;
+use self::state::tier::visible_start;
+use self::state::{PartitionState, epoch_before};
 use self::suspicion::SuspectRange;
 use super::context::ReplicaContext;
 use super::error::PartitionError;
-use super::status::{PartitionStatus, RoleSnapshot};
+use super::status::{FollowerLag, PartitionStatus, RoleSnapshot};
 use super::watcher::{Watcher, Watchers};
 use highwater_config::topic::{Durability, TopicConfig};
 use highwater_ids::*;
@@ -26,40 +28,36 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 
 mod append;
 mod check;
-mod compaction;
-mod deletion;
+mod cleanup;
 pub(super) mod flush;
-mod folder_move;
 mod follow;
-pub mod measure;
 pub mod mirror;
 mod nearby;
 mod offsets;
 pub mod pacing;
 mod read;
 mod repair;
-mod retention;
 mod roles;
 pub(super) mod state;
 pub(super) mod suspicion;
-mod tier;
-pub mod tier_copy;
-pub(super) mod tier_plan;
+pub mod tier;
 pub mod tier_read;
 mod transactions;
 
 /// Topics that may grow into the reserve of a full disk, so that consumers can commit and transactions can end.
 const TOPICS_IN_RESERVE: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+/// The longest wait of the metrics for the lock. A hanging disk may hold it just when they matter most.
+const MEASURE_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// One partition hosted on this node.
 ///
 /// Invariants:
 /// - `state` is never held over an await, nor while another thread is woken.
-/// - `log_start` ≤ `high_watermark` ≤ `log_end`.
 /// - `queued_for_flush` is true while the log waits for the flusher to begin with it.
 /// - `queued_for_tick` is true while the next tick is due to look at the partition.
 pub struct Partition {
@@ -113,10 +111,7 @@ impl Partition {
             node,
             queues,
             me: me.clone(),
-            state: Mutex::new(PartitionState {
-                tier: TierState::configured(None, config),
-                ..PartitionState::new(log, known, config.durability)
-            }),
+            state: Mutex::new(PartitionState::new(log, known, config)),
             queued_for_flush: AtomicBool::new(false),
             queued_for_tick: AtomicBool::new(false),
             flush_ended: Condition::default(),
@@ -141,6 +136,11 @@ impl Partition {
         drop(state);
         self.perform(actions);
         result
+    }
+
+    /// Runs `look` under the lock. Returns `None` once the partition is stopped.
+    fn with_log<T>(&self, look: impl FnOnce(&PartitionLog) -> T) -> Option<T> {
+        self.state.lock().log.as_ref().map(look)
     }
 
     /// Performs the actions that a change of the state requires. Must be called after the lock is released.
@@ -237,27 +237,34 @@ impl Partition {
     }
 
     pub fn status(&self) -> PartitionStatus {
-        let guard = self.state.lock();
-        let of = |get: fn(&PartitionLog) -> Offset| guard.log.as_ref().map_or(Offset::ZERO, get);
+        let state = self.state.lock();
+        let (log, leader, high_watermark) = (state.log.as_ref(), state.role.leader(), state.watermarks.high());
         PartitionStatus {
-            leader_epoch: guard.leader_epoch,
-            is_leader: matches!(guard.role, Role::Leader(_)),
-            log_start: guard
-                .log
-                .as_ref()
-                .map_or(Offset::ZERO, |log| visible_start(&guard.tier, log, guard.high_watermark)),
-            local_start: of(PartitionLog::log_start),
-            high_watermark: guard.high_watermark,
-            last_stable: guard.log.as_ref().map_or(guard.high_watermark, |log| log.last_stable(guard.high_watermark)),
-            log_end: of(PartitionLog::log_end),
-            durable_end: of(PartitionLog::durable_end),
-            size_bytes: guard.log.as_ref().map_or(0, PartitionLog::size_bytes),
-            last_epoch: guard.log.as_ref().map_or(LeaderEpoch::NONE, |log| epoch_before(log, log.log_end())),
-            followers: match &guard.role {
-                Role::Leader(leader) => leader.followers().map(|f| (f.broker, f.end)).collect(),
-                Role::Follower | Role::Stopped => Vec::new(),
-            },
+            leader_epoch: state.role.epoch(),
+            is_leader: leader.is_some(),
+            log_start: log.map_or(Offset::ZERO, |log| visible_start(&state.tier, log, high_watermark)),
+            local_start: log.map_or(Offset::ZERO, PartitionLog::log_start),
+            high_watermark,
+            last_stable: log.map_or(high_watermark, |log| log.last_stable(high_watermark)),
+            log_end: log.map_or(Offset::ZERO, PartitionLog::log_end),
+            durable_end: log.map_or(Offset::ZERO, PartitionLog::durable_end),
+            size_bytes: log.map_or(0, PartitionLog::size_bytes),
+            last_epoch: log.map_or(LeaderEpoch::NONE, |log| epoch_before(log, log.log_end())),
+            followers: leader.map_or(Vec::new(), |leader| leader.followers().map(|f| (f.broker, f.end)).collect()),
         }
+    }
+
+    /// Returns the size of the log, and on a leader reports each follower's lag. `None` if the partition is busy.
+    pub fn measure(&self, now: Instant, mut report: impl FnMut(BrokerId, FollowerLag)) -> Option<u64> {
+        let state = self.state.try_lock_for(MEASURE_WAIT_MAX)?;
+        let log = state.log.as_ref()?;
+        if let Some(leader) = state.role.leader() {
+            for follower in leader.followers() {
+                let (records, time) = (leader.lag_records(follower, log.log_end()), leader.lag_time(follower, now));
+                report(follower.broker, FollowerLag { records, time });
+            }
+        }
+        Some(log.size_bytes())
     }
 
     /// Returns the status if this replica leads. Does not wait for a follower's truncation.
@@ -269,19 +276,19 @@ impl Partition {
     /// Returns the partition's leader as this replica knows it. `None` also while the log is truncated.
     pub fn known_leader(&self) -> Option<BrokerId> {
         self.check_not_truncating().ok()?;
-        self.state.lock().hint().leader
+        self.state.lock().role.hint().leader
     }
 
     pub(super) fn role_snapshot(&self) -> RoleSnapshot {
-        self.state.lock().role_snapshot()
+        self.state.lock().role.snapshot()
     }
 
     pub(super) fn durability(&self) -> Durability {
-        self.state.lock().durability
+        self.state.lock().flushing.durability()
     }
 
     pub(super) fn high_watermark(&self) -> Offset {
-        self.state.lock().high_watermark
+        self.state.lock().watermarks.high()
     }
 
     /// Fails while the log is truncated. Only followers truncate, so the client is told to look for the leader.

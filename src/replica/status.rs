@@ -1,6 +1,7 @@
 //! The state and the role of a partition, as it reports them to others.
 
 use highwater_ids::*;
+use std::time::Duration;
 
 /// The state of one partition, as the describe commands show it.
 #[derive(Clone, Debug)]
@@ -23,6 +24,14 @@ pub struct PartitionStatus {
     /// On a leader: the end offset of each other replica, or `None` if that replica has not fetched in this leader
     /// epoch.
     pub followers: Vec<(BrokerId, Option<Offset>)>,
+}
+
+/// How far a follower is behind its leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FollowerLag {
+    pub records: u64,
+    /// The age of the oldest missing record. Zero outside the ISR.
+    pub time: Duration,
 }
 
 /// The tiering of one partition, as this replica knows it.

@@ -4,7 +4,7 @@ use super::top::REST;
 use highwater_ids::BrokerId;
 use highwater_platform::clock;
 use highwater_replica::local_partitions::LocalPartitions;
-use highwater_replica::partition::measure::FollowerLag;
+use highwater_replica::status::FollowerLag;
 use highwater_telemetry::metrics as names;
 use highwater_telemetry::metrics_page::Page;
 use std::cmp::Reverse;

@@ -1,15 +1,15 @@
 //! A produce on the leader: the checks, the append to the log, and the wait for the acknowledgement.
 //!
 //! `flush` syncs the records to the disk, and `read` notes how far the followers have got. Both may raise the high
-//! watermark, which releases the waiting reply (`PartitionState::apply_effects`).
+//! watermark, which releases the waiting reply (`Watermarks::apply`).
 
 use super::Partition;
+use super::state::PartitionState;
+use super::state::actions::{AppendedRecords, PendingActions};
 use super::state::tier::visible_start;
-use super::state::{AppendedRecords, PartitionState, PendingActions, Role, ends_of};
 use crate::error::{MirrorRefusal, PartitionError};
 use crate::leader::pace::Pace;
-use crate::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
-use highwater_config::topic::Durability;
+use crate::request::{AppendOutcome, TransactionGuard};
 use highwater_ids::*;
 use highwater_log::error::AppendError;
 use highwater_log::partition::log::PartitionLog;
@@ -32,6 +32,13 @@ impl Partition {
     ) -> Result<AppendOutcome, PartitionError> {
         self.check_not_truncating()?;
         self.update(|state, actions| state.append(records, acks, epoch, Origin::Plain, actions))
+    }
+
+    /// Whether a producer should wait before it appends here (`pacing.rs`).
+    pub fn is_ahead_of_replicas(&self) -> bool {
+        let now = clock::now();
+        self.check_not_truncating().is_ok()
+            && self.state.lock().role.leader().is_some_and(|it| it.pace(now) > Pace::Good)
     }
 }
 
@@ -77,9 +84,9 @@ impl PartitionState {
         actions: &mut PendingActions,
     ) -> Result<AppendOutcome, PartitionError> {
         let (now, now_ms) = (clock::now(), clock::wall_ms());
-        let hint = self.hint();
+        let hint = self.role.hint();
         let log = self.log.as_mut().ok_or(PartitionError::NotHosted)?;
-        let Role::Leader(leader) = &mut self.role else {
+        let Some(leader) = self.role.leader_mut() else {
             return Err(self.refusals.not_leader(records, hint, now));
         };
         if epoch != LeaderEpoch::NONE && epoch != leader.epoch() {
@@ -101,16 +108,16 @@ impl PartitionState {
             Err(PartitionError::NotEnoughReplicas)
         } else if leader.pace(now) == Pace::TooFarBehind && !matches!(origin, Origin::Marker) {
             // An earlier flush may have failed temporarily, and without an append nothing else would queue another.
-            actions.flush = self.durability == Durability::Sync && log.durable_end() < log.log_end();
+            actions.flush = self.flushing.is_needed_for(log, log.log_end());
             Err(PartitionError::ReplicasBehind)
         } else {
             let checked = origin.check_first_sequence(records, log);
             checked.and_then(|()| log.append_as_leader(records, leader.epoch(), now_ms)).map_err(PartitionError::from)
         };
         let appended = self.refusals.judge(records, outcome, hint, now)?;
-        let log_start = visible_start(&self.tier, log, self.high_watermark);
+        let log_start = visible_start(&self.tier, log, self.watermarks.high());
         if !appended.duplicate {
-            let effects = leader.on_append(ends_of(log, self.durability), records.bytes.len(), now);
+            let effects = leader.on_append(self.flushing.ends(log), records.bytes.len(), now);
             actions.data = true;
             actions.appended = (!matches!(origin, Origin::Marker)).then(|| AppendedRecords {
                 bytes: records.bytes.len() as u64,
@@ -118,17 +125,12 @@ impl PartitionState {
                 at_ms: now_ms,
             });
             actions.needs_tick = leader.needs_tick();
-            self.apply_effects(effects, actions);
+            self.watermarks.apply(effects, actions);
         }
-        // A retry queues a flush too: an earlier one may have failed temporarily, and nothing else would queue
-        // another.
-        actions.flush = self.log.as_ref().is_some_and(|log| match self.durability {
-            Durability::Sync => log.durable_end() < log.log_end(),
-            Durability::PageCache => log.has_rolled_at(appended.base_offset),
-        });
-        actions.needs_tick |= self.keep_flush_limits(now_ms, actions);
-        let waits = acks == -1 && appended.end_offset > self.high_watermark && !bugs::is(Bug::AckBeforeIsr);
-        let wait = waits.then(|| HighWatermarkWait(self.parked.park(appended.end_offset)));
+        actions.flush = self.flushing.is_due_after_append(log, appended.base_offset);
+        actions.needs_tick |= self.flushing.keep_limits(log, now_ms, actions);
+        let waits = acks == -1 && !bugs::is(Bug::AckBeforeIsr);
+        let wait = if waits { self.watermarks.wait_for(appended.end_offset) } else { None };
         Ok(AppendOutcome { appended, log_start, wait })
     }
 }

@@ -1,12 +1,18 @@
-//! Finds damaged records. A scrub, a recovery, a reader or a follower may find them. `repair.rs` repairs them.
+//! Finds and reports damaged records. A scrub, a recovery, a reader or a follower may find them. `repair.rs` repairs
+//! them.
 
 use super::Partition;
-use super::state::{PartitionState, PendingActions};
+use super::state::PartitionState;
+use super::state::actions::PendingActions;
 use super::suspicion::SuspectRange;
 use highwater_ids::*;
 use highwater_log::damage::Damage;
+use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
+use highwater_metadata::command::{DamageReport, MetadataError};
+use highwater_metadata::intent::IntentError;
 use highwater_platform::clock;
+use std::ops::Range;
 
 /// Bytes read in one step of a check.
 const STEP_BYTES: u64 = 1 << 20;
@@ -15,12 +21,17 @@ impl Partition {
     /// Raises a suspicion: a record at `offset` or soon after it could not be read, or a follower refused it.
     pub fn suspect(&self, offset: Offset) {
         let now = clock::now();
-        self.update(|state, actions| state.suspect(offset, now, actions));
+        self.update(|state, actions| state.integrity.suspect(offset, now, actions));
+    }
+
+    /// Has the records that an upload could not read checked for damage.
+    pub(crate) fn suspect_range(&self, offsets: Range<Offset>) {
+        self.update(|_, actions| actions.suspect = Some(offsets));
     }
 
     /// Takes one step of a check. Returns the bytes read, and the rest of the check if it is not finished. Blocks.
     pub(crate) fn check_next_part(&self, suspect: SuspectRange) -> (u64, Option<SuspectRange>) {
-        let Some((start, end)) = self.bounds() else { return (0, None) };
+        let Some((start, end)) = self.with_log(|log| (log.log_start(), log.log_end())) else { return (0, None) };
         let Some(ScrubProgress { next, bytes, .. }) = self.check(suspect.cursor(start), end, STEP_BYTES) else {
             return (STEP_BYTES, None);
         };
@@ -35,24 +46,14 @@ impl Partition {
         (bytes, rest)
     }
 
-    /// Returns log start and log end; `None` once the partition is stopped.
-    fn bounds(&self) -> Option<(Offset, Offset)> {
-        let guard = self.state.lock();
-        let log = guard.log.as_ref()?;
-        Some((log.log_start(), log.log_end()))
-    }
-
     /// Returns the range that a scrub reads, from log start to durable end; `None` if damage is already known.
     pub(crate) fn durable_bounds(&self) -> Option<(Offset, Offset)> {
-        let guard = self.state.lock();
-        let log = guard.log.as_ref().filter(|log| log.damage().is_none())?;
-        Some((log.log_start(), log.durable_end()))
+        self.with_log(|log| log.damage().is_none().then(|| (log.log_start(), log.durable_end())))?
     }
 
     /// Checks one part of the log. If it finds damage, notes it and returns `None`, which ends the pass. Blocks.
     pub(crate) fn check(&self, from: ScrubCursor, upper: Offset, bytes_max: u64) -> Option<ScrubProgress> {
-        let reader = self.state.lock().log.as_ref()?.reader();
-        match reader.check(from, upper, bytes_max) {
+        match self.with_log(PartitionLog::reader)?.check(from, upper, bytes_max) {
             Ok(ScrubProgress { damage: Some(damage), .. }) => {
                 self.update(|state, actions| self.note_damage(state, damage, actions));
                 None
@@ -87,9 +88,8 @@ impl Partition {
              check the disk"
         );
         log.note_damage(damage);
-        state.integrity.on_damage(state.leader_epoch);
+        state.integrity.on_damage(state.role.epoch(), actions);
         state.update_gauge_flags(actions);
-        actions.damaged = true;
     }
 
     /// Handles damage found at opening. An earlier run has noted it, or the recovery has just cut it off. `known` is
@@ -107,11 +107,29 @@ impl Partition {
                 partition = ?self, from = %damage.from, reason = damage.reason,
                 "records on this disk were damaged or lost: this replica fetches them again from another one"
             );
-            // This is a new process, so fetches of the previous one no longer count.
-            state.integrity.noted_in = LeaderEpoch::NONE;
-            state.integrity.holds_ready.get_or_insert_with(|| self.node.hold_ready());
+            state.integrity.on_damage_at_opening(|| self.node.hold_ready(), actions);
             state.update_gauge_flags(actions);
-            actions.damaged = true;
         });
+    }
+
+    /// See [`Integrity::report`](super::state::integrity::Integrity::report).
+    pub(crate) fn damage_report(&self) -> Option<Option<DamageReport>> {
+        let state = &mut *self.state.lock();
+        state.integrity.report(self.id, state.log.as_ref().and_then(PartitionLog::damage), state.role.epoch())
+    }
+
+    /// Handles the controller's answer to a report. Returns true if it refuses, which it does as long as no other
+    /// replica is in sync. Any other error means that an epoch has changed, which the next report takes into account.
+    pub(crate) fn on_damage_answer(&self, answer: &Result<(), IntentError>) -> bool {
+        let is_refused = matches!(answer, Err(IntentError::Metadata(MetadataError::NoOtherReplica(_))));
+        self.update(|state, actions| {
+            if is_refused {
+                let leads = state.role.is_leader();
+                state.repair(self, actions, |repair| repair.go_on_alone(leads));
+            } else if answer.is_ok() {
+                state.integrity.release_ready();
+            }
+        });
+        is_refused
     }
 }

@@ -1,13 +1,20 @@
 //! Flushes of a partition's log. On a leader the end of a flush may raise the high watermark, and so acknowledge a
 //! produce. A follower flushes before its next fetch, because that fetch is the acknowledgement.
+//!
+//! A move to another log directory happens between two flushes. The partition keeps its role, and its requests only wait
+//! for the switch.
 
 use super::Partition;
-use super::state::{PendingActions, Role, ends_of};
+use super::state::actions::PendingActions;
 use highwater_config::topic::Durability;
+use highwater_ids::Offset;
 use highwater_log::disk::flusher::Flushable;
 use highwater_log::disk::flusher_set::FlusherSet;
+use highwater_log::disk::folder_set::FolderSet;
+use highwater_log::disk::folder_set::copy::{LogCopy, Pace};
+use highwater_log::error::MoveError;
 use highwater_log::partition::flush::FlushTask;
-use highwater_platform::clock;
+use highwater_log::partition::log::PartitionLog;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -17,20 +24,17 @@ use tokio::sync::mpsc;
 
 /// How long the journal's thread waits for one partition. All logs of the disk wait with it.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(2);
+/// The most bytes of records that are copied under the lock.
+const SWITCH_BYTES_MAX: u64 = 4 << 20;
 
 /// No method uses `Partition::update`, because the tasks that wait for a flush are released last of all, when no
 /// lock is held.
 impl Flushable for Partition {
     fn begin_journaled_flush(&self) -> Option<FlushTask> {
-        let mut state = self.state.try_lock_for(LOCK_WAIT_MAX)?;
-        if state.durability != Durability::Sync || state.flushing.is_under_way() || state.flushing.is_paused() {
-            return None;
-        }
-        let task = state.log.as_mut()?.begin_journaled_flush()?;
+        let state = &mut *self.state.try_lock_for(LOCK_WAIT_MAX)?;
+        let task = state.flushing.begin_journaled(state.log.as_mut()?)?;
         // Cleared under the lock, so that every later append queues another flush.
         self.queued_for_flush.store(false, Ordering::Release);
-        // A flush with a task releases no waiter yet.
-        drop(state.flushing.begin(true));
         Some(task)
     }
 
@@ -43,16 +47,7 @@ impl Flushable for Partition {
         self.queued_for_flush.store(false, Ordering::Release);
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if !state.flushing.may_begin() {
-            return None;
-        }
-        let durability = state.durability;
-        let task = state.log.as_mut().and_then(|log| match durability {
-            Durability::Sync => log.begin_flush(),
-            Durability::PageCache if log.exceeds_flush_limits(clock::wall_ms()) => log.begin_flush(),
-            Durability::PageCache => log.begin_flush_of_sealed(),
-        });
-        let through = state.flushing.begin(task.is_some());
+        let (task, through) = state.flushing.begin(state.log.as_mut());
         drop(guard);
         drop(through);
         task
@@ -71,21 +66,65 @@ impl Flushable for Partition {
         let (again, through) = state.flushing.end();
         if let Some(log) = state.log.as_mut() {
             log.end_flush(&task, &result);
-            let ends = ends_of(log, state.durability);
-            if state.durability == Durability::Sync {
-                state.parked.note_synced(ends.counted);
-            }
-            if let Role::Leader(leader) = &mut state.role {
-                let effects = leader.on_own_ends(ends);
-                state.apply_effects(effects, &mut actions);
+            if state.flushing.durability() == Durability::Sync {
+                state.watermarks.note_synced(state.flushing.ends(log).counted);
             }
         }
+        state.on_synced(&mut actions);
         actions.flush = again;
         drop(guard);
         // A stop of this partition waits for this signal, and must not wait for the replies.
         self.flush_ended.notify_all();
         self.perform(actions);
         drop(through);
+    }
+}
+
+impl Partition {
+    /// Whether an append that ends at `end` has no sync left to wait for. Never waits, because serving threads ask: a
+    /// busy partition counts as not synced.
+    pub fn has_synced(&self, end: Offset) -> bool {
+        let Some(state) = self.state.try_lock() else { return false };
+        state.log.as_ref().is_none_or(|log| !state.flushing.is_needed_for(log, end))
+    }
+
+    /// Copies the log for one round, and switches to the copy if it has caught up. Returns whether the log has moved.
+    /// Waits for the disks.
+    pub(crate) fn advance_move(
+        &self,
+        folders: &FolderSet,
+        copy: &mut LogCopy,
+        pace: Pace<'_>,
+    ) -> Result<bool, MoveError> {
+        let layout = self.with_log(PartitionLog::layout).ok_or(MoveError::Cancelled)?;
+        let has_caught_up = copy.catch_up(&layout, pace)?;
+        folders.note_progress(copy);
+        if has_caught_up { self.switch_to(folders, copy) } else { Ok(false) }
+    }
+
+    /// Does not use [`Partition::update`], because it waits for a flush in between.
+    fn switch_to(&self, folders: &FolderSet, copy: &mut LogCopy) -> Result<bool, MoveError> {
+        let mut guard = self.state.lock();
+        // Without the pause, a busy log would begin its next flush before this thread wakes.
+        guard.flushing.set_paused(true);
+        self.flush_ended.wait_while(&mut guard, |state| state.flushing.is_under_way());
+        guard.flushing.set_paused(false);
+        let state = &mut *guard;
+        let mut actions = PendingActions { flush: true, ..PendingActions::default() };
+        let outcome = match state.log.as_mut() {
+            None => Err(MoveError::Cancelled),
+            Some(log) if copy.bytes_behind(&log.layout()) > SWITCH_BYTES_MAX => Ok(false),
+            Some(log) => {
+                let switched = folders.switch(log, copy);
+                self.flusher_number.store(self.node.flusher.number_for(log), Ordering::Relaxed);
+                // The switch has made all records durable.
+                state.on_synced(&mut actions);
+                switched.map(|()| true)
+            }
+        };
+        drop(guard);
+        self.perform(actions);
+        outcome
     }
 }
 

@@ -1,9 +1,10 @@
 //! The following side of a partition: where its next fetch begins, and how it handles the leader's answers.
 
 use super::Partition;
-use super::state::integrity::AllowedFetches;
-use super::state::{PartitionState, PendingActions, Role, epoch_before};
-use super::tier::must_restart_to_follow;
+use super::state::actions::PendingActions;
+use super::state::integrity::Step;
+use super::state::role::Role;
+use super::state::{PartitionState, epoch_before};
 use crate::error::FollowError;
 use crate::request::{Fetched, Position};
 use crate::truncation::{self, Truncation};
@@ -25,38 +26,35 @@ impl Partition {
     /// or if its damage must be reported or its log must begin at the tiered end first.
     pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
         self.update(|state, actions| {
-            let (durability, refused) = (state.durability, state.refused);
-            let allowed = if state.leader_epoch == epoch { self.repair(state, actions) } else { AllowedFetches::All };
-            let (log, offset): (&PartitionLog, _) = match allowed {
-                AllowedFetches::All => {
-                    if state.tier.is_some()
-                        && following(state, epoch).is_ok()
-                        && must_restart_to_follow(state, &self.node)
-                    {
-                        actions.tier = true;
-                        return None;
-                    }
-                    let log = following(state, epoch).ok()?;
-                    let end = log.log_end();
-                    (log, end)
-                }
-                AllowedFetches::Fill(offset) => (state.log.as_ref()?, offset),
-                AllowedFetches::Wait => return None,
+            let fill_start = match state.damage_step().filter(|_| state.role.epoch() == epoch) {
+                None => None,
+                // Damage is repaired as soon as nobody relies on the copy.
+                Some(Step::Repair) if state.role.is_follower() => state.repair(self, actions, |it| it.begin())?.ok()?,
+                Some(_) => return None,
             };
+            if fill_start.is_none() {
+                following(&mut state.log, &state.role, epoch).ok()?;
+                if state.tiered().is_some_and(|(tier, copy)| tier.must_restart_to_follow(copy, &self.node)) {
+                    actions.tier = true;
+                    return None;
+                }
+            }
+            let log = state.log.as_ref()?;
+            let offset = fill_start.unwrap_or(log.log_end());
             // The fetch acks everything below its offset. That must be on the disk, repaired records included.
             let is_durable = log.durable_end() >= offset && !log.has_unsynced_patches();
-            let position = Position {
+            let CompactionState { clean_end, deletions_end, .. } = log.compaction();
+            state.fetch_offset = offset;
+            Some(Position {
                 leader_epoch: epoch,
                 offset,
                 last_fetched_epoch: epoch_before(log, offset),
                 log_start: log.log_start(),
-                needs_flush: durability == Durability::Sync && !is_durable,
-                refused,
-                fills: matches!(allowed, AllowedFetches::Fill(_)),
-                compaction: reported(log),
-            };
-            state.fetch_offset = offset;
-            Some(position)
+                needs_flush: state.flushing.durability() == Durability::Sync && !is_durable,
+                refused: state.refused,
+                fills: fill_start.is_some(),
+                compaction: FollowerCompaction { clean_end, deletions_end },
+            })
         })
     }
 
@@ -64,9 +62,8 @@ impl Partition {
     /// the controller first, or damage was found while an answer was on its way. Such a wait may end without a new
     /// epoch or another role, and then nobody would tell the fetcher to start again.
     pub(crate) fn still_follows(&self, epoch: LeaderEpoch) -> bool {
-        let guard = self.state.lock();
-        let is_online = guard.log.as_ref().is_some_and(|log| !log.is_offline());
-        is_online && matches!(guard.role, Role::Follower) && guard.leader_epoch == epoch
+        let state = self.state.lock();
+        state.online_log().is_some() && state.role.follows_in(epoch)
     }
 
     /// Appends the records that the leader sent. Returns true if the next fetch begins elsewhere.
@@ -83,17 +80,19 @@ impl Partition {
         let batches = if fetched.records.is_empty() { None } else { Some(ValidBatches::from_leader(fetched.records)?) };
         let now_ms = clock::wall_ms();
         self.update(|state, actions| {
+            let asked = state.fetch_offset;
             if state.is_filling(epoch) {
-                return self.fill(state, batches.as_ref(), fetched.compaction.gaps_end, actions);
+                let gaps_end = fetched.compaction.gaps_end;
+                let filled = state.repair(self, actions, |repair| repair.fill(batches.as_ref(), asked, gaps_end));
+                return filled.ok_or(FollowError::Superseded)?;
             }
-            let (is_page_cache, asked) = (state.durability == Durability::PageCache, state.fetch_offset);
             let mut flush = false;
             // A tiered replica keeps its committed records until it has seen them in the bucket itself.
-            let is_committed = state.unclean_epoch.is_none() && state.high_watermark >= fetched.log_start;
+            let is_committed = state.role.unclean_epoch().is_none() && state.watermarks.high() >= fetched.log_start;
             let kept_from =
-                state.tier.as_ref().filter(|_| state.in_sync || is_committed).map(|tier| tier.deleted_end());
+                state.tier.as_ref().filter(|_| state.role.is_in_sync() || is_committed).map(|tier| tier.deleted_end());
             let leader_start = kept_from.map_or(fetched.log_start, |kept| kept.min(fetched.log_start));
-            let log = following(state, epoch)?;
+            let log = following(&mut state.log, &state.role, epoch)?;
             let (start_before, before) = (log.log_start(), log.log_end());
             let newer = batches.iter().flat_map(|b| b.headers()).find(|header| header.leader_epoch > epoch);
             if let Some(header) = newer {
@@ -115,7 +114,7 @@ impl Partition {
                 }
                 log.expect_compacted(&batches, &fetched.compaction)?;
                 log.append_as_follower(&batches, now_ms)?;
-                flush = is_page_cache && log.has_rolled_at(end);
+                flush = state.flushing.durability() == Durability::PageCache && log.has_rolled_at(end);
                 if log.log_start() < before && is_empty {
                     log.advance_log_start(before)?;
                 }
@@ -129,20 +128,15 @@ impl Partition {
                     log.advance_log_start(leader_start)?;
                 }
             }
-            let (start, end) = (log.log_start(), log.log_end());
-            let high_watermark = fetched.high_watermark.min(end).max(state.high_watermark).max(start);
             // Consumers may wait at this follower as well (KIP-392).
-            actions.high_watermark = high_watermark > state.high_watermark;
+            actions.high_watermark = state.watermarks.follow(fetched.high_watermark, log);
             actions.flush = flush;
-            state.high_watermark = high_watermark;
-            if let Some(log) = &mut state.log {
-                log.forget_replicated_markers(high_watermark);
-            }
-            state.tombstones_needed_from = state.tombstones_needed_from.max(fetched.compaction.tombstones_needed_from);
-            actions.needs_tick = state.keep_flush_limits(now_ms, actions);
+            log.forget_replicated_markers(state.watermarks.high());
+            state.watermarks.note_compacted(fetched.compaction.tombstones_needed_from);
+            actions.needs_tick = state.flushing.keep_limits(log, now_ms, actions);
             // A new log start needs another fetch as well, because the leader's deletion of records waits to hear of
             // it.
-            Ok((start, end) != (start_before, before))
+            Ok((log.log_start(), log.log_end()) != (start_before, before))
         })
     }
 
@@ -165,7 +159,7 @@ impl Partition {
             |view: &PartitionImage| view.isr.iter().chain(&view.elr).any(|broker| *broker == self.node.broker);
         let is_needed = image.partition(self.id).is_none_or(is_needed);
         self.while_truncating(|state, _| {
-            let log = following(state, epoch)?;
+            let log = following(&mut state.log, &state.role, epoch)?;
             if is_needed {
                 return Err(FollowError::Superseded);
             }
@@ -174,7 +168,7 @@ impl Partition {
                 "this copy missed deletions of a compacted topic, so it is emptied and copied again from the leader"
             );
             log.restart_at(leader_start)?;
-            state.high_watermark = leader_start;
+            state.watermarks.fit(log);
             Ok(())
         })
     }
@@ -195,12 +189,11 @@ impl Partition {
     ) -> Result<(), FollowError> {
         if state.is_filling(epoch) {
             // The logs already differ below the damage, so nobody can use the records behind it.
-            return if self.cut_damage(state, actions) { Ok(()) } else { Err(FollowError::Superseded) };
+            return state.repair(self, actions, |repair| repair.cut()).ok_or(FollowError::Superseded)?;
         }
-        let (high_watermark, unclean_epoch, is_mirror) =
-            (state.high_watermark, state.unclean_epoch, state.mirror.is_some());
+        let high_watermark = state.watermarks.high();
         let may_go_back = has_only_skipped(state);
-        let log = following(state, epoch)?;
+        let log = following(&mut state.log, &state.role, epoch)?;
         if let Some((newest, from)) = log.latest_epoch().filter(|(newest, _)| *newest > epoch) {
             let reason = format!("the log has leader epoch {newest}, but the newest that ever led is {epoch}");
             // If this node's image is out of date, the leader may be an old one, so the log is not marked as damaged.
@@ -212,7 +205,7 @@ impl Partition {
             }
             return Err(FollowError::Damaged(TruncateError::Damaged { damaged_from: from, reason }));
         }
-        let unclean = is_unclean_since(unclean_epoch, log);
+        let unclean = state.role.is_unclean_since(log);
         let to = match truncation::plan_truncation(&*log, high_watermark, unclean || may_go_back, answer) {
             Truncation::To(to) => to,
             Truncation::BelowHighWatermark { to } => {
@@ -222,20 +215,18 @@ impl Partition {
         let lost = log.log_end() - to;
         let cut = match to < log.log_start() {
             true => log.restart_at(to).map_err(TruncateError::Disk),
-            false if is_mirror && !unclean => log.truncate_mirrored(to),
+            false if state.mirror.is_some() && !unclean => log.truncate_mirrored(to),
             false => log.truncate_to(to),
         };
         match cut {
-            Ok(()) => {}
+            Ok(()) => state.watermarks.fit(log),
             Err(TruncateError::Disk(error)) => return Err(error.into()),
-            Err(TruncateError::Damaged { damaged_from, reason }) => {
+            Err(error @ TruncateError::Damaged { damaged_from, .. }) => {
                 // The truncation waits for the repair. Few clients read from a follower, so ask for it here.
-                state.suspect(damaged_from, clock::now(), actions);
-                return Err(FollowError::Damaged(TruncateError::Damaged { damaged_from, reason }));
+                state.integrity.suspect(damaged_from, clock::now(), actions);
+                return Err(FollowError::Damaged(error));
             }
         }
-        let end = log.log_end();
-        state.high_watermark = high_watermark.min(end);
         if to < high_watermark && !may_go_back {
             logging::warn!(
                 partition = ?self, %to, %high_watermark, lost,
@@ -256,26 +247,18 @@ impl Partition {
         actions: &mut PendingActions,
     ) -> Result<(), FollowError> {
         if state.is_filling(epoch) {
-            let Some(log) = state.log.as_mut() else { return Err(FollowError::Superseded) };
-            if leader_start > log.log_start() && leader_start <= log.log_end() {
-                // The leader has deleted the damaged records, or some of them. The records behind them stay. The high
-                // watermark rises with the log start, because a leader's log never starts above its high watermark.
-                log.advance_log_start(leader_start)?;
-                state.high_watermark = state.high_watermark.max(leader_start);
-                self.on_log_start_advanced(state, actions);
-                return Ok(());
-            }
-            return if self.cut_damage(state, actions) { Ok(()) } else { Err(FollowError::Superseded) };
+            let handled = state.repair(self, actions, |repair| repair.on_out_of_range(leader_start));
+            return handled.ok_or(FollowError::Superseded)?;
         }
-        let (high_watermark, unclean_epoch) = (state.high_watermark, state.unclean_epoch);
+        let high_watermark = state.watermarks.high();
         let may_go_back = has_only_skipped(state);
-        let log = following(state, epoch)?;
+        let log = following(&mut state.log, &state.role, epoch)?;
         let end = log.log_end();
         if leader_start <= end && end > log.log_start() {
             // A log with records is compared by epochs. It is never dropped because of an offset alone.
             return Err(FollowError::OutOfRange { start: leader_start, end });
         }
-        if leader_start < high_watermark && !is_unclean_since(unclean_epoch, log) && !may_go_back {
+        if leader_start < high_watermark && !state.role.is_unclean_since(log) && !may_go_back {
             return Err(FollowError::BelowHighWatermark { to: leader_start, high_watermark });
         }
         logging::warn!(
@@ -283,7 +266,7 @@ impl Partition {
             "this log is emptied, and starts again at the leader's log start"
         );
         log.restart_at(leader_start)?;
-        state.high_watermark = leader_start;
+        state.watermarks.fit(log);
         Ok(())
     }
 }
@@ -291,28 +274,18 @@ impl Partition {
 /// Whether this is a mirror without a committed record. Its high watermark may then be the start of the source's log, to
 /// which an earlier leader has skipped alone.
 fn has_only_skipped(state: &PartitionState) -> bool {
-    state.mirror.is_some() && state.log.as_ref().is_some_and(|log| state.high_watermark <= log.log_start())
+    state.mirror.is_some() && state.log.as_ref().is_some_and(|log| state.watermarks.high() <= log.log_start())
 }
 
-/// Returns what the leader must know of this log's compaction.
-fn reported(log: &PartitionLog) -> FollowerCompaction {
-    let CompactionState { clean_end, deletions_end, .. } = log.compaction();
-    FollowerCompaction { clean_end, deletions_end }
-}
-
-fn following(state: &mut PartitionState, epoch: LeaderEpoch) -> Result<&mut PartitionLog, FollowError> {
-    if !matches!(state.role, Role::Follower) || state.leader_epoch != epoch {
-        return Err(FollowError::Superseded);
-    }
+fn following<'a>(
+    log: &'a mut Option<PartitionLog>,
+    role: &Role,
+    epoch: LeaderEpoch,
+) -> Result<&'a mut PartitionLog, FollowError> {
     // A damaged copy takes no new records before it is repaired: see `repair.rs`.
-    let log = state.log.as_mut().filter(|log| log.damage().is_none()).ok_or(FollowError::Superseded)?;
+    let log =
+        log.as_mut().filter(|log| role.follows_in(epoch) && log.damage().is_none()).ok_or(FollowError::Superseded)?;
     if log.is_offline() { Err(AppendError::Offline.into()) } else { Ok(log) }
-}
-
-/// Returns whether an unclean election came after this log's last epoch. If so, records above the common part are given
-/// up.
-fn is_unclean_since(unclean_epoch: Option<LeaderEpoch>, log: &PartitionLog) -> bool {
-    unclean_epoch.is_some_and(|unclean| log.latest_epoch().is_none_or(|(last, _)| unclean > last))
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@
 
 use super::Partition;
 use super::read::unreadable;
-use super::state::{AppendedRecords, PartitionState, PendingActions, Role, ends_of};
+use super::state::PartitionState;
+use super::state::actions::{AppendedRecords, PendingActions};
+use super::state::mirror::MirrorRules;
+use super::state::role::Role;
 use crate::error::PartitionError;
 use crate::leader::{Effects, LeaderState};
-use highwater_config::topic::Durability;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
-use highwater_metadata::image::mirrors::Reversal;
 use highwater_platform::clock;
 use highwater_records::batch::BatchHeader;
 use highwater_records::validate::ValidBatches;
@@ -34,8 +35,7 @@ impl Partition {
         self.check_not_truncating()?;
         let (now, now_ms) = (clock::now(), clock::wall_ms());
         self.update(|state, actions| {
-            let durability = state.durability;
-            let (log, leader) = mirroring(state, epoch)?;
+            let (log, leader) = mirroring(&mut state.log, &mut state.role, &state.mirror, epoch)?;
             let before = log.log_end();
             let outcome = log.append_as_mirror(records, source_end, now_ms);
             if outcome.is_err() {
@@ -43,24 +43,17 @@ impl Partition {
                 log.begin_epoch(epoch).map_err(|error| PartitionError::Storage(error.to_string()))?;
             }
             let end = log.log_end();
-            // After a failure, too: an earlier flush may have failed temporarily, and nothing else would queue another.
-            actions.flush =
-                if durability == Durability::Sync { log.durable_end() < end } else { log.has_rolled_at(before) };
+            actions.flush = state.flushing.is_due_after_append(log, before);
             if end > before {
                 let written = || records.headers().take_while(|header| header.end_offset() <= end);
                 let bytes: usize = written().map(BatchHeader::size).sum();
                 let count = written().filter(|it| !it.is_control()).map(|it| u64::from(it.record_count.unsigned_abs()));
                 actions.appended = Some(AppendedRecords { bytes: bytes as u64, records: count.sum(), at_ms: now_ms });
                 actions.data = true;
-                let effects = leader.on_append(ends_of(log, durability), bytes, now);
-                actions.needs_tick = leader.needs_tick();
-                state.apply_effects(effects, actions);
-                actions.needs_tick |= state.keep_flush_limits(now_ms, actions);
+                state.watermarks.apply(leader.on_append(state.flushing.ends(log), bytes, now), actions);
+                actions.needs_tick = leader.needs_tick() | state.flushing.keep_limits(log, now_ms, actions);
             }
-            let high_watermark = state.high_watermark;
-            if let Some(log) = &mut state.log {
-                log.forget_replicated_markers(high_watermark);
-            }
+            log.forget_replicated_markers(state.watermarks.high());
             outcome.map(drop).map_err(PartitionError::from)
         })
     }
@@ -69,7 +62,7 @@ impl Partition {
     /// find themselves below the leader's start, and do the same.
     pub fn skip_mirrored(&self, epoch: LeaderEpoch, start: Offset) -> Result<(), PartitionError> {
         self.update(|state, actions| {
-            let (log, leader) = mirroring(state, epoch)?;
+            let (log, leader) = mirroring(&mut state.log, &mut state.role, &state.mirror, epoch)?;
             if start <= log.log_end() {
                 return Ok(());
             }
@@ -77,7 +70,7 @@ impl Partition {
             // A restart that fails half-way has moved the log's offsets, too.
             if log.log_start() == start {
                 leader.skip_to(start, clock::now());
-                state.apply_effects(Effects { high_watermark: Some(start), ..Effects::default() }, actions);
+                state.watermarks.apply(Effects { high_watermark: Some(start), ..Effects::default() }, actions);
                 state.update_gauge_flags(actions);
                 actions.needs_tick = true;
             }
@@ -88,8 +81,8 @@ impl Partition {
     /// Returns the end of the log and its last batch. Reads from the disk.
     pub fn mirror_tail(&self, epoch: LeaderEpoch) -> Result<MirrorTail, PartitionError> {
         let (reader, start, end) = {
-            let mut state = self.state.lock();
-            let (log, _) = mirroring(&mut state, epoch)?;
+            let state = &mut *self.state.lock();
+            let (log, _) = mirroring(&mut state.log, &mut state.role, &state.mirror, epoch)?;
             (log.reader(), log.log_start(), log.log_end())
         };
         if start == end {
@@ -111,49 +104,38 @@ impl Partition {
         let state = self.state.lock();
         state.leading(LeaderEpoch::NONE).is_ok_and(|(log, leader)| {
             let may_have_skipped = log.log_start() == log.log_end() && log.log_end() > Offset::ZERO;
-            state.high_watermark == log.log_end() && (!may_have_skipped || leader.is_end_everywhere())
+            state.watermarks.high() == log.log_end() && (!may_have_skipped || leader.is_end_everywhere())
         })
-    }
-
-    /// Cuts off a former source's own records, if the operator has allowed it. Called before the replica leads. Its
-    /// followers then find that they have diverged.
-    pub(super) fn cut_uncopied_tail(
-        &self,
-        state: &mut PartitionState,
-        epoch: LeaderEpoch,
-        actions: &mut PendingActions,
-    ) {
-        let (Some(rules), Some(log)) = (&state.mirror, &mut state.log) else { return };
-        let end = log.log_end();
-        // Retention may have left nothing of the tail but its offsets, which the other cluster has given out again.
-        let has_expired = |it: &Reversal| it.epoch == epoch && log.log_start() == end && end > it.common_end;
-        let allowed = rules.uncopied_tail(log).filter(|reversal| reversal.cuts_tail);
-        let Some(to) = allowed.or(rules.reversal.filter(has_expired)).map(|it| it.common_end) else { return };
-        let cut = match to < log.log_start() {
-            true => log.restart_at(to).map_err(|error| error.to_string()),
-            false => log.truncate_to(to).map_err(|error| error.to_string()),
-        };
-        match cut {
-            Ok(()) => {
-                logging::warn!(partition = ?self, from = %to, to = %end, "cut off records that were never mirrored")
-            }
-            Err(error) => logging::error!(partition = ?self, error, "cannot cut off records that were never mirrored"),
-        }
-        state.high_watermark = state.high_watermark.min(log.log_end());
-        actions.high_watermark = true;
     }
 }
 
-/// Returns the log and the leader's state, if this node leads in `epoch` and only the link may write.
-fn mirroring(
-    state: &mut PartitionState,
-    epoch: LeaderEpoch,
-) -> Result<(&mut PartitionLog, &mut LeaderState), PartitionError> {
-    let (hint, is_mirror) = (state.hint(), state.is_read_only_mirror());
-    match (&mut state.log, &mut state.role) {
-        (Some(log), Role::Leader(leader)) if is_mirror && leader.epoch() == epoch => Ok((log, leader.as_mut())),
-        _ => Err(PartitionError::NotLeader(hint)),
+/// Cuts off a former source's own records, if the operator has allowed it. Called before the replica leads. Its
+/// followers then find that they have diverged.
+pub(super) fn cut_uncopied_tail(partition: &Partition, state: &mut PartitionState, actions: &mut PendingActions) {
+    let (Some(rules), Some(log)) = (&state.mirror, &mut state.log) else { return };
+    let (Some(to), end) = (rules.cut_before_leading(log, state.role.epoch()), log.log_end()) else { return };
+    let cut = match to < log.log_start() {
+        true => log.restart_at(to).map_err(|error| error.to_string()),
+        false => log.truncate_to(to).map_err(|error| error.to_string()),
+    };
+    match cut {
+        Ok(()) => logging::warn!(?partition, from = %to, to = %end, "cut off records that were never mirrored"),
+        Err(error) => logging::error!(?partition, error, "cannot cut off records that were never mirrored"),
     }
+    state.watermarks.fit(log);
+    actions.high_watermark = true;
+}
+
+/// Returns the log and the leader's state, if this node leads in `epoch` and only the link may write.
+fn mirroring<'a>(
+    log: &'a mut Option<PartitionLog>,
+    role: &'a mut Role,
+    rules: &Option<Box<MirrorRules>>,
+    epoch: LeaderEpoch,
+) -> Result<(&'a mut PartitionLog, &'a mut LeaderState), PartitionError> {
+    let (hint, is_mirror) = (role.hint(), rules.as_deref().is_some_and(MirrorRules::is_read_only));
+    let leader = role.leader_mut().filter(|leader| is_mirror && leader.epoch() == epoch);
+    log.as_mut().zip(leader).ok_or(PartitionError::NotLeader(hint))
 }
 
 #[cfg(test)]

@@ -5,11 +5,10 @@
 //!                    ─→ that follower: records below its high watermark; it wakes waiting consumers when that moves
 //! ```
 
-use super::Partition;
-use super::state::{PartitionState, Role};
+use super::state::PartitionState;
 use crate::error::PartitionError;
 use crate::leader::LeaderState;
-use crate::request::{ReadOutcome, ReadRequest};
+use crate::request::ReadRequest;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use std::cmp::Reverse;
@@ -17,7 +16,7 @@ use std::cmp::Reverse;
 impl LeaderState {
     /// Returns the in-sync replica among `near` that holds most, or `None` if none of them holds `offset`. Replica
     /// order decides between equals.
-    fn nearest(&self, near: &[BrokerId], offset: Offset) -> Option<BrokerId> {
+    pub(super) fn nearest(&self, near: &[BrokerId], offset: Offset) -> Option<BrokerId> {
         let usable = self.followers().enumerate().filter(|(_, follower)| {
             near.contains(&follower.broker)
                 && self.is_in_isr(follower.broker)
@@ -28,52 +27,35 @@ impl LeaderState {
     }
 }
 
-impl Partition {
-    /// Returns an answer without records that names the replica from which a consumer should read. `None` means that it
-    /// should read here. `near` are the live brokers near the consumer.
-    pub fn redirect(&self, request: &ReadRequest, near: &[BrokerId]) -> Option<ReadOutcome> {
-        if near.is_empty() || near.contains(&self.node.broker) {
-            return None;
-        }
-        self.check_not_truncating().ok()?;
-        let guard = self.state.lock();
-        // The read itself reports errors.
-        let (log, leader) = guard.leading(request.current_leader_epoch).ok()?;
-        let preferred = leader.nearest(near, request.offset)?;
-        Some(ReadOutcome { preferred: Some(preferred), ..guard.consumer_outcome(log) })
-    }
-}
-
 /// Returns the log to read for a consumer: the leader's, or an in-sync follower's if one may serve the request. A
 /// follower that fell out of sync may stand still, so its consumers go back to the leader.
 pub fn readable<'a>(state: &'a PartitionState, request: &ReadRequest) -> Result<&'a PartitionLog, PartitionError> {
     match state.leading(request.current_leader_epoch) {
         Ok((log, _)) => {
-            let (start, end) = (log.log_start(), log.log_end());
             // The consumer may come from the source, and must not reset its position because the link lags.
-            if request.offset > end && state.is_read_only_mirror() {
+            if request.offset > log.log_end() && state.is_read_only_mirror() {
                 return Err(PartitionError::OffsetNotAvailable);
             }
-            if request.offset < start || request.offset > end {
-                return Err(PartitionError::OutOfRange { asked: request.offset, start, end });
-            }
-            Ok(log)
+            in_range(request.offset, log).map(|()| log)
         }
-        Err(PartitionError::NotLeader(_)) if may_follow(state, request) => {
-            let log = state.log.as_ref().ok_or(PartitionError::NotHosted)?;
+        Err(PartitionError::NotLeader(_))
+            if request.any_replica && state.role.is_in_sync() && state.role.is_follower() =>
+        {
+            let log = state.hosted_log()?;
             let (asked, start) = (request.offset, log.log_start());
             if asked < start {
-                return Err(PartitionError::OutOfRange { asked, start, end: state.high_watermark });
+                return Err(PartitionError::OutOfRange { asked, start, end: state.watermarks.high() });
             }
             // The leader has this record, or had it. It has not arrived here yet, or is not known to be committed.
-            if asked > state.high_watermark { Err(PartitionError::OffsetNotAvailable) } else { Ok(log) }
+            if asked > state.watermarks.high() { Err(PartitionError::OffsetNotAvailable) } else { Ok(log) }
         }
         Err(error) => Err(error),
     }
 }
 
-fn may_follow(state: &PartitionState, request: &ReadRequest) -> bool {
-    request.any_replica && state.in_sync && matches!(state.role, Role::Follower)
+pub fn in_range(asked: Offset, log: &PartitionLog) -> Result<(), PartitionError> {
+    let (start, end) = (log.log_start(), log.log_end());
+    if asked < start || asked > end { Err(PartitionError::OutOfRange { asked, start, end }) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::Partition;
 use super::read::unreadable;
 use super::state::tier::visible_start;
+use super::tier_read::{BucketPart, BucketSearch};
 use crate::error::PartitionError;
 use crate::request::{FoundOffset, OffsetSpec};
 use highwater_ids::*;
@@ -11,8 +12,7 @@ use highwater_log::partition::log::PartitionLog;
 impl Partition {
     /// Returns the timestamp of the newest records, if it can be read. May read from the disk.
     pub fn recent_timestamp_ms(&self) -> Option<i64> {
-        let reader = self.state.lock().log.as_ref()?.reader();
-        reader.recent_timestamp_ms().ok()?
+        self.with_log(PartitionLog::reader)?.recent_timestamp_ms().ok()?
     }
 
     /// Finds an offset. Only the leader answers. May wait for the disk and for the bucket.
@@ -36,28 +36,27 @@ impl Partition {
         let (reader, upper, knows) = {
             let guard = self.state.lock();
             let (log, leader) = guard.leading(current_leader_epoch)?;
-            let upper = if read_committed { log.last_stable(guard.high_watermark) } else { guard.high_watermark };
+            let high_watermark = guard.watermarks.high();
+            let upper = if read_committed { log.last_stable(high_watermark) } else { high_watermark };
             let found = |offset, epoch| Ok(Some(FoundOffset { offset, timestamp_ms: -1, epoch }));
             // Only the bucket knows the epochs below the local start.
             let at = |offset| match offset < log.log_start() {
                 true => found(offset, LeaderEpoch::NONE),
                 false => found(offset, log.epoch_at(offset).unwrap_or(leader.epoch())),
             };
-            let (tier, start) = (guard.tier.as_deref(), visible_start(&guard.tier, log, guard.high_watermark));
+            let (tier, start) = (guard.tier.as_deref(), visible_start(&guard.tier, log, high_watermark));
             match spec {
                 OffsetSpec::Latest if !leader.knows_high_watermark() => return Err(PartitionError::OffsetNotAvailable),
                 OffsetSpec::Latest => return found(upper, leader.epoch()),
                 OffsetSpec::Earliest => return at(start),
                 OffsetSpec::EarliestLocal => {
-                    return at(tier.map_or(start, |tier| tier.local_start(log).min(guard.high_watermark)));
+                    return at(tier.map_or(start, |tier| tier.local_start(log).min(high_watermark)));
                 }
                 OffsetSpec::LatestTiered => {
                     let stored = tier.and_then(|tier| tier.readable(log)?.stored);
                     return stored.map_or(Ok(None), |stored| found(Offset(stored.end.0 - 1), stored.last_epoch));
                 }
-                OffsetSpec::EarliestPendingUpload => {
-                    return tier.map_or(Ok(None), |tier| at(tier.entry.map_or(start, |entry| entry.end().max(start))));
-                }
+                OffsetSpec::EarliestPendingUpload => return tier.map_or(Ok(None), |it| at(it.tiered_end().max(start))),
                 OffsetSpec::MaxTimestamp | OffsetSpec::AtTime(_) => {}
             }
             (log.reader(), upper, leader.knows_high_watermark())
@@ -69,7 +68,7 @@ impl Partition {
         match found.map_err(unreadable)? {
             Some((offset, timestamp_ms)) => {
                 let guard = self.state.lock();
-                let epoch = guard.log.as_ref().and_then(|log| log.epoch_at(offset)).unwrap_or(guard.leader_epoch);
+                let epoch = guard.log.as_ref().and_then(|log| log.epoch_at(offset)).unwrap_or(guard.role.epoch());
                 Ok(Some(FoundOffset { offset, timestamp_ms, epoch }))
             }
             // The record may exist above the high watermark, which this new leader does not fully know yet.
@@ -78,17 +77,36 @@ impl Partition {
         }
     }
 
+    /// Returns the rest of a search by time, if the bucket has records below the local start. `local` is the result of
+    /// [`Partition::find_local_offset`]. The disk is searched first, so no record can slip from it to the bucket unseen.
+    pub fn bucket_search(
+        &self,
+        spec: OffsetSpec,
+        local: Option<FoundOffset>,
+    ) -> Result<Option<BucketSearch>, PartitionError> {
+        if !matches!(spec, OffsetSpec::AtTime(_) | OffsetSpec::MaxTimestamp) {
+            return Ok(None);
+        }
+        let state = self.state.lock();
+        Ok(BucketPart::of(&state, &self.node, self.id)?.map(|part| part.search(spec, local, state.watermarks.high())))
+    }
+
     /// Returns when the first record at or after `offset` that consumers may read was written, or `None` if there is no
     /// such record. Markers and aborted records do not count. The time is that of the record's batch. Only the leader
     /// answers. May read headers from disk.
     pub fn time_at(&self, offset: Offset) -> Result<Option<i64>, PartitionError> {
-        if let Some(time_ms) = self.time_in_bucket(offset)? {
+        let bucket = {
+            let guard = self.state.lock();
+            guard.leading(LeaderEpoch::NONE)?;
+            BucketPart::of(&guard, &self.node, self.id)?
+        };
+        if let Some(time_ms) = bucket.map_or(Ok(None), |bucket| bucket.time_at(offset))? {
             return Ok(Some(time_ms));
         }
         let (reader, aborted, upper) = {
             let guard = self.state.lock();
             let (log, _) = guard.leading(LeaderEpoch::NONE)?;
-            (log.reader(), log.aborted(), guard.high_watermark)
+            (log.reader(), log.aborted(), guard.watermarks.high())
         };
         reader.time_at(offset, upper, aborted.matcher()).map_err(unreadable)
     }
@@ -107,7 +125,6 @@ impl Partition {
 
     /// Returns about how many bytes a replica that ends at `end` still has to fetch. `None` while the log cannot tell.
     pub fn bytes_from(&self, end: Offset) -> Option<u64> {
-        let reader = self.state.lock().log.as_ref().map(PartitionLog::reader)?;
-        reader.bytes_from(end).ok()
+        self.with_log(PartitionLog::reader)?.bytes_from(end).ok()
     }
 }

@@ -3,30 +3,13 @@
 //! pace; this file waits.
 
 use super::Partition;
-use super::state::Role;
-use crate::leader::pace::Pace;
 use crate::watcher::Watcher;
-use highwater_platform::clock;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The pace is checked this often, because it may improve while the high watermark stands still, as when a replica
 /// leaves the ISR.
 const PACE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-impl Partition {
-    /// Whether a producer should wait before it appends here.
-    pub fn is_ahead_of_replicas(&self) -> bool {
-        if self.check_not_truncating().is_err() {
-            return false;
-        }
-        let now = clock::now();
-        match &self.state.lock().role {
-            Role::Leader(leader) => leader.pace(now) > Pace::Good,
-            Role::Follower | Role::Stopped => false,
-        }
-    }
-}
 
 /// Waits until the replicas of all `partitions` have caught up a little, or until `longest` has passed.
 pub async fn wait_for_replicas(partitions: Vec<Arc<Partition>>, longest: Duration) {

@@ -4,8 +4,10 @@
 //! high watermark.
 
 use super::Partition;
-use super::nearby::readable;
-use super::state::{Role, epoch_before};
+use super::nearby::{in_range, readable};
+use super::state::actions::PendingActions;
+use super::state::epoch_before;
+use super::state::tier::TierState;
 use super::tier_read::BucketPart;
 use crate::context::NodePeers;
 use crate::error::PartitionError;
@@ -14,7 +16,6 @@ use crate::request::{FollowerState, ReadOutcome, ReadRequest};
 use crate::{throttle, truncation};
 use highwater_ids::*;
 use highwater_log::error::ReadError;
-use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::reader::LogReader;
 use highwater_log::partition::transactions::reader::AbortedReader;
 use highwater_platform::bugs::{self, Bug};
@@ -74,6 +75,20 @@ impl Partition {
         self.read_by(Reach::Disk, request, ReadKind::LateFetch)
     }
 
+    /// Returns an answer without records that names the replica from which a consumer should read. `None` means that it
+    /// should read here. `near` are the live brokers near the consumer.
+    pub fn redirect(&self, request: &ReadRequest, near: &[BrokerId]) -> Option<ReadOutcome> {
+        if near.is_empty() || near.contains(&self.node.broker) {
+            return None;
+        }
+        self.check_not_truncating().ok()?;
+        let guard = self.state.lock();
+        // The read itself reports errors.
+        let (log, leader) = guard.leading(request.current_leader_epoch).ok()?;
+        let preferred = leader.nearest(near, request.offset)?;
+        Some(ReadOutcome { preferred: Some(preferred), ..guard.consumer_outcome(log) })
+    }
+
     fn read_by(&self, reach: Reach, request: &ReadRequest, kind: ReadKind) -> Result<ReadOutcome, PartitionError> {
         self.check_not_truncating()?;
         let Planned { mut outcome, reader, upper, aborted, bucket, joined_bytes_max } = match &request.follower {
@@ -82,7 +97,13 @@ impl Partition {
         };
         if let Some(bucket) = bucket {
             let may_wait = kind == ReadKind::AsStored && reach == Reach::Disk;
-            return Ok(ReadOutcome { chunk: self.read_bucket(bucket, request, &outcome, may_wait)?, ..outcome });
+            let me = self.me.clone();
+            let wake = move || {
+                if let Some(partition) = me.upgrade() {
+                    partition.perform(PendingActions { from_bucket: true, ..PendingActions::default() });
+                }
+            };
+            return Ok(ReadOutcome { chunk: bucket.read(request, &outcome, (!may_wait).then_some(wake))?, ..outcome });
         }
         if request.follower.is_some_and(|follower| follower.refused) {
             self.suspect(request.offset);
@@ -146,15 +167,20 @@ impl Partition {
 
     /// Plans a consumer's read, which ends at the high watermark. With read_committed it ends at the last stable offset.
     fn plan_read(&self, request: &ReadRequest) -> Result<Planned, PartitionError> {
-        let guard = self.state.lock();
-        if let Some((bucket, outcome)) = self.plan_bucket_read(&guard, request)? {
-            return Ok(Planned { bucket: Some(bucket), ..Planned::without_records(outcome) });
+        let mut guard = self.state.lock();
+        let elsewhere = guard.tiered().filter(|(tier, copy)| !tier.is_on_disk(*copy, request.offset));
+        if let Some(start) = elsewhere.map(|(tier, copy)| tier.log_start(copy.log)) {
+            let (log, _) = guard.leading(request.current_leader_epoch)?;
+            let bucket = BucketPart::of(&guard, &self.node, self.id)?.filter(|_| request.offset >= start);
+            let bucket =
+                bucket.ok_or(PartitionError::OutOfRange { asked: request.offset, start, end: log.log_end() })?;
+            return Ok(Planned { bucket: Some(bucket), ..Planned::without_records(guard.consumer_outcome(log)) });
         }
         let log = readable(&guard, request)?;
-        let committed = if bugs::is(Bug::HighWatermarkJumps) { log.log_end() } else { guard.high_watermark };
+        let committed = if bugs::is(Bug::HighWatermarkJumps) { log.log_end() } else { guard.watermarks.high() };
         let is_isolated = request.read_committed && !bugs::is(Bug::UnstableReads);
         let visible = if is_isolated { log.last_stable(committed) } else { committed };
-        let upper = guard.read_end(log, request.offset, visible)?;
+        let upper = guard.integrity.read_end(log, request.offset, visible)?;
         assert!(upper <= committed, "no consumer sees an offset above the high watermark");
         let reader = (request.offset < upper).then(|| log.reader());
         let aborted = (request.read_committed && reader.is_some()).then(|| log.aborted());
@@ -174,7 +200,7 @@ impl Partition {
             let (log, leader) = state.leading(request.current_leader_epoch)?;
             // Without an epoch, a delayed fetch from an older leadership would count as progress in this one.
             if request.current_leader_epoch == LeaderEpoch::NONE {
-                return Err(PartitionError::FencedEpoch(state.hint()));
+                return Err(PartitionError::FencedEpoch(state.role.hint()));
             }
             let registered = image.brokers.get(&follower.broker).map(|b| b.epoch);
             if !leader.is_replica(follower.broker) || registered.is_none_or(|epoch| follower.broker_epoch < epoch) {
@@ -183,14 +209,14 @@ impl Partition {
             if let Some(diverging) = truncation::diverging(log, request.offset, follower.last_fetched_epoch)
                 && !bugs::is(Bug::NoTruncation)
             {
-                let outcome = ReadOutcome { diverging: Some(diverging), ..state.outcome(log) };
+                let outcome = ReadOutcome { diverging: Some(diverging), ..state.watermarks.outcome(log) };
                 return Ok(Planned::without_records(outcome));
             }
             if follower.fills && request.offset == log.log_end() {
                 // The follower's log is longer than ours. We never sent it those records in this epoch, so report a
                 // divergence and let it truncate.
                 let epoch = epoch_before(log, log.log_end()).max(LeaderEpoch(0));
-                let outcome = ReadOutcome { diverging: Some((epoch, request.offset)), ..state.outcome(log) };
+                let outcome = ReadOutcome { diverging: Some((epoch, request.offset)), ..state.watermarks.outcome(log) };
                 return Ok(Planned::without_records(outcome));
             }
             if let Some(tier) = &state.tier {
@@ -218,43 +244,36 @@ impl Partition {
             if !is_eligible && leader.has_missed_deletions(&fetch, deletions_end, own.removed_tombstones_end) {
                 let diverging = Some((follower.last_fetched_epoch, start));
                 let compaction = LeaderCompaction { must_restart: true, ..LeaderCompaction::default() };
-                let outcome = ReadOutcome { diverging, compaction, ..state.outcome(log) };
+                let outcome = ReadOutcome { diverging, compaction, ..state.watermarks.outcome(log) };
                 return Ok(Planned::without_records(outcome));
             }
             // A local start rises all the time and deletes nothing, so a follower whose last record was compared by its
             // epoch need not have heard of the newest one.
             let required_start = if state.tier.is_some() && request.offset > start { Offset::ZERO } else { start };
-            let Role::Leader(leader) = &mut state.role else { unreachable!("checked above, under the same lock") };
-            let unconfirmed_at = state.tier.as_ref().and_then(|tier| tier.unconfirmed_at);
+            let leader = state.role.leader_mut().expect("checked above, under the same lock");
+            let unconfirmed_at = state.tier.as_deref().and_then(TierState::unconfirmed_at);
             let peers = NodePeers { node: &self.node, image: &image, partition: self.id, unconfirmed_at };
             let counts = is_progress && leader.counts(&fetch, required_start, now);
             let effects = if counts { leader.on_follower_fetch(fetch, now, &peers) } else { Effects::default() };
-            let compacted_end = leader.compacted_everywhere(own.clean_end);
-            state.apply_effects(effects, actions);
+            state.watermarks.apply(effects, actions);
             // The other followers hear of this as they hear of a new high watermark.
-            actions.high_watermark |= compacted_end > state.tombstones_needed_from;
-            state.tombstones_needed_from = state.tombstones_needed_from.max(compacted_end);
-            let log = state.log.as_ref().ok_or(PartitionError::NotHosted)?;
+            actions.high_watermark |= state.watermarks.note_compacted(leader.compacted_everywhere(own.clean_end));
+            let log = state.hosted_log()?;
             let compaction = LeaderCompaction {
                 deletions_end: own.deletions_end,
                 removed_tombstones_end: own.removed_tombstones_end,
-                tombstones_needed_from: state.tombstones_needed_from,
+                tombstones_needed_from: state.watermarks.tombstones_needed_from(),
                 ..LeaderCompaction::default()
             };
             // The read ends before damaged records, because the follower would ack them. An error here does not undo
             // the follower's progress.
-            let upper = state.read_end(log, request.offset, log.log_end())?;
+            let upper = state.integrity.read_end(log, request.offset, log.log_end())?;
             let reader = (request.offset < upper).then(|| log.reader());
             let joined_bytes_max = if follower.fills { 0 } else { log.config().segment_bytes as usize };
-            let outcome = ReadOutcome { compaction, ..state.outcome(log) };
+            let outcome = ReadOutcome { compaction, ..state.watermarks.outcome(log) };
             Ok(Planned { reader, upper, joined_bytes_max, ..Planned::without_records(outcome) })
         })
     }
-}
-
-fn in_range(asked: Offset, log: &PartitionLog) -> Result<(), PartitionError> {
-    let (start, end) = (log.log_start(), log.log_end());
-    if asked < start || asked > end { Err(PartitionError::OutOfRange { asked, start, end }) } else { Ok(()) }
 }
 
 pub fn unreadable(error: ReadError) -> PartitionError {

@@ -1,62 +1,114 @@
-//! The changes of a tiered partition's own state: its entry, its log start, and the restart of its log.
+//! The calls of a tiered partition. `state/tier` decides, and this file changes the log as it says.
 
 use super::Partition;
-use super::state::tier::{Restart, TierState};
-use super::state::{PartitionState, Role};
-use crate::context::ReplicaContext;
+use super::state::tier::{LocalCopy, TierState};
 use crate::error::FollowError;
 use crate::status::TierStatus;
+use crate::tiering::steps::{BucketStep, Circumstances, CopyStep, LocalStep};
+use crate::tiering::upload;
 use highwater_ids::*;
+use highwater_log::error::ReadError;
+use highwater_log::partition::compaction::prepend::{Prefix, PrefixWriter};
 use highwater_log::partition::tiering::DetachedProducers;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::tiers::TieredPartition;
-use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_tier::segment::NewSegment;
+use highwater_tier::state::EndState;
 use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Keeps a leader from beginning uploads, expiries and compactions, until it is dropped.
+pub struct BucketStepsPause {
+    _token: Arc<()>,
+}
 
 impl Partition {
+    /// Runs `look` under the lock. Returns `None` unless the partition is tiered and still hosted here.
+    pub(crate) fn with_tier<T>(&self, look: impl FnOnce(&mut TierState, LocalCopy<'_>) -> T) -> Option<T> {
+        self.state.lock().tiered().map(|(tier, copy)| look(tier, copy))
+    }
+
+    /// Changes the state of a tiered partition, and wakes the task that acts on it. Returns false for any other.
+    pub(crate) fn change_tier(&self, change: impl FnOnce(&mut TierState)) -> bool {
+        self.update(|state, actions| {
+            actions.tier = state.tier.as_deref_mut().map(change).is_some();
+            actions.tier
+        })
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.state.lock().tiered().is_some()
+    }
+
+    pub(crate) fn next_local_step(&self, now_ms: i64) -> Option<LocalStep> {
+        self.with_tier(|tier, copy| tier.next_local_step(copy, self.node.broker, now_ms))?
+    }
+
+    pub(crate) fn next_copy_step(&self, now_ms: i64) -> Option<CopyStep> {
+        self.with_tier(|tier, copy| tier.next_copy_step(copy, &self.node, now_ms))?
+    }
+
+    pub(crate) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
+        self.with_tier(|tier, copy| tier.next_bucket_step(copy, circumstances))?
+    }
+
     /// Has the leader upload all records below `offset` as soon as they are stable, regardless of the upload interval
     /// and the copy lag.
     pub fn upload_up_to(&self, offset: Offset) {
-        self.change_tier(|tier| tier.urgent_end = tier.urgent_end.max(offset));
+        self.change_tier(|tier| tier.upload_up_to(offset));
     }
 
-    /// Has the leader commit a higher log start, after which the replicas drop their records. Returns false if the
-    /// partition is not tiered.
-    pub fn raise_tiered_start(&self, offset: Offset) -> bool {
-        self.change_tier(|tier| tier.wanted_start = tier.wanted_start.max(offset))
+    /// Returns `None` while another caller has paused the steps, and if the partition is not tiered.
+    pub fn pause_bucket_steps(&self) -> Option<BucketStepsPause> {
+        Some(BucketStepsPause { _token: self.state.lock().tier.as_mut()?.pause()? })
     }
 
     /// Returns `None` unless the partition is tiered. May read an index from the disk.
     pub fn tier_status(&self) -> Option<TierStatus> {
-        let (status, reader, covered_end) = {
-            let state = self.state.lock();
-            let (tier, log) = (state.tier.as_ref()?, state.log.as_ref()?);
-            let entry = tier.entry.unwrap_or_default();
-            // A follower that failed to take the shortcut fetches from its leader instead.
-            let is_retried = matches!(state.role, Role::Leader(_)) || matches!(tier.restart, Restart::Needed(_));
-            let status = TierStatus {
-                start: tier.log_start(log),
-                local_start: tier.local_start(log),
-                tiered_end: entry.end(),
-                local_bytes: log.size_bytes(),
-                remote_bytes: entry.bytes(),
-                pending_bytes: 0,
-                pending_since_ms: tier.pending_since_ms,
-                is_copy_disabled: tier.tiering.is_copy_disabled,
-                problem: tier.problem.clone().filter(|_| is_retried).or_else(|| tier.copy_problem.clone()),
-                log_start: log.log_start(),
-                downloads: tier.tiering.downloads,
-            };
-            (status, log.reader(), entry.covered_end())
-        };
-        Some(TierStatus { pending_bytes: reader.bytes_from(covered_end).unwrap_or(0), ..status })
+        let (status, reader, from) =
+            self.with_tier(|tier, copy| (tier.status(copy), copy.log.reader(), tier.covered_end()))?;
+        Some(TierStatus { pending_bytes: reader.bytes_from(from).unwrap_or(0), ..status })
     }
 
     /// Returns the error of a leader's last step. Unlike [`Partition::tier_status`], this never reads the disk.
     pub fn tier_failure(&self) -> Option<String> {
-        let state = self.state.lock();
-        let tier = state.tier.as_ref().filter(|_| matches!(state.role, Role::Leader(_)))?;
-        tier.problem.clone().or_else(|| tier.copy_problem.clone())
+        self.with_tier(|tier, copy| tier.status(copy).problem.filter(|_| copy.role.is_leader()))?
+    }
+
+    /// Whether this replica has found that the bucket lacks some of its records.
+    pub fn has_last_copy(&self) -> bool {
+        self.state.lock().tier.as_deref().and_then(TierState::unconfirmed_at).is_some()
+    }
+
+    /// Returns the offsets whose records this disk has, and which are committed and decided.
+    pub fn held_offsets(&self) -> Vec<Range<Offset>> {
+        self.with_tier(|tier, copy| tier.held_offsets(copy)).unwrap_or_default()
+    }
+
+    /// Builds a segment from the first `bytes_max` of `offsets`. Returns `None` if this disk lacks them.
+    /// Reads the disk.
+    pub fn build_segment(
+        &self,
+        id: ObjectId,
+        offsets: Range<Offset>,
+        bytes_max: u64,
+    ) -> Result<Option<NewSegment>, ReadError> {
+        let is_held = self.held_offsets().iter().any(|held| held.start <= offsets.start && offsets.end <= held.end);
+        let readers = self.with_log(|log| (log.upload_source(), log.aborted()));
+        let Some((source, aborted)) = readers.filter(|_| is_held && !offsets.is_empty()) else { return Ok(None) };
+        let built = upload::build_again(&source, &aborted, id, offsets.clone(), bytes_max);
+        if built.as_ref().is_err_and(ReadError::suggests_damage) {
+            self.suspect_range(offsets);
+        }
+        built.map(Some)
+    }
+
+    /// Returns the producers at the tiered end `end`, or `None` if there are none. Reads the disk.
+    pub fn producers_at_tiered_end(&self, end: Offset) -> Result<Option<EndState>, ReadError> {
+        let readers = self.with_log(|log| (log.upload_source(), log.aborted(), log.config().clone()));
+        let (source, aborted, config) = readers.ok_or_else(|| io::Error::other("the log is closed"))?;
+        upload::state_again(&source, &aborted, end, &config)
     }
 
     /// Takes over the entry that this leader has just committed, so that its next step need not wait for the image.
@@ -64,52 +116,61 @@ impl Partition {
         self.update(|state, actions| state.show_tier(image, self.id, actions));
     }
 
-    /// Notes that all records were uploaded that were stable when the upload began.
-    pub(crate) fn note_caught_up(&self) {
-        self.change_tier(|tier| tier.pending_since_ms = None);
-    }
-
-    pub(crate) fn note_tier_problem(&self, problem: Option<String>) {
-        if let Some(tier) = &mut self.state.lock().tier {
-            tier.problem = problem;
-        }
-    }
-
-    /// Has the records that an upload could not read checked for damage.
-    pub(crate) fn suspect_range(&self, offsets: std::ops::Range<Offset>) {
-        self.update(|_, actions| actions.suspect = Some(offsets));
-    }
-
     /// Drops the local records that are deleted, and applies the local retention. Waits for the disk.
     pub(crate) fn trim_to_tier(&self, now_ms: i64) -> io::Result<()> {
-        self.state.lock().tier.iter_mut().for_each(|tier| tier.is_trim_due = false);
-        self.raise_local_start(trim_target)?;
+        self.with_tier(|tier, _| tier.begin_trim());
+        self.raise_local_start(TierState::trim_target)?;
         self.apply_local_retention(now_ms, Offset::ZERO).map(drop)
     }
 
-    /// Drops the local records below the offset that `target` returns. Waits for the disk.
-    pub(super) fn raise_local_start(&self, target: impl Fn(&PartitionState) -> Option<Offset>) -> io::Result<()> {
-        let pending = {
-            let state = self.state.lock();
-            let log = state.log.as_ref().filter(|log| !log.is_offline());
-            log.zip(target(&state))
-                .filter(|(log, start)| *start > log.log_start())
-                .map(|(log, start)| log.pending_log_start(start))
-        };
-        if let Some(pending) = pending {
-            // This waits for the disk, so the lock is not held. An error occurs again below.
-            let _ = pending.note();
-            self.update(|state, actions| {
-                let (Some(start), Some(log)) = (target(state), state.log.as_mut()) else { return Ok(()) };
-                log.advance_log_start(start)?;
-                (actions.high_watermark, actions.follower_start) = (true, true);
-                state.update_gauge_flags(actions);
-                io::Result::Ok(())
-            })?;
-            // The leader's deletion of records waits to hear of the new start.
-            let _no_fetcher = self.node.compacted.send(self.id);
+    /// Drops the records that are due, as far as the bucket was just seen to have them. Waits for the disk.
+    pub(crate) fn release(&self, confirmed_end: Offset, now_ms: i64) -> io::Result<()> {
+        self.raise_local_start(|tier, copy| tier.superseded_end(copy).min(confirmed_end))?;
+        match self.apply_local_retention(now_ms, confirmed_end)? {
+            0 => {}
+            bytes => logging::debug!(partition = ?self, bytes, "dropped segments that the bucket has"),
         }
         Ok(())
+    }
+
+    /// Drops the local records below the offset that `target` returns. Waits for the disk.
+    fn raise_local_start(&self, target: impl Fn(&TierState, LocalCopy<'_>) -> Offset) -> io::Result<()> {
+        let pending = self.with_tier(|tier, copy| {
+            let (log, start) = (copy.log, target(tier, copy));
+            (!log.is_offline() && start > log.log_start()).then(|| log.pending_log_start(start))
+        });
+        let Some(pending) = pending.flatten() else { return Ok(()) };
+        // This waits for the disk, so the lock is not held. An error occurs again below.
+        let _ = pending.note();
+        self.update(|state, actions| {
+            let start = state.tiered().map(|(tier, copy)| target(tier, copy));
+            let (Some(start), Some(log)) = (start, &mut state.log) else { return Ok(()) };
+            log.advance_log_start(start)?;
+            (actions.high_watermark, actions.follower_start) = (true, true);
+            state.update_gauge_flags(actions);
+            io::Result::Ok(())
+        })?;
+        // The leader's deletion of records waits to hear of the new start.
+        let _no_fetcher = self.node.compacted.send(self.id);
+        Ok(())
+    }
+
+    /// Returns `None` while the log is not ready for older records. Waits for the disk.
+    pub(crate) fn begin_prefix(&self, offsets: Range<Offset>) -> io::Result<Option<PrefixWriter>> {
+        self.update(|state, actions| {
+            let Some(log) = state.log.as_mut().filter(|log| log.log_start() == offsets.end) else { return Ok(None) };
+            let writer = log.begin_prefix(offsets.start, state.watermarks.high());
+            actions.flush = log.has_unsynced_segments();
+            writer
+        })
+    }
+
+    /// Returns whether the log now begins with `prefix`. Waits for the disk.
+    pub(crate) fn prepend(&self, prefix: Prefix) -> io::Result<bool> {
+        self.update(|state, _| match (&state.tier, &mut state.log) {
+            (Some(_), Some(log)) => log.prepend(prefix),
+            _ => Ok(false),
+        })
     }
 
     /// Handles a leader that has the records at this log's end only in the bucket.
@@ -117,23 +178,13 @@ impl Partition {
         if self.state.lock().is_filling(epoch) {
             return self.on_out_of_range(epoch, start);
         }
-        self.update(|state, actions| match &mut state.tier {
-            Some(tier) if state.leader_epoch == epoch && matches!(state.role, Role::Follower) => {
-                (tier.restart, actions.tier) = (Restart::Needed(start), true);
-                Ok(())
-            }
-            // The image of this node is behind, so the fetch is repeated.
-            _ => Err(FollowError::Superseded),
+        self.update(|state, actions| {
+            // If the image of this node is behind, the fetch is repeated.
+            let tier = state.tier.as_mut().filter(|_| state.role.follows_in(epoch)).ok_or(FollowError::Superseded)?;
+            tier.require_restart(start);
+            actions.tier = true;
+            Ok(())
         })
-    }
-
-    /// Lets an empty follower fetch from the leader, because the bucket has failed it.
-    pub(crate) fn decline_shortcut(&self) {
-        self.change_tier(|tier| {
-            if tier.restart == Restart::Shortcut {
-                tier.restart = Restart::Declined;
-            }
-        });
     }
 
     /// Empties the log, and lets it begin behind `entry` with the producers there. Does nothing if the reason has
@@ -146,20 +197,14 @@ impl Partition {
     ) -> io::Result<bool> {
         self.while_truncating(|state, actions| {
             let (Some(tier), Some(log)) = (&mut state.tier, &mut state.log) else { return Ok(false) };
-            let offset = entry.covered_end();
-            if tier.restart == Restart::Shortcut && !self.node.may_skip_to_tiered_end() {
-                tier.restart = Restart::Declined;
-            }
-            let is_wanted = matches!(tier.restart, Restart::Shortcut | Restart::Needed(_))
-                && tier.entry.is_some_and(|now| now.covered_end() >= offset);
-            if !is_wanted || state.leader_epoch != epoch || !matches!(state.role, Role::Follower) {
+            let (from, to, offset) = (log.log_start(), log.log_end(), entry.covered_end());
+            if !tier.confirm_restart(offset, &self.node) || !state.role.follows_in(epoch) {
                 return Ok(false);
             }
-            let (from, to) = (log.log_start(), log.log_end());
             let restarted = log.restart_with(offset, producers);
-            state.high_watermark = state.high_watermark.max(log.log_start()).min(log.log_end());
+            state.watermarks.fit(log);
             restarted?;
-            tier.restart = Restart::Declined;
+            tier.end_restart();
             state.update_gauge_flags(actions);
             if to > offset {
                 logging::warn!(
@@ -172,45 +217,4 @@ impl Partition {
             Ok(true)
         })
     }
-
-    /// Changes the state of a tiered partition, and wakes the task that acts on it. Returns false for any other.
-    fn change_tier(&self, change: impl FnOnce(&mut TierState)) -> bool {
-        self.update(|state, actions| {
-            actions.tier = state.tier.as_deref_mut().map(change).is_some();
-            actions.tier
-        })
-    }
-}
-
-/// Returns the offset below which the disk's records are deleted.
-pub(super) fn trim_target(state: &PartitionState) -> Option<Offset> {
-    Some(state.tier.as_ref()?.deleted_end().min(state.high_watermark))
-}
-
-/// Returns whether a replica that was elected must first begin again at the tiered end, and notes that. The bucket
-/// wins, because consumers may have read it, and other replicas have dropped their copies.
-pub(super) fn must_restart_to_lead(state: &mut PartitionState, view: &PartitionImage) -> bool {
-    let (Some(tier), Some(log)) = (&mut state.tier, &state.log) else { return false };
-    let must_restart = tier.is_ahead_of(log) || tier.differs_from(log, true, view.unclean_epoch);
-    tier.restart = if must_restart { Restart::Needed(Offset::ZERO) } else { Restart::No };
-    must_restart
-}
-
-/// Returns whether a follower must begin again at the tiered end before it fetches, and notes that. Only the fetcher
-/// asks, so no response for the old log is on its way during the restart.
-pub(super) fn must_restart_to_follow(state: &mut PartitionState, node: &ReplicaContext) -> bool {
-    let (Some(tier), Some(log)) = (&mut state.tier, &state.log) else { return false };
-    let has_records = tier.entry.is_some_and(|entry| entry.has_records());
-    let is_empty = log.log_start() == log.log_end();
-    tier.restart = match tier.restart {
-        // Retention has removed the records from the bucket too, so the leader's next response is another.
-        Restart::Needed(start) if !has_records && tier.obsolete_end() >= start => Restart::No,
-        Restart::Needed(start) => Restart::Needed(start),
-        _ if tier.differs_from(log, state.in_sync, state.unclean_epoch) => Restart::Needed(Offset::ZERO),
-        Restart::Declined => Restart::Declined,
-        _ if tier.tiering.downloads => Restart::No,
-        _ if has_records && is_empty && tier.is_ahead_of(log) && node.may_skip_to_tiered_end() => Restart::Shortcut,
-        _ => Restart::No,
-    };
-    matches!(tier.restart, Restart::Shortcut | Restart::Needed(_))
 }

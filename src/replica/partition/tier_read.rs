@@ -1,12 +1,11 @@
 //! Reads and searches below the local start. Only the leader serves them, so one broker caches a partition's chunks.
 
-use super::Partition;
+use super::state::PartitionState;
 use super::state::tier::visible_start;
-use super::state::{PartitionState, PendingActions, Role};
+use crate::context::ReplicaContext;
 use crate::error::PartitionError;
 use crate::request::{FoundOffset, OffsetSpec, ReadOutcome, ReadRequest};
 use highwater_ids::*;
-use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::reader::Chunk;
 use highwater_tier::error::TierError;
 use highwater_tier::fetches::RemoteFetches;
@@ -35,91 +34,55 @@ pub struct BucketSearch {
     upper: Offset,
 }
 
-impl Partition {
-    /// Plans a consumer's read if the disk must not serve it.
-    pub(super) fn plan_bucket_read(
-        &self,
+impl BucketPart {
+    /// Returns `None` unless the bucket has records below the local start.
+    pub fn of(
         state: &PartitionState,
-        request: &ReadRequest,
-    ) -> Result<Option<(BucketPart, ReadOutcome)>, PartitionError> {
-        let (Some(tier), Some(log)) = (&state.tier, &state.log) else { return Ok(None) };
-        let is_unfit = || tier.is_ahead_of(log) || tier.differs_from(log, state.in_sync, state.unclean_epoch);
-        if request.offset >= tier.local_start(log) && (matches!(state.role, Role::Leader(_)) || !is_unfit()) {
+        node: &ReplicaContext,
+        id: TopicPartition,
+    ) -> Result<Option<Self>, PartitionError> {
+        let (log, Some(tier)) = (state.hosted_log()?, &state.tier) else { return Ok(None) };
+        let offsets = visible_start(&state.tier, log, state.watermarks.high())..tier.local_start(log);
+        let Some(stored) = tier.readable(log).and_then(|entry| entry.stored).filter(|_| !offsets.is_empty()) else {
             return Ok(None);
-        }
-        state.leading(request.current_leader_epoch)?;
-        let start = tier.log_start(log);
-        match self.bucket_part(state, log)? {
-            Some(part) if request.offset >= start => Ok(Some((part, state.consumer_outcome(log)))),
-            _ => Err(PartitionError::OutOfRange { asked: request.offset, start, end: log.log_end() }),
-        }
+        };
+        let fetches = node.remote_fetches.clone().ok_or_else(|| unreadable(TierError::NoBucket))?;
+        let remote = node.remote.as_ref().ok_or_else(|| unreadable(TierError::NoBucket))?;
+        Ok(Some(BucketPart { log: RemoteLog { objects: remote.of(id), stored, offsets }, fetches }))
     }
 
-    /// Reads from the bucket. Unless it `may_wait`, a read that needs a download returns no records, and the
-    /// partition's watchers are told when it has ended.
-    pub(super) fn read_bucket(
-        &self,
-        BucketPart { log, fetches }: BucketPart,
+    /// Reads from the bucket. With `wake`, a read that needs a download returns no records, and calls it at the end of
+    /// the download. Without it the thread waits.
+    pub fn read(
+        self,
         request: &ReadRequest,
         outcome: &ReadOutcome,
-        may_wait: bool,
+        wake: Option<impl FnOnce() + Send + 'static>,
     ) -> Result<Chunk, PartitionError> {
         let &ReadRequest { offset, max_bytes, at_least_one, read_committed, .. } = request;
         let upper = if read_committed { outcome.last_stable } else { outcome.high_watermark };
         let limits = ReadLimits { max_bytes, at_least_one, upper, read_committed };
-        if may_wait {
-            let read = |log: RemoteLog| async move { log.read(offset, max_bytes).await };
-            return fetches.wait_for(log, BLOCKING_WAIT, read).map(|batches| batches.fit(limits)).map_err(unreadable);
+        if let Some(wake) = wake {
+            return self.fetches.read(&self.log, offset, limits, wake).map_err(unreadable);
         }
-        let me = self.me.clone();
-        let wake = move || {
-            if let Some(partition) = me.upgrade() {
-                partition.perform(PendingActions { from_bucket: true, ..PendingActions::default() });
-            }
-        };
-        fetches.read(&log, offset, limits, wake).map_err(unreadable)
-    }
-
-    /// Returns the rest of a search by time, if the bucket has records below the local start. `local` is the result of
-    /// [`Partition::find_local_offset`]. The disk is searched first, so no record can slip from it to the bucket unseen.
-    pub fn bucket_search(
-        &self,
-        spec: OffsetSpec,
-        local: Option<FoundOffset>,
-    ) -> Result<Option<BucketSearch>, PartitionError> {
-        if !matches!(spec, OffsetSpec::AtTime(_) | OffsetSpec::MaxTimestamp) {
-            return Ok(None);
-        }
-        let state = self.state.lock();
-        let Some(log) = &state.log else { return Err(PartitionError::NotHosted) };
-        Ok(self.bucket_part(&state, log)?.map(|part| BucketSearch { part, spec, local, upper: state.high_watermark }))
+        let read = |log: RemoteLog| async move { log.read(offset, max_bytes).await };
+        self.fetches.wait_for(self.log, BLOCKING_WAIT, read).map(|batches| batches.fit(limits)).map_err(unreadable)
     }
 
     /// Returns about when the first record at or after `offset` was written, if only the bucket has that offset.
-    pub(super) fn time_in_bucket(&self, offset: Offset) -> Result<Option<i64>, PartitionError> {
-        let part = {
-            let state = self.state.lock();
-            self.bucket_part(&state, state.leading(LeaderEpoch::NONE)?.0)?
-        };
-        match part.filter(|part| offset < part.log.offsets.end) {
-            None => Ok(None),
-            // The caller asks for many partitions, and must not wait for a failing store each time.
-            Some(part) if part.fetches.has_failed_lately() => Err(unreadable(TierError::TimedOut)),
-            Some(BucketPart { log, fetches }) => {
-                fetches.wait_for(log, LAG_WAIT, |log| async move { log.time_at(offset).await }).map_err(unreadable)
-            }
+    pub fn time_at(self, offset: Offset) -> Result<Option<i64>, PartitionError> {
+        if offset >= self.log.offsets.end {
+            return Ok(None);
         }
+        // The caller asks for many partitions, and must not wait for a failing store each time.
+        if self.fetches.has_failed_lately() {
+            return Err(unreadable(TierError::TimedOut));
+        }
+        self.fetches.wait_for(self.log, LAG_WAIT, |log| async move { log.time_at(offset).await }).map_err(unreadable)
     }
 
-    fn bucket_part(&self, state: &PartitionState, log: &PartitionLog) -> Result<Option<BucketPart>, PartitionError> {
-        let Some(tier) = &state.tier else { return Ok(None) };
-        let offsets = visible_start(&state.tier, log, state.high_watermark)..tier.local_start(log);
-        let Some(stored) = tier.readable(log).and_then(|entry| entry.stored).filter(|_| !offsets.is_empty()) else {
-            return Ok(None);
-        };
-        let fetches = self.node.remote_fetches.clone().ok_or_else(|| unreadable(TierError::NoBucket))?;
-        let remote = self.node.remote.as_ref().ok_or_else(|| unreadable(TierError::NoBucket))?;
-        Ok(Some(BucketPart { log: RemoteLog { objects: remote.of(self.id), stored, offsets }, fetches }))
+    pub fn search(self, spec: OffsetSpec, local: Option<FoundOffset>, upper: Offset) -> BucketSearch {
+        BucketSearch { part: self, spec, local, upper }
     }
 }
 

@@ -7,10 +7,10 @@
 
 use super::Partition;
 use super::append::Origin;
-use super::state::{PartitionState, PendingActions};
+use super::state::PartitionState;
+use super::state::actions::PendingActions;
 use crate::error::PartitionError;
-use crate::request::{AppendOutcome, HighWatermarkWait, TransactionGuard};
-use highwater_config::topic::Durability;
+use crate::request::{AppendOutcome, TransactionGuard};
 use highwater_ids::*;
 use highwater_log::error::AppendError;
 use highwater_log::partition::append::Appended;
@@ -59,9 +59,8 @@ impl Partition {
     /// Notes batches that could not be verified and will be sent again, so that later ones do not overtake them.
     pub fn note_unverified(&self, records: &ValidBatches) {
         if self.check_not_truncating().is_ok() {
-            let mut state = self.state.lock();
-            let hint = state.hint();
-            state.refusals.not_leader(records, hint, clock::now());
+            let state = &mut *self.state.lock();
+            state.refusals.not_leader(records, state.role.hint(), clock::now());
         }
     }
 
@@ -117,7 +116,7 @@ impl Partition {
     /// Returns the producers that the log remembers, by id. Followers answer too.
     pub fn producers(&self) -> Result<Vec<ProducerState>, PartitionError> {
         self.check_not_truncating()?;
-        let mut producers = self.state.lock().log.as_ref().ok_or(PartitionError::NotHosted)?.producer_states();
+        let mut producers = self.state.lock().hosted_log()?.producer_states();
         producers.sort_unstable_by_key(|producer| producer.id);
         Ok(producers)
     }
@@ -153,21 +152,17 @@ fn append_marker(
     actions: &mut PendingActions,
 ) -> Result<AppendOutcome, PartitionError> {
     let (log, leader) = state.leading(epoch)?;
+    let (log_start, high_watermark) = (log.log_start(), state.watermarks.high());
     // A mirror holds only the source's markers. The coordinator of this one must still be able to finish.
-    let ignored = state.is_read_only_mirror().then_some(state.high_watermark);
-    if let Some(end) = ignored.or_else(|| log.end_of_earlier_copy(marker)) {
-        let (log_start, waits) = (log.log_start(), end > state.high_watermark);
-        if waits && !leader.has_min_isr() {
+    if let Some(end) = state.is_read_only_mirror().then_some(high_watermark).or_else(|| log.end_of_earlier_copy(marker))
+    {
+        if end > high_watermark && !leader.has_min_isr() {
             return Err(PartitionError::NotEnoughReplicas);
         }
         // An earlier flush may have failed temporarily, and nothing else would queue another.
-        actions.flush = state.durability == Durability::Sync && log.durable_end() < end;
+        actions.flush = state.flushing.is_needed_for(log, end);
         let appended = Appended { base_offset: end, end_offset: end, log_append_time_ms: -1, duplicate: true };
-        return Ok(AppendOutcome {
-            appended,
-            log_start,
-            wait: waits.then(|| HighWatermarkWait(state.parked.park(end))),
-        });
+        return Ok(AppendOutcome { appended, log_start, wait: state.watermarks.wait_for(end) });
     }
     let content = Marker { outcome: marker.outcome, coordinator_epoch: marker.coordinator_epoch };
     let batch = marker_batch(marker.producer, marker.producer_epoch, content, clock::wall_ms());
@@ -175,7 +170,7 @@ fn append_marker(
     let outcome = state.append(&batch, -1, epoch, Origin::Marker, actions)?;
     if let Some(log) = &mut state.log {
         log.note_marker(marker);
-        log.forget_replicated_markers(state.high_watermark);
+        log.forget_replicated_markers(state.watermarks.high());
     }
     Ok(outcome)
 }

@@ -27,7 +27,7 @@ pub async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopySt
             let unreadable = checked.as_ref().err();
             let confirmed_end = unreadable.map_or(offsets.end, |unreadable| unreadable.offsets.start);
             let is_damaged = unreadable.is_some_and(|unreadable| unreadable.error.damaged_object().is_some());
-            partition.note_unconfirmed(is_damaged.then_some(confirmed_end));
+            partition.with_tier(|tier, _| tier.note_unconfirmed(is_damaged.then_some(confirmed_end)));
             threads::spawn_blocking(move || partition.release(confirmed_end, clock::wall_ms())).await??;
             checked.map_err(kept)
         }
@@ -44,7 +44,8 @@ pub async fn check_restart(
     objects: &CachedObjects,
     entry: &TieredPartition,
 ) -> Result<(), StepError> {
-    let (mut given_up, (skipped_start, is_shortcut)) = (partition.held_offsets(), partition.skipped_by_restart());
+    let mut given_up = partition.held_offsets();
+    let (skipped_start, is_shortcut) = partition.with_tier(|tier, _| tier.skipped_by_restart()).unwrap_or_default();
     given_up.extend(skipped_start.map(|start| start..entry.end()));
     let from = given_up.iter().map(|range| range.start).min().unwrap_or(entry.end()).max(entry.start);
     if from >= entry.end() {
@@ -57,7 +58,7 @@ pub async fn check_restart(
         given_up.iter().any(|range| range.start < offsets.end && offsets.start < range.end)
     };
     let checked = listed.and_then(|absent| absent.into_iter().find(matters).map_or(Ok(()), |found| Err(found.error)));
-    checked.inspect_err(|_| partition.decline_shortcut()).map_err(StepError::CannotSkip)
+    checked.inspect_err(|_| _ = partition.change_tier(|tier| tier.decline_shortcut())).map_err(StepError::CannotSkip)
 }
 
 fn kept(Unreadable { offsets, error }: Unreadable) -> StepError {

@@ -5,10 +5,9 @@
 
 use super::commits::Commits;
 use super::jobs::Jobs;
-use super::steps::{BucketStep, BucketWork, CopyStep, LocalStep};
+use super::steps::{BucketStep, BucketWork, Circumstances, CopyStep, LocalStep};
 use crate::compaction::Settings as CompactionSettings;
 use crate::partition::Partition;
-use crate::partition::tier_plan::Circumstances;
 use crate::registry::PartitionRegistry;
 use highwater_config::tier::{COPY_RATE, FETCH_RATE};
 use highwater_ids::TopicPartition;

@@ -81,7 +81,7 @@ impl Jobs {
                     .is_some_and(|bucket| bucket.is_read_only() || bucket.check_probed(&node.image.load()).is_ok());
                 if local::restart(partition.clone(), objects, (epoch, entry), is_elected && is_right_store).await? {
                     node.remote.iter().for_each(|remote| remote.counts.restarts.add(1));
-                    partition.note_tier_problem(None);
+                    partition.with_tier(|tier, _| tier.problem = None);
                     self.registry.apply_again(partition.id);
                 }
                 Ok(())
@@ -107,13 +107,10 @@ impl Jobs {
             }
             self.registry.node.remote.iter().for_each(|remote| remote.note_damage(error));
         }
-        match &outcome {
-            Ok(()) => partition.note_copy_problem(None),
-            Err(StepError::Outdated) => {}
-            Err(error) => {
-                partition.note_copy_problem(Some(error.to_string()));
-                self.log_failure(partition, error);
-            }
+        if !matches!(outcome, Err(StepError::Outdated)) {
+            let error = outcome.as_ref().err();
+            partition.with_tier(|tier, _| tier.copy_problem = error.map(StepError::to_string));
+            error.into_iter().for_each(|error| self.log_failure(partition, error));
         }
         outcome.is_ok()
     }
@@ -173,10 +170,10 @@ impl Jobs {
                 .for_each(|id| objects.forget(id));
         }
         if stable_end.is_some() && change.stored.map(|stored| stored.end) == stable_end {
-            partition.note_caught_up();
+            partition.change_tier(|tier| tier.note_caught_up());
         }
         remote.counts.compactions.add(u64::from(is_compaction));
-        partition.note_tier_problem(None);
+        partition.with_tier(|tier, _| tier.problem = None);
         Ok(())
     }
 
@@ -199,7 +196,7 @@ impl Jobs {
         if matches!(error, StepError::Outdated | StepError::NotWritable(BucketError::NotProbed)) {
             return;
         }
-        partition.note_tier_problem(Some(error.to_string()));
+        partition.with_tier(|tier, _| tier.problem = Some(error.to_string()));
         self.registry.node.remote.iter().for_each(|remote| remote.counts.upload_errors.add(1));
         self.log_failure(partition, error);
     }

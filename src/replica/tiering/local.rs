@@ -45,7 +45,7 @@ pub async fn restart(
             DetachedProducers::default()
         }
         Err(error) => {
-            partition.decline_shortcut();
+            partition.change_tier(|tier| tier.decline_shortcut());
             return Err(error.into());
         }
     };

@@ -1,7 +1,7 @@
 //! Moves the records of tiered partitions to the bucket, and keeps their lists there in order.
 //!
 //! ```text
-//! driver ─→ partition/tier_plan: the next step ─┬→ local: raise the log start, trim, begin at the tiered end
+//! driver ─→ partition/state/tier: the next step ┬→ local: raise the log start, trim, begin at the tiered end
 //!                                               ├→ copies: look at the bucket and drop segments, or download them
 //!                                               └→ changes: upload, expire or compact ─→ objects ─→ commits: CommitTier
 //! ```

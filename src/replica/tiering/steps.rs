@@ -1,5 +1,6 @@
 //! The steps of a tiered partition, and the reasons for which one fails.
 
+use highwater_config::tier::TierConfig;
 use highwater_ids::*;
 use highwater_log::config::LogConfig;
 use highwater_log::error::ReadError;
@@ -10,6 +11,16 @@ use highwater_tier::bucket::BucketError;
 use highwater_tier::error::TierError;
 use std::io;
 use std::ops::Range;
+
+/// The circumstances of one decision.
+#[derive(Clone, Copy)]
+pub struct Circumstances<'a> {
+    pub config: &'a TierConfig,
+    pub now_ms: i64,
+    pub may_compact: bool,
+    /// The last step was an upload. Other work comes first then, so that a busy partition gets it too.
+    pub has_just_uploaded: bool,
+}
 
 /// A step that writes no object. It never waits for a [`BucketStep`], so a hanging upload delays no deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use crate::status::RoleSnapshot;
 use crate::testing::{Replica, answer, batch, batch_of, image, three};
 use crate::watcher::Watcher;
 use futures::FutureExt;
+use highwater_config::topic::Durability;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acks_all_waits_until_all_of_the_isr_has_it_on_disk() {

@@ -1,6 +1,7 @@
 use super::*;
 use crate::error::MirrorRefusal;
 use crate::testing::{Replica, batch, batch_of, id, image, marker};
+use highwater_config::topic::Durability;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::*;
 use highwater_records::builder::BatchBuilder;

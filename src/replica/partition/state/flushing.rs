@@ -1,15 +1,24 @@
-//! Keeps the flushes of one log apart: at most one is under way at a time.
+//! Decides when a log is flushed and which of its records count as stored. Keeps its flushes apart.
 //!
 //! Group commit still works: appends during a flush share the next one, which is queued as soon as this one ends.
 
+use super::actions::PendingActions;
+use crate::leader::Ends;
+use highwater_config::topic::Durability;
+use highwater_ids::Offset;
+use highwater_log::partition::flush::FlushTask;
+use highwater_log::partition::log::PartitionLog;
+use highwater_platform::clock;
 use tokio::sync::mpsc;
 
 /// Dropped when the flush that it waits for has ended.
 pub type Waiter = mpsc::Sender<()>;
 
-/// The flushes of one log. Invariant: at most one is under way, see [`highwater_log::disk::flusher::Flushable`].
-#[derive(Debug, Default)]
+/// The flushes of one log. Invariants:
+/// - At most one is under way, see [`highwater_log::disk::flusher::Flushable`].
+/// - With synced acks, only records below the log's durable end count for the high watermark.
 pub struct Flushing {
+    durability: Durability,
     under_way: bool,
     is_paused: bool,
     /// Another flush was asked for while one was under way.
@@ -21,6 +30,47 @@ pub struct Flushing {
 }
 
 impl Flushing {
+    pub(super) fn new(durability: Durability) -> Flushing {
+        Flushing { durability, under_way: false, is_paused: false, again: false, waiting: vec![], served: vec![] }
+    }
+
+    pub fn durability(&self) -> Durability {
+        self.durability
+    }
+
+    /// Returns the previous durability if it differs.
+    pub fn configure(&mut self, durability: Durability) -> Option<Durability> {
+        Some(std::mem::replace(&mut self.durability, durability)).filter(|before| *before != durability)
+    }
+
+    /// Returns the end of the log, and the end of the part that counts for the high watermark.
+    pub fn ends(&self, log: &PartitionLog) -> Ends {
+        let end = log.log_end();
+        Ends { log: end, counted: if self.durability == Durability::Sync { log.durable_end().min(end) } else { end } }
+    }
+
+    /// Whether records below `end` need a flush before they count.
+    pub fn is_needed_for(&self, log: &PartitionLog, end: Offset) -> bool {
+        self.durability == Durability::Sync && log.durable_end() < end
+    }
+
+    /// Whether a leader must queue a flush after an append at `base`. That holds after a retry or a failed append too:
+    /// an earlier flush may have failed temporarily, and nothing else would queue another.
+    pub fn is_due_after_append(&self, log: &PartitionLog, base: Offset) -> bool {
+        match self.durability {
+            Durability::Sync => log.durable_end() < log.log_end(),
+            Durability::PageCache => log.has_rolled_at(base),
+        }
+    }
+
+    /// Has a page-cache topic synced if it exceeds `flush.messages` or `flush.ms`. Returns whether the next tick must
+    /// look again.
+    pub fn keep_limits(&self, log: &PartitionLog, now_ms: i64, actions: &mut PendingActions) -> bool {
+        let has_limits = self.durability == Durability::PageCache;
+        actions.flush |= has_limits && log.exceeds_flush_limits(now_ms);
+        has_limits && log.waits_for_flush_ms()
+    }
+
     pub fn is_under_way(&self) -> bool {
         self.under_way
     }
@@ -30,32 +80,37 @@ impl Flushing {
         self.is_paused = is_paused;
     }
 
-    pub fn is_paused(&self) -> bool {
-        self.is_paused
-    }
-
     pub fn wait(&mut self, waiter: Waiter) {
         self.waiting.push(waiter);
     }
 
-    /// Returns whether a flush may begin. If one is under way, another is begun after it.
-    pub fn may_begin(&mut self) -> bool {
+    /// Begins a flush. If one is under way, another is begun after it. If there is nothing to flush, returns the
+    /// waiters, which need not wait.
+    #[must_use = "dropped once no lock is held"]
+    pub fn begin(&mut self, log: Option<&mut PartitionLog>) -> (Option<FlushTask>, Vec<Waiter>) {
         self.again |= self.under_way;
-        !self.under_way && !self.is_paused
+        if self.under_way || self.is_paused {
+            return (None, Vec::new());
+        }
+        let task = log.and_then(|log| match self.durability {
+            Durability::Sync => log.begin_flush(),
+            Durability::PageCache if log.exceeds_flush_limits(clock::wall_ms()) => log.begin_flush(),
+            Durability::PageCache => log.begin_flush_of_sealed(),
+        });
+        if task.is_some() {
+            (self.under_way, self.served) = (true, std::mem::take(&mut self.waiting));
+        }
+        (task, std::mem::take(&mut self.waiting))
     }
 
-    /// Begins a flush if `has_task` says that there is something to flush. Otherwise returns the waiters, which need
-    /// not wait.
-    #[must_use = "dropped once no lock is held"]
-    pub fn begin(&mut self, has_task: bool) -> Vec<Waiter> {
-        assert!(!self.under_way, "one flush of a log at a time");
-        self.under_way = has_task;
-        let waiting = std::mem::take(&mut self.waiting);
-        if has_task {
-            self.served = waiting;
-            return Vec::new();
+    /// Begins a flush through the journal, if that suffices.
+    pub fn begin_journaled(&mut self, log: &mut PartitionLog) -> Option<FlushTask> {
+        if self.durability != Durability::Sync || self.under_way || self.is_paused {
+            return None;
         }
-        waiting
+        let task = log.begin_journaled_flush()?;
+        (self.under_way, self.served) = (true, std::mem::take(&mut self.waiting));
+        Some(task)
     }
 
     /// Ends the flush. Returns whether another was asked for, and the waiters of this one.

@@ -1,53 +1,124 @@
 //! Decides what to do about damage in one copy, by the newest image.
 
+use super::actions::PendingActions;
 use crate::context::ReadyHold;
+use crate::error::PartitionError;
 use highwater_ids::*;
+use highwater_log::damage::Damage;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::command::DamageReport;
 use highwater_metadata::image::topics::Partition as PartitionImage;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// A partition is checked this often at most, however often suspicions are raised.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The state of damage and repair in one partition. Invariant: all fields but `last_checked_at` are valid only while
-/// the log has damage.
+/// The state of damage and repair in one partition. Invariants:
+/// - Damage is repaired only while nobody relies on this copy, and only in a later epoch than `noted_in`.
+/// - `noted_in`, `alone` and `holds_ready` are valid only while the log has damage.
 #[derive(Default)]
 pub struct Integrity {
-    pub copy_status: CopyStatus,
+    copy_status: CopyStatus,
     /// The leader epoch in which the damage was noted. In later epochs this copy sends only fetches that fill the
     /// damage.
-    pub noted_in: LeaderEpoch,
+    noted_in: LeaderEpoch,
     /// The controller knows no other replica that holds all acknowledged records.
-    pub alone: bool,
+    alone: bool,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
-    pub holds_ready: Option<ReadyHold>,
+    holds_ready: Option<ReadyHold>,
     last_checked_at: Option<Instant>,
 }
 
 impl Integrity {
-    /// Called when damage is noted in this leader epoch.
-    pub fn on_damage(&mut self, epoch: LeaderEpoch) {
-        self.noted_in = epoch;
-        self.alone = false;
+    pub fn show(&mut self, view: &PartitionImage, me: BrokerId) {
+        self.copy_status = CopyStatus {
+            is_trusted: view.isr.contains(&me) || view.elr.contains(&me),
+            has_other_leader: view.leader.is_some_and(|leader| leader != me),
+            is_only: view.isr.iter().chain(&view.elr).all(|replica| *replica == me),
+        };
+    }
+
+    /// Whether no other replica is in the ISR or the ELR.
+    pub fn is_only_copy(&self) -> bool {
+        self.copy_status.is_only
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        self.alone
+    }
+
+    /// Has damage reported that was noted in this leader epoch.
+    pub fn on_damage(&mut self, epoch: LeaderEpoch, actions: &mut PendingActions) {
+        (self.noted_in, self.alone, actions.damaged) = (epoch, false, true);
+    }
+
+    /// Has damage reported before the node becomes ready. Fetches of the previous process no longer count.
+    pub fn on_damage_at_opening(&mut self, hold: impl FnOnce() -> ReadyHold, actions: &mut PendingActions) {
+        (self.noted_in, actions.damaged) = (LeaderEpoch::NONE, true);
+        self.holds_ready.get_or_insert_with(hold);
+    }
+
+    pub fn release_ready(&mut self) {
+        self.holds_ready = None;
     }
 
     /// Decides the next step for noted damage.
-    pub fn step(&self, epoch: LeaderEpoch) -> Step {
+    pub(super) fn step(&self, epoch: LeaderEpoch) -> Step {
         step(self.copy_status, epoch, self.noted_in)
     }
 
-    /// Returns whether a suspicion may be checked now. If so, the next one must wait.
-    pub fn admits_check(&mut self, now: Instant) -> bool {
-        let admits = self.last_checked_at.is_none_or(|at| now.saturating_duration_since(at) >= CHECK_INTERVAL_MIN);
-        if admits {
-            self.last_checked_at = Some(now);
+    /// Returns the report for the controller. The inner `None` means that nothing is to be reported now, the outer one
+    /// that there is no damage any more.
+    pub fn report(
+        &mut self,
+        id: TopicPartition,
+        damage: Option<&Damage>,
+        epoch: LeaderEpoch,
+    ) -> Option<Option<DamageReport>> {
+        let is_due = self.step(epoch) == Step::Report;
+        // Readiness need not wait for a copy that nobody relies on.
+        if damage.is_none() || (!is_due && epoch != LeaderEpoch::NONE) {
+            self.release_ready();
         }
-        admits
+        Some(is_due.then_some(DamageReport { partition: id, leader_epoch: epoch, from: damage?.from }))
     }
 
-    /// Called when a check begins that must not wait.
-    pub fn on_check(&mut self, now: Instant) {
-        self.last_checked_at = Some(now);
+    /// Notes that the controller has refused a report. Returns true the first time.
+    pub fn on_refusal(&mut self) -> bool {
+        !std::mem::replace(&mut self.alone, true)
     }
+
+    /// Has the records from `offset` on checked for damage, unless the last check began a moment ago.
+    pub fn suspect(&mut self, offset: Offset, now: Instant, actions: &mut PendingActions) {
+        if self.last_checked_at.is_none_or(|at| now.saturating_duration_since(at) >= CHECK_INTERVAL_MIN) {
+            self.check(offset..offset, now, actions);
+        }
+    }
+
+    /// Has a range checked for damage at once. The next suspicion must wait.
+    pub fn check(&mut self, range: Range<Offset>, now: Instant, actions: &mut PendingActions) {
+        (self.last_checked_at, actions.suspect) = (Some(now), Some(range));
+    }
+
+    /// Returns where a read at `offset` must end, or an error if the record there is damaged.
+    pub fn read_end(&self, log: &PartitionLog, offset: Offset, upper: Offset) -> Result<Offset, PartitionError> {
+        match log.damage() {
+            Some(damage) if damage.covers(offset) => {
+                Err(PartitionError::Damaged { from: damage.from, to: damage.to, alone: self.alone })
+            }
+            Some(damage) if offset < damage.from && !damage.is_cut() => Ok(upper.min(damage.from)),
+            _ => Ok(upper),
+        }
+    }
+}
+
+/// Returns where the damage in the remaining log begins, if good batches may lie behind it. If a recovery has cut the
+/// damage off, there is nothing to fill.
+pub fn fill_start(log: &PartitionLog) -> Option<Offset> {
+    let damage = log.damage().filter(|damage| !damage.is_cut())?;
+    let from = damage.from.max(log.log_start());
+    (from < damage.to && from < log.log_end()).then_some(from)
 }
 
 /// The next step for noted damage.
@@ -61,36 +132,15 @@ pub enum Step {
     Wait,
 }
 
-/// The fetches that a follower may send.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AllowedFetches {
-    /// Any fetch: there is no damage, or none any more.
-    All,
-    /// Only a fetch from this offset on, to fill the damage.
-    Fill(Offset),
-    /// None yet.
-    Wait,
-}
-
 /// How far others rely on this copy, by the newest image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CopyStatus {
+struct CopyStatus {
     /// This copy is in the ISR or the ELR.
-    pub is_trusted: bool,
+    is_trusted: bool,
     /// Another replica leads.
-    pub has_other_leader: bool,
+    has_other_leader: bool,
     /// No other replica is in the ISR or the ELR.
-    pub is_only: bool,
-}
-
-impl CopyStatus {
-    pub fn of(view: &PartitionImage, me: BrokerId) -> CopyStatus {
-        CopyStatus {
-            is_trusted: view.isr.contains(&me) || view.elr.contains(&me),
-            has_other_leader: view.leader.is_some_and(|leader| leader != me),
-            is_only: view.isr.iter().chain(&view.elr).all(|replica| *replica == me),
-        }
-    }
+    is_only: bool,
 }
 
 fn step(copy_status: CopyStatus, epoch: LeaderEpoch, noted_in: LeaderEpoch) -> Step {

@@ -10,13 +10,13 @@ use highwater_records::validate::ValidBatches;
 /// The image's facts about a mirror partition. All but `is_in_cutover` change only with the leader epoch.
 #[derive(Clone, Debug)]
 pub struct MirrorRules {
-    pub is_writable: bool,
+    is_writable: bool,
     is_in_cutover: bool,
     epoch_floor: LeaderEpoch,
     /// Set once the partition takes writes.
     mirrored_end: Option<Offset>,
     retired_producer_ids_end: i64,
-    pub reversal: Option<Reversal>,
+    reversal: Option<Reversal>,
 }
 
 impl MirrorRules {
@@ -39,6 +39,10 @@ impl MirrorRules {
         self.is_in_cutover = image.mirrors.topics.get(&topic).is_some_and(|topic| {
             matches!(topic.state, MirrorState::Promoting | MirrorState::FailingOver | MirrorState::Promoted { .. })
         });
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        !self.is_writable
     }
 
     /// Decides whether a client or a coordinator may append these batches.
@@ -69,5 +73,14 @@ impl MirrorRules {
         let end = log.log_end();
         let is_own = |reversal: &Reversal| log.epoch_at(Offset(end.0 - 1)).is_some_and(|last| last < reversal.epoch);
         self.reversal.filter(|reversal| end > reversal.common_end && is_own(reversal))
+    }
+
+    /// Returns where a former source that leads in `epoch` cuts off its own records, if the operator has allowed it.
+    pub fn cut_before_leading(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
+        let end = log.log_end();
+        // Retention may have left nothing of the tail but its offsets, which the other cluster has given out again.
+        let has_expired = |it: &Reversal| it.epoch == epoch && log.log_start() == end && end > it.common_end;
+        let allowed = self.uncopied_tail(log).filter(|reversal| reversal.cuts_tail);
+        allowed.or(self.reversal.filter(has_expired)).map(|it| it.common_end)
     }
 }

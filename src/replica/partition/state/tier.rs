@@ -4,8 +4,15 @@
 //! log start          local start        tiered end       last stable offset
 //!     ├── the bucket only ──┼──── both ─────┼── disks only ──────┼──── … log end
 //! ```
+//!
+//! `plan` decides the steps that commit or upload. `copy` decides when uploaded records leave the disk or come back, and
+//! when the log begins again at the tiered end.
 
+use super::actions::PendingActions;
+use super::integrity::Integrity;
+use super::role::Role;
 use crate::config::untiered_log_config;
+use crate::status::TierStatus;
 use highwater_config::topic::TopicConfig;
 use highwater_config::topic_tiering::Tiering;
 use highwater_ids::*;
@@ -13,48 +20,64 @@ use highwater_log::config::LogConfig;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::TieredPartition;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
+
+mod copy;
+mod plan;
 
 /// The time for a follower to begin at the tiered end and to catch up from there.
 const FOLLOWER_WAIT_MS: i64 = 30_000;
 
+/// Invariants:
+/// - `entry` never goes back to an older image.
+/// - `wanted_start` and `restart` belong to one leader epoch, in which `wanted_start` never falls.
+/// - No offset that it lets local retention or a trim reach lies above the high watermark.
 pub struct TierState {
-    pub tiering: Tiering,
+    tiering: Tiering,
     /// The topic's own retention and compaction, which apply to the bucket. The log has the local ones.
-    pub whole: LogConfig,
+    whole: LogConfig,
     /// `None` until a leader has committed the first entry.
-    pub entry: Option<TieredPartition>,
+    entry: Option<TieredPartition>,
     /// The revision of all tiers in the image that `entry` is from.
     seen_revision: u64,
     /// The log start that this leader is about to commit.
-    pub wanted_start: Offset,
+    wanted_start: Offset,
     /// Records below this offset are uploaded at once.
-    pub urgent_end: Offset,
+    urgent_end: Offset,
     /// When this leader first saw the oldest records that are not uploaded.
-    pub pending_since_ms: Option<i64>,
-    pub is_retention_due: bool,
+    pending_since_ms: Option<i64>,
+    is_retention_due: bool,
     /// The partition is a mirror, so its source's log start takes the place of the topic's retention.
-    pub follows_source: bool,
+    follows_source: bool,
     /// The entry has changed, so local segments may go.
-    pub is_trim_due: bool,
-    pub restart: Restart,
+    is_trim_due: bool,
+    restart: Restart,
     /// When this leader began to keep its local start for a follower.
     follower_wait_since_ms: Option<i64>,
-    /// The error of the last attempt to change the bucket or to begin from it.
-    pub problem: Option<String>,
     /// Local retention removes the segments below this offset, once the bucket is seen to have their records.
-    pub expired_local_end: Offset,
+    expired_local_end: Offset,
     /// The first offset that stays on the disk because its object is missing or damaged.
-    pub unconfirmed_at: Option<Offset>,
-    /// The error of the last attempt to drop or to download records.
-    pub copy_problem: Option<String>,
+    unconfirmed_at: Option<Offset>,
     /// No new revision is begun while a repair holds this token.
-    pub pause: Weak<()>,
+    pause: Weak<()>,
+    /// The error of the last attempt to change the bucket or to begin from it. It is only shown.
+    pub problem: Option<String>,
+    /// The error of the last attempt to drop or to download records. It is only shown.
+    pub copy_problem: Option<String>,
+}
+
+/// The other parts of the replica, as far as the tier's decisions look at them.
+#[derive(Clone, Copy)]
+pub struct LocalCopy<'a> {
+    pub log: &'a PartitionLog,
+    pub role: &'a Role,
+    pub integrity: &'a Integrity,
+    pub high_watermark: Offset,
 }
 
 /// Whether the log is to begin again at the tiered end. The replica neither leads nor fetches meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restart {
+enum Restart {
     No,
     /// The follower is empty. It may fetch from the leader instead, if the bucket fails.
     Shortcut,
@@ -93,19 +116,50 @@ impl TierState {
         }))
     }
 
-    /// Takes the partition's entry from an image, unless a newer one was seen.
-    pub fn show(&mut self, image: &Image, id: TopicPartition) {
+    /// Takes the partition's entry from an image, unless a newer one was seen. Retention in the bucket is off while
+    /// the partition is a mirror.
+    pub(super) fn show(&mut self, image: &Image, id: TopicPartition, is_mirror: bool, actions: &mut PendingActions) {
         if image.tiers.revision >= self.seen_revision {
             let entry = image.tiers.partitions.get(&id).copied();
             self.is_trim_due |= entry != self.entry;
             (self.entry, self.seen_revision) = (entry, image.tiers.revision);
         }
+        (self.follows_source, actions.tier) = (is_mirror, true);
+        // A deletion of records may wait for the entry's start.
+        actions.follower_start |= self.is_trim_due;
     }
 
     /// Forgets the wishes of the last leader epoch.
     pub fn begin_epoch(&mut self) {
         (self.wanted_start, self.restart) = (Offset::ZERO, Restart::No);
         (self.pending_since_ms, self.follower_wait_since_ms, self.problem) = (None, None, None);
+    }
+
+    /// Returns a token that keeps new revisions from beginning; `None` while another caller holds one.
+    pub fn pause(&mut self) -> Option<Arc<()>> {
+        let token = (self.pause.strong_count() == 0).then(|| Arc::new(()))?;
+        self.pause = Arc::downgrade(&token);
+        Some(token)
+    }
+
+    /// Returns the status without its pending bytes, because they need a read.
+    pub fn status(&self, LocalCopy { log, role, .. }: LocalCopy<'_>) -> TierStatus {
+        let entry = self.entry.unwrap_or_default();
+        // A follower that failed to take the shortcut fetches from its leader instead.
+        let is_retried = role.is_leader() || matches!(self.restart, Restart::Needed(_));
+        TierStatus {
+            start: self.log_start(log),
+            local_start: self.local_start(log),
+            tiered_end: entry.end(),
+            local_bytes: log.size_bytes(),
+            remote_bytes: entry.bytes(),
+            pending_bytes: 0,
+            pending_since_ms: self.pending_since_ms,
+            is_copy_disabled: self.tiering.is_copy_disabled,
+            problem: self.problem.clone().filter(|_| is_retried).or_else(|| self.copy_problem.clone()),
+            log_start: log.log_start(),
+            downloads: self.tiering.downloads,
+        }
     }
 
     /// Whether a follower that fetches at `offset` must begin at the tiered end. `last_epoch` is that of its last
@@ -130,7 +184,7 @@ impl TierState {
     }
 
     /// Whether local retention and compaction rest, because both raise the local start.
-    pub fn waits_for_follower(&self, now_ms: i64) -> bool {
+    fn waits_for_follower(&self, now_ms: i64) -> bool {
         self.has_wait_begun_within(FOLLOWER_WAIT_MS, now_ms)
     }
 
@@ -169,42 +223,19 @@ impl TierState {
     }
 
     /// Returns the offset below which the disk's records are deleted, or compacted in the bucket.
-    pub fn obsolete_end(&self) -> Offset {
+    fn obsolete_end(&self) -> Offset {
         let Some(entry) = self.entry else { return Offset::ZERO };
         entry.stored.map_or(entry.start, |stored| entry.start.max(stored.compaction.clean_end))
     }
 
-    /// Returns the offset up to which local retention may remove segments.
-    pub fn droppable_end(&self, may_drop_uploaded: bool) -> Offset {
-        self.entry.map_or(Offset::ZERO, |entry| if may_drop_uploaded { entry.covered_end() } else { entry.start })
+    /// Returns the offset at which the next upload begins.
+    pub fn covered_end(&self) -> Offset {
+        self.entry.map_or(Offset::ZERO, |entry| entry.covered_end())
     }
 
-    /// Whether the log ends below offsets that were uploaded or deleted.
-    pub fn is_ahead_of(&self, log: &PartitionLog) -> bool {
-        self.entry.is_some_and(|entry| log.log_end() < entry.covered_end())
-    }
-
-    /// Whether the log does not go on from the bucket: it holds other records, or has lost the producers.
-    ///
-    /// A replica in sync differs only after an unclean election. Without one, a wrong epoch is damage, and must not
-    /// cost the records above the tiered end.
-    pub fn differs_from(&self, log: &PartitionLog, in_sync: bool, unclean_epoch: Option<LeaderEpoch>) -> bool {
-        let Some(stored) = self.entry.filter(TieredPartition::has_records).and_then(|entry| entry.stored) else {
-            return false;
-        };
-        if log.log_end() < stored.end {
-            return false;
-        }
-        if log.log_end() == stored.end && stored.state.is_some() && log.has_lost_producers() {
-            return true;
-        }
-        let holds_last = log.log_start() < stored.end;
-        let own = log.epoch_at(if holds_last { Offset(stored.end.0 - 1) } else { log.log_start() });
-        // A log that holds no records has nothing to compare.
-        own.filter(|_| log.log_start() < log.log_end()).is_some_and(|own| {
-            let differs = if holds_last { own != stored.last_epoch } else { own < stored.last_epoch };
-            differs && (!in_sync || unclean_epoch.is_some_and(|unclean| unclean > own))
-        })
+    /// Returns the offset behind the last uploaded record.
+    pub fn tiered_end(&self) -> Offset {
+        self.entry.map_or(Offset::ZERO, |entry| entry.end())
     }
 }
 

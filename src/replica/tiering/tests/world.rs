@@ -3,9 +3,9 @@
 use crate::config::ReplicaConfig;
 use crate::error::PartitionError;
 use crate::partition::Partition;
-use crate::partition::tier_plan::Circumstances;
 use crate::request::{OffsetSpec, ReadRequest};
 use crate::testing::{Replica, id, image, marker};
+use crate::tiering::steps::Circumstances;
 use crate::tiering::steps::{LocalStep, StepError};
 use crate::tiering::{changes, copies, local};
 use highwater_config::broker::BrokerConfigs;

@@ -1,82 +1,77 @@
 //! Decides what a tiered partition does next. These calls may read indexes from the disk.
 
-use super::Partition;
-use super::state::tier::{Restart, TierState};
-use super::state::{PartitionState, Role};
-use super::tier::trim_target;
-use crate::tiering::steps::{BucketStep, BucketWork, Expiry, LocalStep, Upload};
-use highwater_config::tier::TierConfig;
+use super::{LocalCopy, Restart, TierState};
+use crate::tiering::steps::{BucketStep, BucketWork, Circumstances, Expiry, LocalStep, Upload};
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_tier::compaction::may_be_due;
 
-/// The circumstances of one decision.
-#[derive(Clone, Copy)]
-pub(crate) struct Circumstances<'a> {
-    pub config: &'a TierConfig,
-    pub now_ms: i64,
-    pub may_compact: bool,
-    /// The last step was an upload. Other work comes first then, so that a busy partition gets it too.
-    pub has_just_uploaded: bool,
-}
+impl TierState {
+    /// Has the leader commit a higher log start, after which the replicas drop their records.
+    pub fn raise_start(&mut self, start: Offset) {
+        self.wanted_start = self.wanted_start.max(start);
+    }
 
-impl Partition {
-    /// Whether the partition is tiered and still hosted here.
-    pub(crate) fn is_tiered(&self) -> bool {
-        let state = self.state.lock();
-        state.tier.is_some() && state.log.is_some()
+    /// Has the leader apply the topic's retention to the bucket.
+    pub fn ask_for_retention(&mut self) {
+        self.is_retention_due = true;
+    }
+
+    pub fn upload_up_to(&mut self, end: Offset) {
+        self.urgent_end = self.urgent_end.max(end);
+    }
+
+    /// Notes that all records were uploaded that were stable when the upload began.
+    pub fn note_caught_up(&mut self) {
+        self.pending_since_ms = None;
     }
 
     /// Returns the next step that writes no object.
-    pub(crate) fn next_local_step(&self, now_ms: i64) -> Option<LocalStep> {
-        let state = &mut *self.state.lock();
-        let trim_target = trim_target(state)?;
-        let (tier, log) = (state.tier.as_mut()?, state.log.as_ref().filter(|log| !log.is_offline())?);
-        let epoch = state.leader_epoch;
-        if tier.is_trim_due || trim_target > log.log_start() {
+    pub fn next_local_step(&mut self, copy: LocalCopy<'_>, me: BrokerId, now_ms: i64) -> Option<LocalStep> {
+        let (log, epoch) = (Some(copy.log).filter(|log| !log.is_offline())?, copy.role.epoch());
+        if self.is_trim_due || self.trim_target(copy) > log.log_start() {
             return Some(LocalStep::Trim);
         }
-        let Role::Leader(leader) = &state.role else {
-            let (entry, is_elected) = (tier.entry?, state.leader == Some(self.node.broker));
-            let is_due = match tier.restart {
+        let Some(leader) = copy.role.leader() else {
+            let (entry, is_elected) = (self.entry?, copy.role.hint().leader == Some(me));
+            let is_due = match self.restart {
                 Restart::Shortcut => true,
                 Restart::Needed(start) => entry.covered_end() >= start,
                 Restart::No | Restart::Declined => false,
             };
             return is_due.then_some(LocalStep::Restart { epoch, entry, is_elected });
         };
-        let Some(entry) = tier.entry else {
-            return Some(LocalStep::RaiseStart { epoch, start: tier.wanted_start.max(log.log_start()) });
+        let Some(entry) = self.entry else {
+            return Some(LocalStep::RaiseStart { epoch, start: self.wanted_start.max(log.log_start()) });
         };
-        if tier.is_retention_due && leader.knows_high_watermark() {
-            let expired_end = expired_end(tier, &entry, log, now_ms, state.high_watermark);
-            tier.is_retention_due = expired_end > entry.start;
-            tier.wanted_start = tier.wanted_start.max(expired_end);
+        if self.is_retention_due && leader.knows_high_watermark() {
+            let expired_end = expired_end(self, &entry, log, now_ms, copy.high_watermark);
+            self.is_retention_due = expired_end > entry.start;
+            self.raise_start(expired_end);
         }
         // The log has begun again above the bucket, so the list must too.
         if log.log_start() > entry.covered_end() {
-            tier.wanted_start = tier.wanted_start.max(log.log_start());
+            self.raise_start(log.log_start());
         }
-        if tier.wanted_start > entry.start {
-            return Some(LocalStep::RaiseStart { epoch, start: tier.wanted_start });
+        if self.wanted_start > entry.start {
+            return Some(LocalStep::RaiseStart { epoch, start: self.wanted_start });
         }
         let oldest_open = log.open_transactions().next()?;
-        let state = entry.stored?.state.filter(|_| tier.has_lost_marker(log, oldest_open.id))?;
+        let state = entry.stored?.state.filter(|_| self.has_lost_marker(log, oldest_open.id))?;
         Some(LocalStep::EndTransactions { epoch, state })
     }
 
     /// Returns the next change of the partition's objects, if this replica leads.
-    pub(crate) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
-        let state = &mut *self.state.lock();
-        let epoch = state.leading(LeaderEpoch::NONE).ok()?.1.epoch();
-        let entry = state.tier.as_ref().filter(|tier| tier.pause.strong_count() == 0)?.entry?;
-        let upkeep = upkeep(state, &entry, circumstances);
-        let work = match upkeep {
+    pub fn next_bucket_step(&mut self, copy: LocalCopy<'_>, circumstances: Circumstances<'_>) -> Option<BucketStep> {
+        let (epoch, entry) = (copy.role.leader()?.epoch(), self.entry.filter(|_| self.pause.strong_count() == 0)?);
+        let work = match upkeep(self, &entry, copy.log, circumstances) {
             Some(work) if circumstances.has_just_uploaded => work,
-            _ => upload(state, &entry, circumstances).map(|upload| BucketWork::Upload(Box::new(upload))).or(upkeep)?,
+            upkeep => {
+                upload(self, copy, circumstances).map(|upload| BucketWork::Upload(Box::new(upload))).or(upkeep)?
+            }
         };
-        Some(BucketStep { epoch, entry, config: state.tier.as_ref()?.whole.clone(), work })
+        Some(BucketStep { epoch, entry, config: self.whole.clone(), work })
     }
 }
 
@@ -107,8 +102,13 @@ fn expired_end(tier: &TierState, entry: &TieredPartition, log: &PartitionLog, no
     end.min(upper)
 }
 
-fn upkeep(state: &PartitionState, entry: &TieredPartition, circumstances: Circumstances<'_>) -> Option<BucketWork> {
-    let (tier, log, stored) = (state.tier.as_ref()?, state.log.as_ref()?, entry.stored?);
+fn upkeep(
+    tier: &TierState,
+    entry: &TieredPartition,
+    log: &PartitionLog,
+    circumstances: Circumstances<'_>,
+) -> Option<BucketWork> {
+    let stored = entry.stored?;
     if stored.oldest?.end <= entry.start {
         return Some(BucketWork::Expire(expiry(tier, entry, log, circumstances.now_ms)));
     }
@@ -118,11 +118,9 @@ fn upkeep(state: &PartitionState, entry: &TieredPartition, circumstances: Circum
     (may_compact && may_be_due(&stored, &tier.whole, circumstances.now_ms)).then_some(BucketWork::Compact)
 }
 
-fn upload(state: &mut PartitionState, entry: &TieredPartition, circumstances: Circumstances<'_>) -> Option<Upload> {
-    let Circumstances { config, now_ms, .. } = circumstances;
-    let (log, from) = (state.log.as_ref()?, entry.covered_end());
-    let stable = state.read_end(log, from, log.last_stable(state.high_watermark)).ok()?;
-    let tier = state.tier.as_mut()?;
+fn upload(tier: &mut TierState, copy: LocalCopy<'_>, circumstances: Circumstances<'_>) -> Option<Upload> {
+    let (Circumstances { config, now_ms, .. }, log, from) = (circumstances, copy.log, tier.covered_end());
+    let stable = copy.integrity.read_end(log, from, log.last_stable(copy.high_watermark)).ok()?;
     if tier.tiering.is_copy_disabled || from < log.log_start() || from >= stable {
         tier.pending_since_ms = None;
         return None;

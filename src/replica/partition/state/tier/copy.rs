@@ -1,0 +1,193 @@
+//! This replica's copy of the uploaded records: when it leaves the disk, when it comes back, and when the whole log
+//! begins again at the tiered end.
+
+use super::{LocalCopy, Restart, TierState};
+use crate::context::ReplicaContext;
+use crate::tiering::steps::CopyStep;
+use highwater_ids::*;
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::tiers::TieredPartition;
+use std::io;
+use std::ops::Range;
+
+impl TierState {
+    /// Returns the next step that needs both the bucket and the disk.
+    pub fn next_copy_step(&mut self, copy: LocalCopy<'_>, node: &ReplicaContext, now_ms: i64) -> Option<CopyStep> {
+        let step = self.plan_copy_step(copy, node, now_ms);
+        if step.is_none() {
+            (self.copy_problem, self.unconfirmed_at) = (None, None);
+        }
+        step
+    }
+
+    fn plan_copy_step(&self, copy: LocalCopy<'_>, node: &ReplicaContext, now_ms: i64) -> Option<CopyStep> {
+        let log = Some(copy.log).filter(|log| !log.is_offline())?;
+        let (entry, log_start) = (self.readable(log)?, log.log_start());
+        if self.tiering.downloads {
+            let is_due = entry.start < log_start && !self.is_ahead_of(log) && self.has_history_of(copy);
+            return is_due.then_some(CopyStep::Download { entry, log_start, bytes: log.config().segment_bytes });
+        }
+        let expired_end = self.expired_local_end.min(self.droppable_end(copy.high_watermark, now_ms));
+        // A known fault is looked at until it is repaired, even if its records are no longer due.
+        let fault_end = self.unconfirmed_at.map_or(Offset::ZERO, |offset| entry.end().min(offset + 1));
+        let offsets = log_start.max(entry.start)..expired_end.max(self.superseded_end(copy)).max(fault_end);
+        (!offsets.is_empty() && node.trusts_bucket()).then(|| CopyStep::Release {
+            entry,
+            offsets,
+            // One download of the records is enough to keep their last good copy on a disk.
+            is_deep: copy.role.is_leader() || self.unconfirmed_at.is_some(),
+            unconfirmed_at: self.unconfirmed_at,
+        })
+    }
+
+    /// Notes the first offset that the bucket was found to lack, or that it lacks none.
+    pub fn note_unconfirmed(&mut self, offset: Option<Offset>) {
+        self.unconfirmed_at = offset;
+    }
+
+    pub fn unconfirmed_at(&self) -> Option<Offset> {
+        self.unconfirmed_at
+    }
+
+    pub fn begin_trim(&mut self) {
+        self.is_trim_due = false;
+    }
+
+    /// Returns the offset below which the disk's records are deleted.
+    pub fn trim_target(&self, copy: LocalCopy<'_>) -> Offset {
+        self.deleted_end().min(copy.high_watermark)
+    }
+
+    /// Returns the offset up to which local retention may remove the segments that the bucket is seen to have.
+    pub fn droppable_end(&self, high_watermark: Offset, now_ms: i64) -> Offset {
+        let keeps_uploaded = self.tiering.downloads || self.waits_for_follower(now_ms);
+        high_watermark.min(if keeps_uploaded { self.deleted_end() } else { self.covered_end() })
+    }
+
+    /// Notes the segments that local retention has passed. Returns whether some wait for a look at the bucket.
+    pub fn note_expired(&mut self, copy: LocalCopy<'_>, now_ms: i64) -> io::Result<bool> {
+        let expired = copy.log.log_start_after_retention(now_ms, self.droppable_end(copy.high_watermark, now_ms))?;
+        self.expired_local_end = expired.map_or(Offset::ZERO, |start| start.offset());
+        Ok(self.expired_local_end > copy.log.log_start())
+    }
+
+    /// Returns the offset below which the bucket's records take the place of the disk's. They were compacted there, or
+    /// they are damaged here and no other replica can repair them.
+    pub fn superseded_end(&self, copy: LocalCopy<'_>) -> Offset {
+        let damage = copy.log.damage().filter(|damage| !damage.is_cut() && copy.integrity.is_alone());
+        let damaged_end = damage.and_then(|it| Some(it.to.min(self.covered_end())).filter(|end| *end > it.from));
+        let end = self.obsolete_end().max(damaged_end.unwrap_or_default()).min(copy.high_watermark);
+        if self.tiering.downloads { Offset::ZERO } else { end }
+    }
+
+    /// Returns the offsets whose records the disk has, and which are committed and decided.
+    pub fn held_offsets(&self, copy @ LocalCopy { log, .. }: LocalCopy<'_>) -> Vec<Range<Offset>> {
+        if log.is_offline() || !self.has_history_of(copy) {
+            return Vec::new();
+        }
+        let (start, end) = (log.log_start(), log.last_stable(copy.high_watermark));
+        let (from, to) = log.damage().filter(|damage| !damage.is_cut()).map_or((end, end), |it| (it.from, it.to));
+        [start..from.min(end), to.max(start)..end].into_iter().filter(|range| !range.is_empty()).collect()
+    }
+
+    /// Whether no unclean election can have given the log's offsets to other records.
+    fn has_history_of(&self, copy: LocalCopy<'_>) -> bool {
+        let in_sync = copy.role.is_in_sync();
+        !self.differs_from(copy, in_sync) && (in_sync || !copy.role.is_unclean_since(copy.log))
+    }
+
+    /// Whether the disk may serve a consumer at `offset`.
+    pub fn is_on_disk(&self, copy: LocalCopy<'_>, offset: Offset) -> bool {
+        let is_unfit = || self.is_ahead_of(copy.log) || self.differs_from(copy, copy.role.is_in_sync());
+        offset >= self.local_start(copy.log) && (copy.role.is_leader() || !is_unfit())
+    }
+
+    /// Returns whether a replica that was elected must first begin again at the tiered end, and notes that. The bucket
+    /// wins, because consumers may have read it, and other replicas have dropped their copies.
+    pub fn must_restart_to_lead(&mut self, copy: LocalCopy<'_>) -> bool {
+        let must_restart = self.is_ahead_of(copy.log) || self.differs_from(copy, true);
+        self.restart = if must_restart { Restart::Needed(Offset::ZERO) } else { Restart::No };
+        must_restart
+    }
+
+    /// Returns whether a follower must begin again at the tiered end before it fetches, and notes that. Only the
+    /// fetcher asks, so no response for the old log is on its way during the restart.
+    pub fn must_restart_to_follow(&mut self, copy: LocalCopy<'_>, node: &ReplicaContext) -> bool {
+        let (log, has_records) = (copy.log, self.entry.is_some_and(|entry| entry.has_records()));
+        let is_empty = log.log_start() == log.log_end();
+        self.restart = match self.restart {
+            // Retention has removed the records from the bucket too, so the leader's next response is another.
+            Restart::Needed(start) if !has_records && self.obsolete_end() >= start => Restart::No,
+            Restart::Needed(start) => Restart::Needed(start),
+            _ if self.differs_from(copy, copy.role.is_in_sync()) => Restart::Needed(Offset::ZERO),
+            Restart::Declined => Restart::Declined,
+            _ if self.tiering.downloads => Restart::No,
+            _ if has_records && is_empty && self.is_ahead_of(log) && node.may_skip_to_tiered_end() => Restart::Shortcut,
+            _ => Restart::No,
+        };
+        matches!(self.restart, Restart::Shortcut | Restart::Needed(_))
+    }
+
+    /// Has the log begin again at `leader_start` or later, because the leader's disk has no older records.
+    pub fn require_restart(&mut self, leader_start: Offset) {
+        self.restart = Restart::Needed(leader_start);
+    }
+
+    /// Lets an empty follower fetch from the leader, because the bucket has failed it.
+    pub fn decline_shortcut(&mut self) {
+        if self.restart == Restart::Shortcut {
+            self.restart = Restart::Declined;
+        }
+    }
+
+    /// Returns the lowest offset of the leader's disk that this follower would not copy after its restart, if that is
+    /// known. Also tells whether the restart is only a shortcut.
+    pub fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
+        match self.restart {
+            Restart::Shortcut => (Some(Offset::ZERO), true),
+            Restart::Needed(leader_start) if leader_start > Offset::ZERO => (Some(leader_start), false),
+            _ => (None, false),
+        }
+    }
+
+    /// Returns whether the log is still to begin again at `offset`.
+    pub fn confirm_restart(&mut self, offset: Offset, node: &ReplicaContext) -> bool {
+        if self.restart == Restart::Shortcut && !node.may_skip_to_tiered_end() {
+            self.restart = Restart::Declined;
+        }
+        matches!(self.restart, Restart::Shortcut | Restart::Needed(_))
+            && self.entry.is_some_and(|now| now.covered_end() >= offset)
+    }
+
+    pub fn end_restart(&mut self) {
+        self.restart = Restart::Declined;
+    }
+
+    /// Whether the log ends below offsets that were uploaded or deleted.
+    fn is_ahead_of(&self, log: &PartitionLog) -> bool {
+        log.log_end() < self.covered_end()
+    }
+
+    /// Whether the log does not go on from the bucket: it holds other records, or has lost the producers.
+    ///
+    /// A replica in sync differs only after an unclean election. Without one, a wrong epoch is damage, and must not
+    /// cost the records above the tiered end.
+    fn differs_from(&self, LocalCopy { log, role, .. }: LocalCopy<'_>, in_sync: bool) -> bool {
+        let Some(stored) = self.entry.filter(TieredPartition::has_records).and_then(|entry| entry.stored) else {
+            return false;
+        };
+        if log.log_end() < stored.end {
+            return false;
+        }
+        if log.log_end() == stored.end && stored.state.is_some() && log.has_lost_producers() {
+            return true;
+        }
+        let holds_last = log.log_start() < stored.end;
+        let own = log.epoch_at(if holds_last { Offset(stored.end.0 - 1) } else { log.log_start() });
+        // A log that holds no records has nothing to compare.
+        own.filter(|_| log.log_start() < log.log_end()).is_some_and(|own| {
+            let differs = if holds_last { own != stored.last_epoch } else { own < stored.last_epoch };
+            differs && (!in_sync || role.unclean_epoch().is_some_and(|unclean| unclean > own))
+        })
+    }
+}
