@@ -4,15 +4,22 @@
 
 use super::log::PartitionLog;
 use super::producers::{Producers, Staged};
+use super::writer::SegmentWriter;
 use crate::disk::recent::BATCH_BYTES_MAX;
 use crate::error::AppendError;
+use crate::segment::Segment;
 use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
 use highwater_records::control::marker_in;
 use highwater_records::error::RecordError;
 use highwater_records::validate::ValidBatches;
+use highwater_wire::compaction::LeaderCompaction;
 use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+/// Disk space that a roll takes for file names and small files.
+const ROLL_BYTES: u64 = 16 * 1024;
 
 /// The result of an append: the offsets that its records have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +127,8 @@ impl PartitionLog {
         // Begin a new segment where the records' own time has moved on. The leader does the same, batch by batch.
         let mut rest = &records.batches[..];
         while let Some(from) = rest.first() {
-            let (together, after) = rest.split_at(self.count_for_one_segment(rest));
+            let (together, after) =
+                rest.split_at(self.writer.count_for_one_segment(&self.config, self.log_end(), rest));
             let end = after.first().map_or(last.position + last.size, |next| next.position);
             let headers: Vec<BatchHeader> = together.iter().map(|batch| batch.header).collect();
             self.write(&mut [IoSlice::new(&records.bytes[from.position..end])], &headers, now_ms)?;
@@ -138,6 +146,31 @@ impl PartitionLog {
             log_append_time_ms: -1,
             duplicate: false,
         })
+    }
+
+    /// Appends a source's batches as the leader. They carry this leader's epoch already. Their sequences, sizes and
+    /// timestamps are not checked, because the source has accepted them.
+    ///
+    /// Kafka does not say where compaction has left gaps. So at the first gap this log allows them up to `source_end`,
+    /// durably. One write then covers the whole backlog, here and on each follower.
+    pub fn append_as_mirror(
+        &mut self,
+        records: &ValidBatches,
+        source_end: Offset,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
+        let mut next = self.log_end();
+        let has_new_gap = records.headers().any(|header| {
+            !self.segments.place_behind(std::mem::replace(&mut next, header.end_offset())).admits(header.base_offset)
+        });
+        if has_new_gap {
+            let source = LeaderCompaction { gaps_end: source_end, ..LeaderCompaction::default() };
+            self.expect_compacted(records, &source).map_err(|error| match self.is_offline() {
+                true => AppendError::Disk(error),
+                false => AppendError::NoSpace,
+            })?;
+        }
+        self.append_as_follower(records, now_ms)
     }
 
     /// Copies a client's batches into memory that the followers and consumers share.
@@ -202,10 +235,7 @@ impl PartitionLog {
         for header in headers {
             // The index rows stay in memory here, and a table that is open needs no disk.
             let noted = self.writer.index(&segment, header, position, self.config.index_interval_bytes);
-            if let Err(error) = noted {
-                self.go_offline(&error);
-                return Err(AppendError::Disk(error));
-            }
+            noted.map_err(|error| AppendError::Disk(self.offline_after(error)))?;
             self.epochs.assign(header.leader_epoch, header.base_offset);
             position += header.size() as u64;
         }
@@ -230,7 +260,7 @@ impl PartitionLog {
             true => self.context.free_space.ask(length)?,
             false => self.context.free_space.ask_above_reserve(length)?,
         }
-        if self.must_roll(length, headers, now_ms) {
+        if self.writer.must_roll(self.active(), &self.config, &self.context.files, length, headers, now_ms) {
             self.roll()?;
         }
         let position = self.active().size();
@@ -259,6 +289,38 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Seals the active segment and begins a new one at the log's end. After an error the old segment is still active.
+    pub(super) fn roll(&mut self) -> io::Result<()> {
+        let old = self.active().clone();
+        let new = Segment::empty(&self.context.files, &self.folder, self.log_end());
+        let file = match self.seal(&old, &new) {
+            // Keep the descriptor that the bytes were written through: a failed write-back is not reported to a later
+            // one.
+            Ok(file) => self.context.files.hold(self.writer.take_file().unwrap_or(file)),
+            Err(error) => {
+                // Remove the new segment: the old one grows on, and the new one would begin inside it.
+                let _ = disk::remove_file(&new.log.path());
+                self.snapshots.remove_at(new.base);
+                return Err(error);
+            }
+        };
+        self.durability.note_roll(old, file);
+        self.segments.roll(new);
+        self.writer = SegmentWriter::default();
+        self.publish_view();
+        Ok(())
+    }
+
+    /// Makes the new segment's file and finishes the old segment. The steps that a full disk may refuse come first.
+    /// Returns the old segment's file.
+    fn seal(&mut self, old: &Arc<Segment>, new: &Arc<Segment>) -> io::Result<Arc<disk::File>> {
+        self.context.free_space.ask(ROLL_BYTES)?;
+        new.log.get_or_create()?.set_len(0)?;
+        self.snapshots.write(new.base, &self.producers, &self.context.free_space, false)?;
+        old.write_indexes()?;
+        self.writer.trim(old)
+    }
+
     /// Applies a change to the producers, and enforces their bound if it added one.
     fn change_producers(&mut self, change: impl FnOnce(&mut Producers)) {
         let before = self.producers.len();
@@ -274,10 +336,7 @@ impl PartitionLog {
         self.published.publish_end(self.log_end());
         match self.active().spill_if_many().and_then(|()| self.spill_aborted()) {
             // The rows stay in memory, and a later append tries again.
-            Err(error) if !disk::is_transient(&error) => {
-                self.go_offline(&error);
-                Err(AppendError::Disk(error))
-            }
+            Err(error) if !disk::is_transient(&error) => Err(AppendError::Disk(self.offline_after(error))),
             _ => Ok(()),
         }
     }

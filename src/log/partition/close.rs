@@ -1,23 +1,31 @@
-//! Closing a log cleanly, so that the next opening can trust its files.
+//! Closing a log cleanly, so that the next opening can trust its files, and handing it over to its copy.
 
 use super::checkpoint::Content;
 use super::log::PartitionLog;
+use super::view::LogVersion;
 use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
 use highwater_ids::Offset;
 use highwater_platform::disk;
+use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The segments of a log at one moment.
+pub struct Layout {
+    pub(crate) folder: Arc<Path>,
+    pub(crate) version: LogVersion,
+    /// Id and size by base offset.
+    pub(crate) segments: BTreeMap<Offset, (u64, u64)>,
+    pub(crate) log_end: Offset,
+}
 
 impl PartitionLog {
     /// Closes the log cleanly: flushes it, cuts off preallocated space, and writes the producer snapshot and the
     /// recovery point. The log takes no appends afterwards.
     pub fn close(&mut self) -> io::Result<()> {
-        if self.is_offline() {
-            return Err(io::Error::other("the log is offline after a disk error"));
-        }
-        let closed = self.flush_and_checkpoint();
-        if let Err(error) = &closed {
-            self.warn_of_failed_close(error);
-        }
+        self.check_writable()?;
+        let closed = self.flush_and_checkpoint().inspect_err(|error| self.warn_of_failed_close(error));
         self.mark_closed();
         closed
     }
@@ -35,10 +43,9 @@ impl PartitionLog {
             index.sync_data()?;
         }
         if content.has_producers {
-            self.snapshots.write(self.log_end(), &self.producers, &self.context.free_space, true)?;
-            self.remove_snapshots_of_earlier_closes();
+            self.write_last_snapshot(true)?;
         }
-        self.checkpoint.replace(self.generation, content, &self.epochs)
+        self.checkpoint.replace(self.generation(), content, &self.epochs)
     }
 
     fn warn_of_failed_close(&self, error: &io::Error) {
@@ -62,7 +69,7 @@ impl PartitionLog {
         let has_producers = !self.producers.is_empty();
         let has_indexes = self.active().size() == 0 || !self.was_recovered;
         let has_snapshot =
-            self.generation == 0 && self.checkpoint.has_producers() && self.snapshots.contains(self.log_end());
+            self.generation() == 0 && self.checkpoint.has_producers() && self.snapshots.contains(self.log_end());
         let is_untouched =
             self.checkpoint.recovery_point() == self.log_end() && has_indexes && (has_snapshot || !has_producers);
         let is_unused = self.log_end() == Offset::ZERO && self.segments.bytes() == 0;
@@ -70,10 +77,12 @@ impl PartitionLog {
         (!is_untouched && !is_unused).then_some(content)
     }
 
-    /// Removes the snapshots of earlier clean closes. Those at the starts of segments stay, and suffice to rebuild
-    /// from.
-    fn remove_snapshots_of_earlier_closes(&mut self) {
+    /// Writes the snapshot at the log's end, and removes those of earlier clean closes. Those at the starts of segments
+    /// stay, and suffice to rebuild from.
+    fn write_last_snapshot(&mut self, durable: bool) -> io::Result<()> {
+        self.snapshots.write(self.log_end(), &self.producers, &self.context.free_space, durable)?;
         self.snapshots.remove(..self.segments.end(), |offset| !self.segments.has_base(offset));
+        Ok(())
     }
 }
 
@@ -124,9 +133,7 @@ impl PartitionLog {
         self.active().write_indexes()?;
         if content.has_producers {
             // A recovery may begin with the snapshot at a segment's start, so a torn one must never replace it.
-            let is_at_start = self.log_end() == self.active().base;
-            self.snapshots.write(self.log_end(), &self.producers, &self.context.free_space, is_at_start)?;
-            self.remove_snapshots_of_earlier_closes();
+            self.write_last_snapshot(self.log_end() == self.active().base)?;
         }
         self.checkpoint.stage(content, &self.epochs)
     }
@@ -135,5 +142,33 @@ impl PartitionLog {
         self.checkpoint.publish_staged()?;
         self.mark_closed();
         Ok(())
+    }
+}
+
+/// The log's part of a move to another log directory: it shows its layout to the copy, and hands its state over.
+impl PartitionLog {
+    pub fn layout(&self) -> Layout {
+        Layout {
+            folder: self.folder.clone(),
+            version: self.version(),
+            segments: self.segments.iter().map(|segment| (segment.base, (segment.id, segment.size()))).collect(),
+            log_end: self.log_end(),
+        }
+    }
+
+    /// Makes this copy look like `original`, whose end it has. Readers keep their handles.
+    pub(crate) fn continue_from(&mut self, original: &PartitionLog) {
+        self.segments.raise_start(original.log_start());
+        self.epochs = original.epochs.clone();
+        self.published = original.published.clone();
+    }
+
+    /// Replaces this log by its copy, and hands over the state that no file holds.
+    pub(crate) fn hand_over_to(&mut self, mut copy: PartitionLog) {
+        copy.may_use_reserve = self.may_use_reserve;
+        copy.writer.age.inherit(&self.writer.age);
+        copy.producers = std::mem::take(&mut self.producers);
+        copy.integrity.inherit(&mut self.integrity);
+        *self = copy;
     }
 }

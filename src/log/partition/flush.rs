@@ -164,7 +164,7 @@ impl PartitionLog {
             recovery_point: self.active().base,
             epochs: self.epochs.clone(),
         });
-        let (generation, patches) = (self.generation, self.integrity.patches());
+        let (generation, patches) = (self.generation(), self.integrity.patches());
         let names = self.durability.unsynced_names(&self.folder);
         let active = with_active.then(|| (self.active().base, self.active().size()));
         Ok(FlushTask {
@@ -206,7 +206,7 @@ impl PartitionLog {
             let note = self.integrity.note_synced(task.patches);
             self.update_damage_note(note);
         }
-        if task.generation == self.generation && !self.is_offline() {
+        if task.generation == self.generation() && !self.is_offline() {
             let sealed = task.sealed.as_ref().map_or(&[][..], |sealed| &sealed.segments);
             self.durability.note_synced(task.end, sealed, &task.names);
             if let Some((_, size)) = task.active.filter(|(base, _)| *base == self.active().base) {

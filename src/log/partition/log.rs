@@ -13,7 +13,10 @@ use super::producers::Producers;
 use super::reader::LogReader;
 use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
-use super::view::Published;
+use super::tiering::UploadSource;
+use super::transactions::reader::AbortedReader;
+use super::transactions::types::{ProducerState, TransactionMarker};
+use super::view::{LogVersion, Published};
 use super::writer::SegmentWriter;
 use crate::config::LogConfig;
 use crate::damage::Damage;
@@ -54,7 +57,7 @@ pub struct PartitionLog {
     pub(super) compaction: Arc<CompactionFile>,
     pub(super) checkpoint: Arc<Checkpoint>,
     /// Counts the truncations. Work that began without the lock in an earlier generation is void.
-    pub(super) generation: u64,
+    generation: u64,
 
     /// The active segment was checked at the opening, so the files of an earlier clean close are gone.
     pub(super) was_recovered: bool,
@@ -138,6 +141,10 @@ impl PartitionLog {
     pub fn reader(&self) -> LogReader {
         LogReader::new(self.published.clone())
     }
+    pub fn upload_source(&self) -> UploadSource {
+        let removed_markers_end = self.compaction().removed_tombstones_end;
+        UploadSource { reader: self.reader(), snapshots: self.snapshots.clone(), removed_markers_end }
+    }
     /// Whether the log remembers this idempotent producer. An unknown producer may begin with any sequence.
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.producers.knows(producer)
@@ -197,6 +204,57 @@ impl PartitionLog {
         self.epochs.at(offset)
     }
 
+    /// Returns the offset up to which a read_committed consumer may read.
+    pub fn last_stable(&self, high_watermark: Offset) -> Offset {
+        self.producers.unstable.last_stable(high_watermark).max(self.log_start())
+    }
+
+    /// Frees the memory of transactions whose markers the high watermark has passed.
+    pub fn forget_replicated_markers(&mut self, high_watermark: Offset) {
+        self.producers.unstable.forget_replicated(high_watermark);
+    }
+
+    pub fn aborted(&self) -> AbortedReader {
+        self.producers.aborted_reader(&self.folder, &self.published)
+    }
+
+    pub fn producer_state(&self, id: ProducerId) -> Option<ProducerState> {
+        self.producers.find(id).map(|producer| producer.describe(id))
+    }
+
+    pub fn producer_states(&self) -> Vec<ProducerState> {
+        self.producers.iter().map(|(id, producer)| producer.describe(id)).collect()
+    }
+
+    /// Returns the producers with an open transaction, the oldest transaction first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = ProducerState> {
+        self.producers.unstable.open.iter().filter_map(|(_, id)| self.producer_state(*id))
+    }
+
+    /// Returns an offset below which the log holds an earlier copy of `marker`, if it knows of one. A late copy must not
+    /// end the producer's next transaction (KIP-1228).
+    pub fn end_of_earlier_copy(&self, marker: &TransactionMarker) -> Option<Offset> {
+        self.producers.end_of_earlier_copy(marker)
+    }
+
+    /// Remembers the facts that the batch of a marker lacks. The leader calls this right after it has appended one.
+    pub fn note_marker(&mut self, marker: &TransactionMarker) {
+        self.producers.note_marker(marker, self.log_end());
+    }
+
+    pub fn has_marker_since(&self, producer: ProducerId, offset: Offset) -> bool {
+        self.producers.markers_end(producer) > offset
+    }
+
+    /// Forgets the aborted transactions that ended below `offset`. The log must hold none of their records any more.
+    pub fn forget_aborted_below(&mut self, offset: Offset) {
+        self.producers.forget_aborted_below(offset, &self.folder);
+    }
+
+    pub(super) fn spill_aborted(&mut self) -> io::Result<()> {
+        self.producers.spill_aborted(self.config.aborted_block_rows, &self.folder, &self.context.free_space)
+    }
+
     /// Whether a disk error ended the writing to this log or to its whole data folder, or the log was closed.
     pub fn is_offline(&self) -> bool {
         self.offline || self.context.offline.load(Ordering::Relaxed)
@@ -208,6 +266,26 @@ impl PartitionLog {
 
     pub(super) fn publish_view(&self) {
         self.published.publish_view(self.segments.view(&self.epochs));
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    pub(super) fn version(&self) -> LogVersion {
+        LogVersion { generation: self.generation, patches: self.integrity.patches() }
+    }
+
+    /// Shows a log that was cut or rewritten to its readers, and voids the reads, flushes and passes under way.
+    pub(super) fn begin_generation(&mut self) {
+        self.generation += 1;
+        self.show_to_readers();
+    }
+
+    /// Makes all reads use this log's segments, also those under way.
+    pub(crate) fn show_to_readers(&self) {
+        self.publish_view();
+        self.published.restart_reads();
     }
 
     pub(crate) fn context(&self) -> &Arc<Context> {

@@ -17,36 +17,39 @@
 //! | part | holds |
 //! |---|---|
 //! | `segment_list` | the segments, the log start and the log end |
-//! | `writer`, `segment_age` | the active segment's open file and reserved blocks; its age |
+//! | `writer`, `segment_age` | the active segment's open file and reserved blocks; its age, and when it is rolled |
 //! | `durability` | the durable end, and the sealed segments and names that need a sync |
 //! | `integrity` | known damage, and repairs that are not durable yet |
 //! | `epochs`, `producers`, `producer_snapshot` | leader epochs; the last batches of idempotent producers |
+//! | `transactions/` | the last stable offset, and the index of aborted transactions |
 //! | `view` | the state that readers see |
 //! | `checkpoint`, `checksum_line` | the recovery point and the log start on the disk |
 //!
-//! The operations put the changes of the parts and of the files in a safe order.
+//! The operations put the changes of the parts and of the files in a safe order. Only they have methods of the log.
 //!
 //! | operation | subject |
 //! |---|---|
-//! | `append`, `roll`, `flush` | new batches, new segments, and making them durable |
-//! | `reader`, `timestamps` | reads and searches, without the log's lock |
-//! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
-//! | `recovery`, `close`, `handover` | opening, closing, and moving to another log directory |
-//! | `truncation`, `retention` | removing the end of a log, its start, or all of it |
+//! | `append`, `flush` | new batches and segments, and making them durable |
+//! | `close` | closing, and moving to another log directory |
+//! | `truncation`, `retention` | removing the end of a log or all of it; removing its start |
 //! | `compaction/` | keeps the newest record of each key |
-//! | `scrub`, `known_damage`, `patch` | flipped bits: found, noted, filled in place or cut off |
-//! | `transactions/` | the last stable offset, and the index of aborted transactions |
-//! | `tiering` | reads for uploads, and a restart with the producers from the bucket |
+//! | `known_damage` | flipped bits: noted, filled in place or cut off |
+//!
+//! The other files work without the log.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `recovery` | opening |
+//! | `reader`, `timestamps`, `tiering` | reads, searches, and reads for uploads |
+//! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
+//! | `scrub`, `patch` | finding flipped bits; planning their repair |
 
 mod checksum_line;
-mod close;
 mod durability;
 mod empty_batches;
 mod integrity;
 mod known_damage;
-mod mirror;
 mod retention;
-mod roll;
 mod segment_age;
 mod segment_list;
 mod truncation;
@@ -60,9 +63,9 @@ pub(super) mod recovery;
 pub(super) mod view;
 
 pub mod append;
+pub mod close;
 pub mod compaction;
 pub mod flush;
-pub mod handover;
 pub mod log;
 pub mod patch;
 pub mod reader;

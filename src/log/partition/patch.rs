@@ -1,4 +1,4 @@
-//! Repairing damaged bytes in place with those of another copy. The records behind the damage stay.
+//! Plans the repair of damaged bytes in place, with those of another copy. The records behind the damage stay.
 //!
 //! Replicas hold the same batches byte for byte. So a batch of the same offset and epoch, with a good CRC, has the
 //! bytes that stood here: always below the high watermark, and above it as long as the epochs agree.
@@ -9,20 +9,20 @@
 //! A copy that cut itself off at its damage instead would give up good records. They may be the last good ones, because
 //! another copy may be damaged at just that place.
 
-use super::checkpoint::Content;
-use super::log::PartitionLog;
+use super::epochs::Epochs;
+use super::segment_list::SegmentList;
 use crate::damage::Damage;
 use crate::error::ReadError;
 use crate::segment::Segment;
 use crate::segment::batch_check::{FileWindow, check_for_repair};
 use crate::segment::walk::Walk;
 use highwater_ids::*;
+use highwater_platform::disk::File;
 use highwater_platform::disk::direct::BLOCK_BYTES;
-use highwater_platform::disk::{self, File};
 use highwater_records::batch::{BatchHeader, HEADER_BYTES};
 use highwater_records::validate::ValidBatches;
-use std::io;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Position of the leader epoch in a batch's header.
@@ -42,77 +42,35 @@ pub enum PatchOutcome {
 }
 
 /// A planned repair: `bytes` of the fetched batches go to `position` of `segment`. The log is then good up to `next`.
-struct Plan {
-    segment: Arc<Segment>,
-    position: u64,
-    bytes: Range<usize>,
-    next: Offset,
+pub(super) struct Plan {
+    pub segment: Arc<Segment>,
+    pub position: u64,
+    pub bytes: Range<usize>,
+    pub next: Offset,
     /// The batch that follows is good as it is.
-    is_over: bool,
+    pub is_over: bool,
 }
 
 /// A leader epoch, and its position in the segment.
-struct EpochPatch {
-    position: u64,
-    epoch: LeaderEpoch,
+pub(super) struct EpochPatch {
+    pub position: u64,
+    pub epoch: LeaderEpoch,
 }
 
-impl PartitionLog {
-    /// Fills the known damage with `batches`, which begin where it begins. It ends with the last batch, or where this
-    /// log's own bytes are good again. More must not be asked of the other copy, which may be damaged just there.
-    ///
-    /// The bytes are written, and the next flush makes them durable. Until then [`PartitionLog::has_unsynced_patches`]
-    /// is true, and the old damage note stays, which tells of more damage than there is. That is safe: opening a log
-    /// checks the bytes before it believes a note.
-    pub fn patch_damage(&mut self, batches: &ValidBatches) -> io::Result<PatchOutcome> {
-        self.check_writable()?;
-        let Some(damage) = self.damage().cloned() else { return Ok(PatchOutcome::AllRepaired(self.log_end())) };
-        let plan = match self.plan_patch(&damage, batches) {
-            Ok(plan) => plan,
-            Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
-                return Err(self.offline_unless_open_failure(error));
-            }
-            Err(error) => return Ok(PatchOutcome::DoesNotFit(error.to_string())),
-        };
-        if !plan.bytes.is_empty() {
-            let file = plan.segment.log.get().map_err(|error| self.offline_unless_open_failure(error))?;
-            self.write_patch(&file, &batches.bytes[plan.bytes], plan.position)?;
-        }
-        if !plan.is_over {
-            self.integrity.note_repaired_below(plan.next);
-            return Ok(PatchOutcome::RepairedUpTo(plan.next));
-        }
-        self.end_repair();
-        Ok(PatchOutcome::AllRepaired(plan.next))
-    }
+/// Positions in the file of one segment.
+type Positions = (Arc<File>, Vec<u64>);
 
-    /// Repairs damage that is in the leader epochs alone, by writing the epochs that the log remembers. Returns true if
-    /// no damage is known any more. This is for a log that no other copy can help.
-    pub fn repair_leader_epochs(&mut self) -> io::Result<bool> {
-        self.check_writable()?;
-        let Some(damage) = self.damage().cloned().filter(|damage| !damage.is_cut() && !damage.is_unreadable()) else {
-            return Ok(false);
-        };
-        let (segment, wrong_epochs) = match self.plan_epoch_patches(&damage) {
-            Ok(plan) => plan,
-            Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
-                return Err(self.offline_unless_open_failure(error));
-            }
-            Err(_) => return Ok(false),
-        };
-        let file = segment.log.get().map_err(|error| self.offline_unless_open_failure(error))?;
-        for EpochPatch { position, epoch } in wrong_epochs {
-            self.write_patch(&file, &epoch.0.to_be_bytes(), position)?;
-        }
-        self.published.restart_reads();
-        self.end_repair();
-        Ok(true)
-    }
+/// Finds the bytes that a repair must write. It only reads, so a plan that does not fit has changed nothing.
+pub(super) struct PatchPlanner<'a> {
+    pub segments: &'a SegmentList,
+    pub epochs: &'a Epochs,
+}
 
+impl PatchPlanner<'_> {
     /// Returns the epochs to write and their positions. There are none if the noted bytes are good.
-    fn plan_epoch_patches(&self, damage: &Damage) -> Result<(Arc<Segment>, Vec<EpochPatch>), ReadError> {
+    pub fn plan_epoch_patches(&self, damage: &Damage) -> Result<(Arc<Segment>, Vec<EpochPatch>), ReadError> {
         let unfit = || ReadError::Damaged("more than the leader epochs is damaged".to_string());
-        let from = damage.from.max(self.log_start());
+        let from = damage.from.max(self.segments.start());
         let index = self.segments.index_of(from).ok_or_else(unfit)?;
         let segment = self.segments[index].clone();
         let first = segment.locate(from)?.ok_or_else(unfit)?;
@@ -122,7 +80,7 @@ impl PartitionLog {
         while next < damage.to && position < segment.size() {
             let header =
                 check_for_repair(&mut own, position, self.segments.place_behind(next))?.map_err(ReadError::Damaged)?;
-            let known = self.epochs.at(header.base_offset.max(self.log_start()));
+            let known = self.epochs.at(header.base_offset.max(self.segments.start()));
             if let Some(epoch) = known.filter(|epoch| *epoch != header.leader_epoch) {
                 wrong_epochs.push(EpochPatch { position: position + EPOCH_AT, epoch });
             }
@@ -132,18 +90,18 @@ impl PartitionLog {
         if next < damage.to { Err(unfit()) } else { Ok((segment, wrong_epochs)) }
     }
 
-    /// Repairs records with a leader epoch above `newest`, which no leader ever had: they get the epoch `newest`,
-    /// durably. Returns the offset of the first of them.
-    ///
-    /// This is for a log that no other copy can help, and that will be led in `newest` but has appended nothing in it
-    /// yet. No other log has records of that epoch, so none is taken to agree with the repaired ones.
-    pub fn lower_leader_epochs_to(&mut self, newest: LeaderEpoch) -> Result<Option<Offset>, ReadError> {
-        let Some((epoch, from)) = self.epochs.latest().filter(|(epoch, _)| *epoch > newest) else { return Ok(None) };
-        self.check_writable()?;
+    /// Finds the batches with an epoch above `newest`, in a log whose latest epoch is such a one. Returns the epochs
+    /// without them, their first offset, and the positions of their epochs.
+    pub fn plan_lower_epochs(
+        &self,
+        folder: &Path,
+        (epoch, from): (LeaderEpoch, Offset),
+        newest: LeaderEpoch,
+    ) -> Result<(Epochs, Offset, Vec<Positions>), ReadError> {
         let mut epochs = self.epochs.clone();
         let from = epochs.forget_newer_than(newest).map_or(from, |(_, from)| from);
         logging::warn!(
-            folder = %self.folder.display(), %from, %epoch, %newest,
+            folder = %folder.display(), %from, %epoch, %newest,
             "the log has leader epochs that no leader had; they are replaced by the newest one"
         );
         let mut plans = Vec::new();
@@ -158,50 +116,13 @@ impl PartitionLog {
             }
             plans.push((file, wrong_epochs));
         }
-        self.context.journal.release(self.id).map_err(|error| self.offline_after(error))?;
-        // Sync now: a record that is appended in this epoch must not be on the disk behind one of a later epoch.
-        for (file, wrong_epochs) in plans {
-            let stamped =
-                wrong_epochs.iter().try_for_each(|position| file.write_at(&newest.0.to_be_bytes(), *position));
-            stamped.and_then(|()| file.sync_data()).map_err(|error| self.offline_after(error))?;
-        }
-        self.writer.drop_copy();
-        self.epochs = epochs;
-        self.publish_view();
-        self.published.restart_reads();
-        self.generation += 1;
-        self.compaction.cut(self.generation, self.log_end())?;
-        let recovery_point = self.checkpoint.recovery_point();
-        let content = Content { recovery_point, log_start: self.log_start(), has_producers: false };
-        let written = self.checkpoint.replace(self.generation, content, &self.epochs);
-        written.map_err(|error| self.offline_after(error))?;
-        Ok(Some(from))
+        Ok((epochs, from, plans))
     }
 
-    fn write_patch(&mut self, file: &Arc<File>, bytes: &[u8], position: u64) -> io::Result<()> {
-        let written = self.context.journal.release(self.id).and_then(|()| file.write_at(bytes, position));
-        self.integrity.note_patch(file);
-        written.map_err(|error| self.offline_after(error))
-    }
-
-    fn end_repair(&mut self) {
-        let note = self.integrity.end_repair();
-        self.update_damage_note(note);
-    }
-
-    /// Whether filled bytes may not be on the disk yet. Until a flush, nobody may be told that this copy has them.
-    pub fn has_unsynced_patches(&self) -> bool {
-        !self.integrity.patched_files().is_empty()
-    }
-
-    fn offline_unless_open_failure(&mut self, error: io::Error) -> io::Error {
-        if disk::is_open_failure(&error) { error } else { self.offline_after(error) }
-    }
-
-    fn plan_patch(&self, damage: &Damage, batches: &ValidBatches) -> Result<Plan, ReadError> {
+    pub fn plan_patch(&self, damage: &Damage, batches: &ValidBatches) -> Result<Plan, ReadError> {
         let unfit = |why: String| Err(ReadError::Damaged(why));
         let Some(first) = batches.headers().next() else { return unfit("the other copy sent no batches".to_string()) };
-        if damage.is_cut() || damage.from >= self.log_end() || damage.to <= self.log_start() {
+        if damage.is_cut() || damage.from >= self.segments.end() || damage.to <= self.segments.start() {
             return unfit(format!("there is no damage to fill at offset {}", damage.from));
         }
         if first.base_offset >= damage.to {
@@ -219,7 +140,7 @@ impl PartitionLog {
             if is_over || next >= damage.to {
                 break;
             }
-            let (header, epoch) = (&batch.header, self.epochs.at(next.max(self.log_start())));
+            let (header, epoch) = (&batch.header, self.epochs.at(next.max(self.segments.start())));
             if next < self.segments.gaps_end() {
                 if own.header_at(position + bytes.len() as u64)? != Some(*header) {
                     return unfit(format!("compaction may have kept other records at offset {next} in the other copy"));
@@ -257,10 +178,29 @@ impl PartitionLog {
         Ok(Plan { segment, position, bytes, next, is_over })
     }
 
+    /// Returns the segment and the position in it where the damaged batch begins, which is where the one before it
+    /// ends.
+    pub fn place_of_damage(&self, from: Offset) -> Result<(usize, u64), ReadError> {
+        let nowhere = || ReadError::Damaged(format!("no batch ends at offset {from}"));
+        let index = self.segments.index_of(from).ok_or_else(nowhere)?;
+        let segment = &self.segments[index];
+        if segment.base == from {
+            return Ok((index, 0));
+        }
+        match segment.locate(Offset(from.0 - 1))? {
+            Some(step) if step.header.end_offset() == from => Ok((index, step.end())),
+            // Compaction has left a gap before the damage.
+            Some(step) if from < self.segments.gaps_end() && from <= step.header.base_offset => {
+                Ok((index, step.position))
+            }
+            _ => Err(nowhere()),
+        }
+    }
+
     /// Returns the segment and the position where the other copy's first batch goes. A log that starts inside the
     /// damage is filled from its start on.
     fn place_of_patch(&self, damage: &Damage, base: Offset) -> Result<(usize, u64), ReadError> {
-        if base <= damage.from || damage.from >= self.log_start() {
+        if base <= damage.from || damage.from >= self.segments.start() {
             return self.place_of_damage(damage.from);
         }
         let nowhere = || ReadError::Damaged(format!("no batch is found at offset {base}"));
@@ -274,7 +214,7 @@ impl PartitionLog {
     /// Whether this log's own batch of offset `next`, or the one behind a gap there, lies whole and good at `position`.
     fn is_good(&self, own: &mut FileWindow<'_>, position: u64, next: Offset) -> Result<bool, ReadError> {
         let found = check_for_repair(own, position, self.segments.place_behind(next))?;
-        let epoch_of = |header: &BatchHeader| self.epochs.at(header.base_offset.max(self.log_start()));
+        let epoch_of = |header: &BatchHeader| self.epochs.at(header.base_offset.max(self.segments.start()));
         Ok(found.is_ok_and(|header| Some(header.leader_epoch) == epoch_of(&header)))
     }
 
@@ -283,7 +223,7 @@ impl PartitionLog {
     fn goes_on(&self, index: usize, position: u64, next: Offset) -> Result<bool, ReadError> {
         let segment = &self.segments[index];
         if position == segment.size() {
-            return Ok(self.segments.get(index + 1).map_or(self.log_end(), |following| following.base) == next);
+            return Ok(self.segments.get(index + 1).map_or(self.segments.end(), |following| following.base) == next);
         }
         let header = segment.log.get()?.read_vec_at(HEADER_BYTES, position)?;
         Ok(BatchHeader::parse(&header).is_ok_and(|header| self.segments.place_behind(next).admits(header.base_offset)))

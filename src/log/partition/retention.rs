@@ -1,12 +1,13 @@
-//! Retention: finds the segments that are too old or too many (retention.ms, retention.bytes), and rolls the active one
-//! in time.
+//! Removing the start of a log: on request, or because segments are too old or too many (retention.ms,
+//! retention.bytes). Retention also rolls the active segment in time.
 
 use super::checkpoint::PendingLogStart;
 use super::log::PartitionLog;
+use super::segment_list::bytes_of;
 use crate::config::LogConfig;
 use crate::segment::Segment;
 use highwater_ids::*;
-use highwater_platform::disk;
+use highwater_platform::{disk, threads};
 use std::io;
 
 /// The facts about a sealed segment by which retention decides.
@@ -21,7 +22,7 @@ struct SegmentSummary {
 
 /// Returns the time from which a segment's age counts: its largest timestamp, or its last write if it has none. With
 /// `from_write` it is the earlier of the two.
-pub(super) fn newest_ms(segment: &Segment, from_write: bool) -> io::Result<i64> {
+fn newest_ms(segment: &Segment, from_write: bool) -> io::Result<i64> {
     match segment.newest()? {
         Some((newest_ms, _)) if !from_write => Ok(newest_ms),
         newest => Ok(disk::modified_ms(&segment.log.path())?.min(newest.map_or(i64::MAX, |(newest_ms, _)| newest_ms))),
@@ -66,11 +67,7 @@ impl PartitionLog {
         self.forget_replicated_markers(high_watermark);
         // A recovery or a truncation leaves the rows in memory. The next append reports a failed disk.
         let _ = self.spill_aborted();
-        let outcome = self.retain(now_ms, high_watermark);
-        if let Err(error) = &outcome {
-            self.go_offline_unless_transient(error);
-        }
-        outcome
+        self.retain(now_ms, high_watermark).inspect_err(|error| self.go_offline_unless_transient(error))
     }
 
     fn retain(&mut self, now_ms: i64, high_watermark: Offset) -> io::Result<u64> {
@@ -114,7 +111,7 @@ impl PartitionLog {
     /// records' own time, or if all its records are older than retention.ms. Without that roll, records of a quiet
     /// partition would never expire.
     fn must_roll_by_time(&mut self, now_ms: i64) -> io::Result<bool> {
-        if self.active().size() == 0 || !self.may_roll() {
+        if self.active().size() == 0 || !self.context.files.may_hold() {
             return Ok(false);
         }
         self.writer.age.read_first_batch(self.segments.active())?;
@@ -126,6 +123,100 @@ impl PartitionLog {
         let age = &self.writer.age;
         let spans_too_long = active.newest()?.is_some_and(|(newest_ms, _)| age.is_old_for(&self.config, newest_ms));
         Ok(expired || spans_too_long || age.is_old(&self.config, now_ms))
+    }
+
+    /// Returns the new log start, to be written down before [`advance_log_start`](PartitionLog::advance_log_start).
+    /// That call then need not wait for the disk.
+    pub fn pending_log_start(&self, offset: Offset) -> PendingLogStart {
+        PendingLogStart::new(self.checkpoint.clone(), self.generation(), offset)
+    }
+
+    /// Raises the log start, for DeleteRecords or because a follower saw that the leader's has risen. Records below it
+    /// are not visible any more, and whole segments below it are removed. An offset past the log's end is refused: that
+    /// follower must call `restart_at`.
+    pub fn advance_log_start(&mut self, offset: Offset) -> io::Result<()> {
+        self.check_writable()?;
+        if offset <= self.log_start() {
+            return Ok(());
+        }
+        if offset > self.log_end() {
+            let reason = format!("log start {offset} is past the log's end {}", self.log_end());
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+        }
+        self.segments.raise_start(offset);
+        let below = self.segments.count_below(offset);
+        threads::blocking(|| self.drop_oldest(below)).map_err(|error| self.offline_after(error))?;
+        Ok(())
+    }
+
+    /// Removes the `count` oldest segments, never the active one, and returns the bytes freed. The log then starts at
+    /// the first segment left, or later.
+    fn drop_oldest(&mut self, count: usize) -> io::Result<u64> {
+        let removed = self.segments.remove_oldest(count);
+        let (freed, first_base) = (bytes_of(&removed), self.segments[0].base);
+        self.publish_view();
+        if count > 0 {
+            self.published.restart_reads();
+        }
+        self.epochs.truncate_start(self.log_start());
+        self.forget_aborted_below(self.log_start());
+        self.durability.retain_sealed(|base| base >= first_base);
+        match self.checkpoint.note_log_start(self.log_start()) {
+            // A full disk, or too many open files, must not keep records from being deleted.
+            Err(error) if !disk::is_transient(&error) => return Err(error),
+            _ => {}
+        }
+        self.snapshots.remove(..first_base, |_| true);
+        for segment in &removed {
+            segment.remove(&self.folder, &self.context.remover)?;
+        }
+        // Drop the segments on the remover's thread: closing a removed file for the last time waits until the disk has
+        // freed its blocks.
+        self.context.remover.close_later(Box::new(removed));
+        if self.damage().is_some_and(|damage| !damage.is_cut()) {
+            self.drop_damage_outside();
+        }
+        Ok(freed)
+    }
+
+    /// Returns the end of the last sealed segment that ends at or below `upper`, or else the first segment's base.
+    pub fn sealed_end(&self, upper: Offset) -> Offset {
+        self.segments[self.segments.count_below(upper)].base
+    }
+
+    /// Returns the end of the oldest segments whose records are older than `age_ms`, or behind which the log has `bytes`.
+    /// A negative limit is none. The result lies between the log start and `upper`.
+    pub fn expired_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
+        self.end_beyond((age_ms, bytes), false, now_ms, upper)
+    }
+
+    /// As [`expired_end`](PartitionLog::expired_end), but a segment is at least as old as its last write. So a record
+    /// from the future delays no upload.
+    pub fn lagging_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
+        self.end_beyond((age_ms, bytes), true, now_ms, upper)
+    }
+
+    fn end_beyond(
+        &self,
+        (age_ms, bytes): (i64, i64),
+        from_write: bool,
+        now_ms: i64,
+        upper: Offset,
+    ) -> io::Result<Offset> {
+        let (mut expired_end, mut bytes_behind) = (self.log_start(), self.size_bytes());
+        for (index, segment) in self.segments.iter().enumerate().filter(|(_, segment)| segment.size() > 0) {
+            let next = self.segments.get(index + 1);
+            let end = next.map_or(self.log_end(), |next| next.base);
+            let newest_ms = newest_ms(segment, from_write)?;
+            bytes_behind -= segment.size();
+            let is_old = age_ms >= 0 && now_ms.saturating_sub(newest_ms) > age_ms;
+            let is_far = next.is_some() && u64::try_from(bytes).is_ok_and(|bytes| bytes_behind >= bytes);
+            if end > expired_end && (end > upper || !(is_old || is_far)) {
+                break;
+            }
+            expired_end = expired_end.max(end);
+        }
+        Ok(expired_end)
     }
 }
 

@@ -1,30 +1,27 @@
-//! The calls that a tiered partition needs of its log.
+//! Reads a log for an upload, and holds the producers at the tiered end.
 //!
 //! The log knows nothing of the bucket. Its log start is the partition's *local* start, and the caller bounds its
 //! retention by the tiered end.
 
-use super::log::PartitionLog;
 use super::producer_snapshot::{self, Snapshots, rebuild_producers};
 use super::producers::Producers;
 use super::reader::LogReader;
-use super::retention;
 use crate::config::LogConfig;
 use crate::error::ReadError;
 use highwater_ids::*;
 use highwater_records::batch::{self, BatchHeader};
 use highwater_records::control::marker_in;
-use std::io;
 
 /// The producers of a partition at one offset, apart from any log.
 #[derive(Clone, Debug, Default)]
-pub struct DetachedProducers(Producers);
+pub struct DetachedProducers(pub(super) Producers);
 
 /// Reads a log for an upload, without the log's lock.
 #[derive(Clone)]
 pub struct UploadSource {
-    reader: LogReader,
-    snapshots: Snapshots,
-    removed_markers_end: Offset,
+    pub(super) reader: LogReader,
+    pub(super) snapshots: Snapshots,
+    pub(super) removed_markers_end: Offset,
 }
 
 impl DetachedProducers {
@@ -92,68 +89,5 @@ impl UploadSource {
             rebuild_producers(&mut producers, &view.segments, None, from, offset, now_ms)?;
             Ok(DetachedProducers(producers))
         })
-    }
-}
-
-impl PartitionLog {
-    pub fn upload_source(&self) -> UploadSource {
-        let removed_markers_end = self.compaction().removed_tombstones_end;
-        UploadSource { reader: self.reader(), snapshots: self.snapshots.clone(), removed_markers_end }
-    }
-
-    /// Returns the end of the last sealed segment that ends at or below `upper`, or else the first segment's base.
-    pub fn sealed_end(&self, upper: Offset) -> Offset {
-        self.segments[self.segments.count_below(upper)].base
-    }
-
-    /// Returns the end of the oldest segments whose records are older than `age_ms`, or behind which the log has `bytes`.
-    /// A negative limit is none. The result lies between the log start and `upper`.
-    pub fn expired_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
-        self.end_beyond((age_ms, bytes), false, now_ms, upper)
-    }
-
-    /// As [`expired_end`](PartitionLog::expired_end), but a segment is at least as old as its last write. So a record
-    /// from the future delays no upload.
-    pub fn lagging_end(&self, age_ms: i64, bytes: i64, now_ms: i64, upper: Offset) -> io::Result<Offset> {
-        self.end_beyond((age_ms, bytes), true, now_ms, upper)
-    }
-
-    fn end_beyond(
-        &self,
-        (age_ms, bytes): (i64, i64),
-        from_write: bool,
-        now_ms: i64,
-        upper: Offset,
-    ) -> io::Result<Offset> {
-        let (mut expired_end, mut bytes_behind) = (self.log_start(), self.size_bytes());
-        for (index, segment) in self.segments.iter().enumerate().filter(|(_, segment)| segment.size() > 0) {
-            let next = self.segments.get(index + 1);
-            let end = next.map_or(self.log_end(), |next| next.base);
-            let newest_ms = retention::newest_ms(segment, from_write)?;
-            bytes_behind -= segment.size();
-            let is_old = age_ms >= 0 && now_ms.saturating_sub(newest_ms) > age_ms;
-            let is_far = next.is_some() && u64::try_from(bytes).is_ok_and(|bytes| bytes_behind >= bytes);
-            if end > expired_end && (end > upper || !(is_old || is_far)) {
-                break;
-            }
-            expired_end = expired_end.max(end);
-        }
-        Ok(expired_end)
-    }
-
-    /// Whether the log was emptied by [`restart_at`](PartitionLog::restart_at), so that it knows no producers from
-    /// before its start.
-    pub fn has_lost_producers(&self) -> bool {
-        self.size_bytes() == 0 && !self.snapshots.contains(self.log_end())
-    }
-
-    /// Drops all records, and begins at `offset` with these producers, durably. After a crash on the way the log is
-    /// shorter than `offset`, or [`has_lost_producers`](PartitionLog::has_lost_producers).
-    pub fn restart_with(&mut self, offset: Offset, producers: DetachedProducers) -> io::Result<()> {
-        self.restart_at(offset)?;
-        let written = self.snapshots.write(offset, &producers.0, &self.context.free_space, true);
-        written.inspect_err(|error| self.go_offline_unless_transient(error))?;
-        self.producers = producers.0;
-        Ok(())
     }
 }

@@ -1,11 +1,12 @@
-//! Removing parts of a log: its end (a follower that diverged), its start (deleted records), or all of it.
+//! Removing the end of a log, because a follower has diverged, or all of it.
 
-use super::checkpoint::{Content, PendingLogStart};
+use super::checkpoint::Content;
 use super::log::PartitionLog;
 use super::producer_snapshot::{rebuild_producers, take_in};
 use super::producers::Producers;
 use super::segment_age::SegmentAge;
-use super::segment_list::{SegmentList, bytes_of};
+use super::segment_list::SegmentList;
+use super::tiering::DetachedProducers;
 use super::writer::SegmentWriter;
 use crate::error::{ReadError, TruncateError};
 use crate::segment::Segment;
@@ -173,13 +174,11 @@ impl PartitionLog {
         // First publish the new end to readers and flushes, because none of their results may outlive the cut.
         let removed = self.segments.cut(kept, position, end, &self.published);
         self.durability.cut(end);
-        self.generation += 1;
         self.epochs.truncate_end(end);
-        self.publish_view();
-        self.published.restart_reads();
+        self.begin_generation();
 
         // Then correct the files that a recovery would believe, before the bytes that they describe are gone.
-        self.checkpoint.cut(self.generation, end, active.base, self.log_start(), &self.epochs)?;
+        self.checkpoint.cut(self.generation(), end, active.base, self.log_start(), &self.epochs)?;
         self.snapshots.remove(end + 1.., |_| true);
 
         // Remove the last segments first, so that a crash on the way leaves a log without a gap.
@@ -196,15 +195,9 @@ impl PartitionLog {
         self.writer = SegmentWriter::resume(position, age);
         self.durability.note_folder_synced();
         self.drop_damage_outside();
-        self.replace_producers(producers);
+        self.producers.replace(producers, &self.folder);
         // Last, because the cut may have freed the space that this needs. An opening corrects the file, too.
-        self.compaction.cut(self.generation, end)
-    }
-
-    fn replace_producers(&mut self, producers: Producers) {
-        let blocks = self.aborted_blocks();
-        self.producers = producers;
-        self.remove_aborted_files(blocks);
+        self.compaction.cut(self.generation(), end)
     }
 
     /// Drops all records and starts the log anew at `offset`. A follower does this when its log ends below the leader's
@@ -220,86 +213,46 @@ impl PartitionLog {
         let empty = SegmentList::new(vec![fresh.clone()], offset..offset, Offset::ZERO);
         let removed = std::mem::replace(&mut self.segments, empty);
         self.durability.restart(offset);
-        self.generation += 1;
         self.epochs = Default::default();
-        self.replace_producers(Producers::default());
+        self.producers.replace(Producers::default(), &self.folder);
         self.writer = SegmentWriter::default();
         self.published.publish_end(offset);
-        self.publish_view();
-        self.published.restart_reads();
+        self.begin_generation();
 
         // A crash after this finds whole segments or none, and a recovery point that makes recovery check all of them.
         let nothing = Content { recovery_point: Offset::ZERO, log_start: Offset::ZERO, has_producers: false };
-        self.checkpoint.replace(self.generation, nothing, &self.epochs)?;
+        self.checkpoint.replace(self.generation(), nothing, &self.epochs)?;
         self.snapshots.remove(.., |_| true);
         for segment in removed.iter().rev() {
             segment.remove(&self.folder, &self.context.remover)?;
         }
         disk::sync_dir(&self.folder)?;
-        self.compaction.reset(self.generation)?;
+        self.compaction.reset(self.generation())?;
         match fresh.log.get_or_create().and_then(|file| file.set_len(0)) {
             // The first append makes the file. A crash before that leaves an empty log, which restarts again.
             Err(error) if disk::is_full(&error) => return Ok(()),
             other => other?,
         }
         let content = Content { recovery_point: offset, log_start: offset, has_producers: false };
-        self.checkpoint.replace(self.generation, content, &self.epochs)?;
+        self.checkpoint.replace(self.generation(), content, &self.epochs)?;
         self.durability.note_folder_synced();
         self.forget_damage();
         Ok(())
     }
 
-    /// Returns the new log start, to be written down before [`advance_log_start`](PartitionLog::advance_log_start).
-    /// That call then need not wait for the disk.
-    pub fn pending_log_start(&self, offset: Offset) -> PendingLogStart {
-        PendingLogStart::new(self.checkpoint.clone(), self.generation, offset)
+    /// Whether the log was emptied by [`restart_at`](PartitionLog::restart_at), so that it knows no producers from
+    /// before its start.
+    pub fn has_lost_producers(&self) -> bool {
+        self.size_bytes() == 0 && !self.snapshots.contains(self.log_end())
     }
 
-    /// Raises the log start, for DeleteRecords or because a follower saw that the leader's has risen. Records below it
-    /// are not visible any more, and whole segments below it are removed. An offset past the log's end is refused: that
-    /// follower must call `restart_at`.
-    pub fn advance_log_start(&mut self, offset: Offset) -> io::Result<()> {
-        self.check_writable()?;
-        if offset <= self.log_start() {
-            return Ok(());
-        }
-        if offset > self.log_end() {
-            let reason = format!("log start {offset} is past the log's end {}", self.log_end());
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
-        }
-        self.segments.raise_start(offset);
-        let below = self.segments.count_below(offset);
-        threads::blocking(|| self.drop_oldest(below)).map_err(|error| self.offline_after(error))?;
+    /// Drops all records, and begins at `offset` with these producers, durably. After a crash on the way the log is
+    /// shorter than `offset`, or [`has_lost_producers`](PartitionLog::has_lost_producers).
+    pub fn restart_with(&mut self, offset: Offset, producers: DetachedProducers) -> io::Result<()> {
+        self.restart_at(offset)?;
+        let written = self.snapshots.write(offset, &producers.0, &self.context.free_space, true);
+        written.inspect_err(|error| self.go_offline_unless_transient(error))?;
+        self.producers = producers.0;
         Ok(())
-    }
-
-    /// Removes the `count` oldest segments, never the active one, and returns the bytes freed. The log then starts at
-    /// the first segment left, or later.
-    pub(super) fn drop_oldest(&mut self, count: usize) -> io::Result<u64> {
-        let removed = self.segments.remove_oldest(count);
-        let (freed, first_base) = (bytes_of(&removed), self.segments[0].base);
-        self.publish_view();
-        if count > 0 {
-            self.published.restart_reads();
-        }
-        self.epochs.truncate_start(self.log_start());
-        self.forget_aborted_below(self.log_start());
-        self.durability.retain_sealed(|base| base >= first_base);
-        match self.checkpoint.note_log_start(self.log_start()) {
-            // A full disk, or too many open files, must not keep records from being deleted.
-            Err(error) if !disk::is_transient(&error) => return Err(error),
-            _ => {}
-        }
-        self.snapshots.remove(..first_base, |_| true);
-        for segment in &removed {
-            segment.remove(&self.folder, &self.context.remover)?;
-        }
-        // Drop the segments on the remover's thread: closing a removed file for the last time waits until the disk has
-        // freed its blocks.
-        self.context.remover.close_later(Box::new(removed));
-        if self.damage().is_some_and(|damage| !damage.is_cut()) {
-            self.drop_damage_outside();
-        }
-        Ok(freed)
     }
 }

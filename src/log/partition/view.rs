@@ -20,6 +20,15 @@ pub struct View {
     pub epochs: Epochs,
 }
 
+/// Tells whether written bytes of a log have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogVersion {
+    /// Counts the truncations.
+    pub generation: u64,
+    /// Counts the writes into damaged places.
+    pub patches: u64,
+}
+
 /// The state of a log that its owner shows to readers.
 ///
 /// The owner publishes in this order: bytes, segment size, then `log_end`. A new segment is published before anything

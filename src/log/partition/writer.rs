@@ -1,12 +1,15 @@
-//! Writes to the end of the active segment: its open file, its reserved blocks, and its bytes for the journal.
+//! Writes to the end of the active segment: its open file, its reserved blocks, its bytes for the journal, and
+//! when it is full.
 
 use super::segment_age::SegmentAge;
 use crate::config::LogConfig;
+use crate::disk::folder::open_files::OpenFiles;
 use crate::disk::journal::writer::APPEND_BYTES_MAX;
 use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use highwater_ids::Offset;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{self, File};
-use highwater_records::batch::BatchHeader;
+use highwater_records::batch::{BatchAt, BatchHeader};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -40,6 +43,40 @@ impl SegmentWriter {
     /// Returns the writer for a segment that exists, and whose file is `length` bytes long.
     pub fn resume(length: u64, age: SegmentAge) -> SegmentWriter {
         SegmentWriter { age, reserved: length, ..SegmentWriter::default() }
+    }
+
+    /// Whether a new segment must begin before `headers`, which take `length` bytes, are written. Each rolled segment
+    /// keeps its file open until it is synced, so segments grow on while many of `files` wait for that.
+    pub fn must_roll(
+        &self,
+        active: &Segment,
+        config: &LogConfig,
+        files: &OpenFiles,
+        length: u64,
+        headers: &[BatchHeader],
+        now_ms: i64,
+    ) -> bool {
+        let size = active.size() + length;
+        // An empty segment takes any batch, because a new segment would have the same name.
+        if active.size() == 0 || headers.is_empty() {
+            return false;
+        }
+        let can_wait = size <= SEGMENT_BYTES_MAX && headers.iter().all(|header| active.can_index(header.last_offset()));
+        let is_due = size > segment_bytes(config)
+            || active.index_bytes() >= config.segment_index_bytes
+            || self.age.is_old(config, now_ms)
+            || self.age.is_old_for(config, headers[0].max_timestamp_ms);
+        !can_wait || (is_due && files.may_hold())
+    }
+
+    /// Returns how many of a leader's batches belong into one segment by their records' times: at least one. If the
+    /// leader's log was compacted, the batches may also lie too far apart for the index of one segment.
+    pub fn count_for_one_segment(&self, config: &LogConfig, log_end: Offset, batches: &[BatchAt]) -> usize {
+        let rolls = self.age.first_too_new(config, batches.iter().map(|batch| batch.header.max_timestamp_ms));
+        // If a new segment begins with these batches, its base is the log's end.
+        let is_far = |batch: &BatchAt| batch.header.last_offset() - log_end > i64::from(i32::MAX);
+        let far = batches.iter().position(is_far).unwrap_or(batches.len());
+        rolls.unwrap_or(batches.len()).min(far).max(1)
     }
 
     /// Opens the segment's file unless the writer holds it. Also returns whether the file had to be created.

@@ -11,7 +11,8 @@
 use crate::disk::folder::LogFolder;
 use crate::disk::folder::remover::DELETED_SUFFIX;
 use crate::error::{FolderError, MoveError};
-use crate::partition::handover::Layout;
+use crate::partition::close::Layout;
+use crate::partition::view::LogVersion;
 use crate::segment::parse_file_name;
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
@@ -37,7 +38,7 @@ pub struct LogCopy {
     pub(super) from: LogFolder,
     pub(super) to: LogFolder,
     pub(super) path: PathBuf,
-    version: (u64, u64),
+    version: LogVersion,
     files: BTreeMap<String, CopiedFile>,
     copied_end: Offset,
 }
@@ -67,7 +68,7 @@ impl LogCopy {
             from,
             to,
             path,
-            version: (0, 0),
+            version: LogVersion::default(),
             files: BTreeMap::new(),
             copied_end: Offset::ZERO,
         })

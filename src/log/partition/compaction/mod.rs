@@ -21,7 +21,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | `owner` | `impl PartitionLog`: the beginning of a pass, and the swap |
+//! | `owner` | `impl PartitionLog`: the beginning of a pass or a prefix, and the swap |
 //! | `plan` | decides whether a log is due, and which segments are rewritten together |
 //! | `pass` | one pass: reads and writes, without the log's lock |
 //! | `key_map` | the newest offset of each key, in a bounded memory |

@@ -1,16 +1,21 @@
 //! The parts of compaction that need the log's lock. A pass reads and writes without it, and the swap only changes
 //! names.
 
-use super::output::NewSegment;
-use super::pass::{Compactable, LogVersion, Rewritten};
+use super::output::{Destination, NewSegment};
+use super::pass::{Compactable, Rewritten};
+use super::prepend::{Prefix, PrefixWriter, Target};
 use super::state::CompactionState;
+use super::swap::Swap;
+use crate::partition::checkpoint::Content;
 use crate::partition::log::PartitionLog;
+use crate::partition::writer::segment_bytes;
 use crate::segment::Segment;
 use highwater_ids::Offset;
-use highwater_platform::threads;
+use highwater_platform::{random, threads};
 use highwater_records::validate::ValidBatches;
 use highwater_wire::compaction::LeaderCompaction;
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
@@ -51,21 +56,8 @@ impl PartitionLog {
             swap.abandon(&self.folder);
             return Ok(false);
         };
-        if let Err(error) = swap.commit(&self.folder) {
-            self.go_offline_unless_transient(&error);
-            return Err(error);
-        }
-        // From here on the new files belong to the log, whatever happens.
-        let new: Vec<(Offset, u64)> = new.into_iter().map(NewSegment::keep).collect();
-        swap.carry_out(&self.folder, &self.context.remover).map_err(|error| self.offline_after(error))?;
-
         let end = self.segments[indexes.end].base;
-        let replacing: Vec<Arc<Segment>> = new
-            .iter()
-            .map(|(base, bytes)| Segment::existing(&self.context.files, &self.folder, *base, *bytes))
-            .collect();
-        let replaced = self.segments.replace(indexes, replacing);
-        self.segments.allow_gaps_below(gaps_end);
+        let replaced = self.swap_in(&swap, new, indexes, gaps_end)?;
         self.publish_view();
         // A recovery begins with a segment, and so with the snapshot at its base.
         self.snapshots.remove(old[0].base..end, |offset| !swap.new.contains(&offset));
@@ -73,6 +65,77 @@ impl PartitionLog {
         self.context.remover.close_later(Box::new((old, replaced)));
         is_swapped.store(true, Ordering::Release);
         Ok(true)
+    }
+
+    /// Begins to put older records in front of the log. Returns `None` while the log is not ready. It may have rolled
+    /// a segment then, which needs a flush.
+    pub fn begin_prefix(&mut self, new_start: Offset, high_watermark: Offset) -> io::Result<Option<PrefixWriter>> {
+        self.check_writable()?;
+        let old_start = self.log_start();
+        let count = self.segments.partition_point(|segment| segment.base < old_start);
+        if count == self.segments.len() {
+            return self.roll().map(|()| None);
+        }
+        let end = self.segments[count].base;
+        let is_settled = count == 0 || end <= high_watermark.min(self.durability.synced_segments_end());
+        if !is_settled || !self.integrity.is_whole() || new_start >= old_start {
+            return Ok(None);
+        }
+        let replaced = self.segments[..count].to_vec();
+        let target = Target { generation: self.generation(), new_start, old_start, replaced, end };
+        let destination = Destination {
+            context: self.context.clone(),
+            folder: self.folder.clone(),
+            swap_id: u32::try_from(random::between(0..1 << 32)).unwrap_or(0),
+            index_interval_bytes: self.config.index_interval_bytes,
+        };
+        let (source, compaction) = (self.upload_source(), Arc::downgrade(&self.compaction));
+        Ok(Some(PrefixWriter::new(target, destination, source, compaction, segment_bytes(&self.config))))
+    }
+
+    /// Makes the log begin with `prefix`. Returns false, and changes nothing, if its beginning has changed meanwhile.
+    pub fn prepend(&mut self, prefix: Prefix) -> io::Result<bool> {
+        self.check_writable()?;
+        let Prefix { target, segments, swap, mut epochs, gaps_end } = prefix;
+        let count = target.replaced.len();
+        let is_current = (self.generation(), self.log_start()) == (target.generation, target.old_start)
+            && self.segments.get(count).is_some_and(|kept| kept.base == target.end)
+            && self.segments.iter().zip(&target.replaced).all(|(now, before)| Arc::ptr_eq(now, before))
+            && self.integrity.is_whole();
+        if !is_current {
+            swap.abandon(&self.folder);
+            return Ok(false);
+        }
+        let replaced = self.swap_in(&swap, segments, 0..count, gaps_end)?;
+        self.segments.lower_start(target.new_start);
+        self.snapshots.remove(..target.end, |_| true);
+        self.epochs.entries().iter().for_each(|(epoch, start)| epochs.assign(*epoch, *start));
+        epochs.truncate_start(target.new_start);
+        self.epochs = epochs;
+        self.publish_view();
+        self.context.remover.close_later(Box::new((target.replaced, replaced)));
+
+        let (recovery_point, has_producers) = (self.checkpoint.recovery_point(), self.checkpoint.has_producers());
+        let content = Content { recovery_point, log_start: target.new_start, has_producers };
+        self.checkpoint.replace(self.generation(), content, &self.epochs).map_err(|error| self.offline_after(error))?;
+        Ok(true)
+    }
+
+    /// Gives new segments their names and the place of those at `indexes`, and returns those. Readers see nothing yet.
+    fn swap_in(
+        &mut self,
+        swap: &Swap,
+        new: Vec<NewSegment>,
+        indexes: Range<usize>,
+        gaps_end: Offset,
+    ) -> io::Result<Vec<Arc<Segment>>> {
+        swap.commit(&self.folder).inspect_err(|error| self.go_offline_unless_transient(error))?;
+        // From here on the new files belong to the log, whatever happens.
+        let new: Vec<(Offset, u64)> = new.into_iter().map(NewSegment::keep).collect();
+        swap.carry_out(&self.folder, &self.context.remover).map_err(|error| self.offline_after(error))?;
+        let open = |(base, bytes)| Segment::existing(&self.context.files, &self.folder, base, bytes);
+        self.segments.allow_gaps_below(gaps_end);
+        Ok(self.segments.replace(indexes, new.into_iter().map(open).collect()))
     }
 
     /// Tells whether the active segment of a compacted log must be rolled, so that its records are compacted in time.
@@ -113,20 +176,10 @@ impl PartitionLog {
         if to == CompactionState::default() {
             return Ok(());
         }
-        match threads::blocking(|| self.compaction.raise(self.generation, to)) {
-            Ok(_) => {
-                self.segments.allow_gaps_below(to.gaps_end);
-                self.publish_view();
-                Ok(())
-            }
-            Err(error) => {
-                self.go_offline_unless_transient(&error);
-                Err(error)
-            }
-        }
-    }
-
-    fn version(&self) -> LogVersion {
-        LogVersion { generation: self.generation, patches: self.integrity.patches() }
+        let raised = threads::blocking(|| self.compaction.raise(self.generation(), to));
+        raised.inspect_err(|error| self.go_offline_unless_transient(error))?;
+        self.segments.allow_gaps_below(to.gaps_end);
+        self.publish_view();
+        Ok(())
     }
 }

@@ -20,7 +20,7 @@ use crate::config::LogConfig;
 use crate::disk::folder::context::Context;
 use crate::error::ReadError;
 use crate::partition::transactions::reader::AbortedReader;
-use crate::partition::view::{Published, View};
+use crate::partition::view::{LogVersion, Published, View};
 use crate::segment::{SEGMENT_BYTES_MAX, Segment};
 use highwater_ids::{Offset, ProducerEpoch, ProducerId};
 use highwater_platform::{disk, random};
@@ -52,15 +52,6 @@ pub struct Compactable {
     /// The first marker in each active producer's epoch, once the pass has met it. No other batch may tell that epoch.
     pub(super) epoch_markers: HashMap<(ProducerId, ProducerEpoch), OnceLock<Offset>>,
     pub(super) aborted: AbortedReader,
-}
-
-/// Tells whether closed segments have changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LogVersion {
-    /// Counts the truncations.
-    pub generation: u64,
-    /// Counts the writes into damaged places.
-    pub patches: u64,
 }
 
 /// Rewritten segments, ready to take the place of the old ones.

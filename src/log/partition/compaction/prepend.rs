@@ -9,14 +9,12 @@ use super::output::{Destination, NewSegment, SegmentWriter};
 use super::state::{CompactionFile, CompactionState};
 use super::swap::Swap;
 use crate::error::ReadError;
-use crate::partition::checkpoint::Content;
 use crate::partition::epochs::Epochs;
-use crate::partition::log::PartitionLog;
 use crate::partition::tiering::UploadSource;
 use crate::partition::transactions::types::AbortedTransaction;
-use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use crate::segment::Segment;
 use highwater_ids::*;
-use highwater_platform::{clock, random};
+use highwater_platform::clock;
 use highwater_records::batch::{self, BatchHeader};
 use highwater_records::builder::empty_batch;
 use std::io;
@@ -40,92 +38,45 @@ pub struct PrefixWriter {
 
 /// Segments that are durable but for their names.
 pub struct Prefix {
-    target: Target,
-    segments: Vec<NewSegment>,
-    swap: Swap,
-    epochs: Epochs,
-    gaps_end: Offset,
+    pub(super) target: Target,
+    pub(super) segments: Vec<NewSegment>,
+    pub(super) swap: Swap,
+    pub(super) epochs: Epochs,
+    pub(super) gaps_end: Offset,
 }
 
-struct Target {
-    generation: u64,
-    new_start: Offset,
-    old_start: Offset,
+pub(super) struct Target {
+    pub generation: u64,
+    pub new_start: Offset,
+    pub old_start: Offset,
     /// The segments with bytes below the old start. Those bytes may be damaged, so the segments are replaced.
-    replaced: Vec<Arc<Segment>>,
+    pub replaced: Vec<Arc<Segment>>,
     /// The base of the first segment that stays.
-    end: Offset,
-}
-
-impl PartitionLog {
-    /// Returns `None` while the log is not ready. It may have rolled a segment then, which needs a flush.
-    pub fn begin_prefix(&mut self, new_start: Offset, high_watermark: Offset) -> io::Result<Option<PrefixWriter>> {
-        self.check_writable()?;
-        let old_start = self.log_start();
-        let count = self.segments.partition_point(|segment| segment.base < old_start);
-        if count == self.segments.len() {
-            return self.roll().map(|()| None);
-        }
-        let end = self.segments[count].base;
-        let is_settled = count == 0 || end <= high_watermark.min(self.durability.synced_segments_end());
-        if !is_settled || !self.integrity.is_whole() || new_start >= old_start {
-            return Ok(None);
-        }
-        let replaced = self.segments[..count].to_vec();
-        Ok(Some(PrefixWriter {
-            target: Target { generation: self.generation, new_start, old_start, replaced, end },
-            destination: Destination {
-                context: self.context.clone(),
-                folder: self.folder.clone(),
-                swap_id: u32::try_from(random::between(0..1 << 32)).unwrap_or(0),
-                index_interval_bytes: self.config.index_interval_bytes,
-            },
-            source: self.upload_source(),
-            compaction: Arc::downgrade(&self.compaction),
-            segment_bytes: self.config.segment_bytes.clamp(1, SEGMENT_BYTES_MAX),
-            current: None,
-            finished: Vec::new(),
-            epochs: Epochs::default(),
-            gaps_end: Offset::ZERO,
-        }))
-    }
-
-    /// Makes the log begin with `prefix`. Returns false, and changes nothing, if its beginning has changed meanwhile.
-    pub fn prepend(&mut self, prefix: Prefix) -> io::Result<bool> {
-        self.check_writable()?;
-        let Prefix { target, segments, swap, mut epochs, gaps_end } = prefix;
-        let count = target.replaced.len();
-        let is_current = (self.generation, self.log_start()) == (target.generation, target.old_start)
-            && self.segments.get(count).is_some_and(|kept| kept.base == target.end)
-            && self.segments.iter().zip(&target.replaced).all(|(now, before)| Arc::ptr_eq(now, before))
-            && self.integrity.is_whole();
-        if !is_current {
-            swap.abandon(&self.folder);
-            return Ok(false);
-        }
-        swap.commit(&self.folder).inspect_err(|error| self.go_offline_unless_transient(error))?;
-        // From here on the new files belong to the log, whatever happens.
-        let new: Vec<(Offset, u64)> = segments.into_iter().map(NewSegment::keep).collect();
-        swap.carry_out(&self.folder, &self.context.remover).map_err(|error| self.offline_after(error))?;
-        let open = |(base, bytes): (Offset, u64)| Segment::existing(&self.context.files, &self.folder, base, bytes);
-        let replaced = self.segments.replace(0..count, new.into_iter().map(open).collect());
-        self.segments.allow_gaps_below(gaps_end);
-        self.segments.lower_start(target.new_start);
-        self.snapshots.remove(..target.end, |_| true);
-        self.epochs.entries().iter().for_each(|(epoch, start)| epochs.assign(*epoch, *start));
-        epochs.truncate_start(target.new_start);
-        self.epochs = epochs;
-        self.publish_view();
-        self.context.remover.close_later(Box::new((target.replaced, replaced)));
-
-        let (recovery_point, has_producers) = (self.checkpoint.recovery_point(), self.checkpoint.has_producers());
-        let content = Content { recovery_point, log_start: target.new_start, has_producers };
-        self.checkpoint.replace(self.generation, content, &self.epochs).map_err(|error| self.offline_after(error))?;
-        Ok(true)
-    }
+    pub end: Offset,
 }
 
 impl PrefixWriter {
+    pub(super) fn new(
+        target: Target,
+        destination: Destination,
+        source: UploadSource,
+        compaction: Weak<CompactionFile>,
+        segment_bytes: u64,
+    ) -> PrefixWriter {
+        let (finished, epochs, gaps_end) = (Vec::new(), Epochs::default(), Offset::ZERO);
+        PrefixWriter {
+            target,
+            destination,
+            source,
+            compaction,
+            segment_bytes,
+            current: None,
+            finished,
+            epochs,
+            gaps_end,
+        }
+    }
+
     /// Adds whole batches that were checked, in their order. Those that the log has itself are left out.
     pub fn add(&mut self, batches: &[u8], aborted: &[AbortedTransaction]) -> io::Result<()> {
         // A pass may use the disk's reserve, because it frees space. These records only take space.

@@ -95,9 +95,9 @@ fn a_restart_forgets_all_and_survives_a_crash() {
         for i in 0..6 {
             append(&mut log, Batch::at(0).producer(1, start as i16 % 100, i), 2000 - start as i32);
         }
-        let generation = log.generation;
+        let generation = log.generation();
         log.restart_at(Offset(start)).unwrap();
-        assert!(log.generation > generation);
+        assert!(log.generation() > generation);
         assert_eq!((log.log_start(), log.log_end(), log.durable_end()), (Offset(start), Offset(start), Offset(start)));
         assert_eq!((log.latest_epoch(), log.producers.len(), log.size_bytes()), (None, 0, 0));
         drop(log);
