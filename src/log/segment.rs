@@ -132,7 +132,7 @@ impl Segment {
             }
         };
         if *since_index > u64::from(interval) {
-            self.offsets.push(self.relative(last), u32::try_from(position).unwrap_or(u32::MAX))?;
+            self.offsets.add(self.relative(last), u32::try_from(position).unwrap_or(u32::MAX))?;
             if let Some((timestamp_ms, offset)) = newest {
                 self.times.push_if_later(TimeIndexRow { timestamp_ms, relative: self.relative(offset) })?;
             }
@@ -284,8 +284,8 @@ impl Segment {
             file.set_len(position)?;
             file.sync_data()?;
         }
-        self.offsets.truncate(u32::try_from(position).unwrap_or(u32::MAX))?;
-        self.times.truncate(self.relative(end))?;
+        self.offsets.cut(u32::try_from(position).unwrap_or(u32::MAX))?;
+        self.times.cut(self.relative(end))?;
         *self.newest.lock() = Newest::Known(newest);
         Ok(())
     }

@@ -10,6 +10,7 @@ use highwater_records::batch::{BatchAt, BatchHeader, compute_crc};
 use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Records;
 use highwater_records::validate::ValidBatches;
+use tempfile::TempDir;
 use uuid::Uuid;
 
 pub(super) fn config() -> LogConfig {
@@ -38,6 +39,13 @@ pub(super) fn config() -> LogConfig {
         // Few, so that small logs have such files too.
         aborted_block_rows: 3,
     }
+}
+
+/// Opens a log directory in a new temporary one. `clean` says that the last stop was clean.
+pub(super) fn new_folder(clean: bool) -> (TempDir, LogFolder) {
+    let data = tempfile::tempdir().unwrap();
+    let folder = LogFolder::open(data.path(), clean).unwrap();
+    (data, folder)
 }
 
 /// The log of the one partition that most tests use.
@@ -170,11 +178,7 @@ pub(super) fn keyed(builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> 
 
 /// Makes everything durable that the log holds now.
 pub(super) fn flush(log: &mut PartitionLog) {
-    while let Some(task) = log.begin_flush() {
-        let result = task.sync();
-        log.end_flush(&task, &result);
-        result.unwrap();
-    }
+    log.flush_now().unwrap();
 }
 
 /// Compacts all closed segments, with memory for `keys_max` keys. Returns the number of swaps; `None` if nothing was

@@ -113,15 +113,7 @@ impl<S: Replayed> Replay<S> {
     }
 
     fn step(&mut self, reach: Reach) -> Result<Step, ReplayError> {
-        let request = ReadRequest {
-            offset: self.next,
-            max_bytes: READ_BYTES_MAX,
-            at_least_one: true,
-            current_leader_epoch: self.epoch,
-            read_committed: false,
-            any_replica: false,
-            follower: None,
-        };
+        let request = ReadRequest::at(self.next, READ_BYTES_MAX, self.epoch);
         self.next = match self.partition.read_within(reach, &request).map(|outcome| outcome.chunk) {
             Ok(chunk) if !chunk.bytes.is_empty() => self.take(&chunk.bytes)?,
             Ok(chunk) if chunk.rest == Remaining::OnDisk => return Ok(Step::NeedsDisk),

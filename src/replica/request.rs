@@ -56,6 +56,22 @@ pub struct ReadRequest {
     pub follower: Option<FollowerState>,
 }
 
+impl ReadRequest {
+    /// Asks the leader for at least one batch, of whatever transaction.
+    pub fn at(offset: Offset, max_bytes: usize, current_leader_epoch: LeaderEpoch) -> ReadRequest {
+        let (at_least_one, read_committed, any_replica) = (true, false, false);
+        ReadRequest {
+            offset,
+            max_bytes,
+            at_least_one,
+            current_leader_epoch,
+            read_committed,
+            any_replica,
+            follower: None,
+        }
+    }
+}
+
 /// A follower's report on itself in its fetch. Accepted only from the replica listener.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerState {

@@ -6,7 +6,7 @@ use super::context::ReplicaContext;
 use super::error::{FollowError, PartitionError};
 use super::partition::flush::sync_all;
 use super::partition::{IntegrityEvent, Partition, Proposed, TaskQueues, TaskReceivers};
-use super::request::{Fetched, FollowerState, HighWatermarkWait, ReadRequest};
+use super::request::{Fetched, FollowerState, HighWatermarkWait, Position, ReadRequest};
 use super::status::RoleSnapshot;
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_config::broker::BrokerConfigs;
@@ -203,23 +203,7 @@ impl Replica {
             position = self.partition.position(epoch).expect("it follows");
             assert!(!position.needs_flush);
         }
-        let request = ReadRequest {
-            offset: position.offset,
-            max_bytes: 1 << 20,
-            at_least_one: true,
-            current_leader_epoch: epoch,
-            read_committed: false,
-            any_replica: false,
-            follower: Some(FollowerState {
-                broker: self.node.broker,
-                broker_epoch: self.node.epoch(),
-                last_fetched_epoch: position.last_fetched_epoch,
-                log_start: position.log_start,
-                refused: position.refused,
-                fills: position.fills,
-                compaction: position.compaction,
-            }),
-        };
+        let request = fetch_of(&position, self.node.broker, self.node.epoch());
         let outcome = match leader.partition.read(&request) {
             Ok(outcome) => outcome,
             Err(PartitionError::OutOfRange { start, .. }) => {
@@ -267,29 +251,37 @@ impl Replica {
 
     /// Syncs the log, and runs one pass of compaction.
     pub fn compact(&self, now_ms: i64) {
-        {
-            let mut state = self.partition.lock_state();
-            let log = state.log.as_mut().unwrap();
-            while let Some(task) = log.begin_flush() {
-                let synced = task.sync();
-                log.end_flush(&task, &synced);
-            }
-        }
+        self.partition.lock_state().log.as_mut().unwrap().flush_now().unwrap();
         self.partition.compact(now_ms, 1 << 10, &mut |_| true).unwrap();
     }
 
     pub fn consume(&self, offset: i64) -> Result<Bytes, PartitionError> {
-        let request = ReadRequest {
-            offset: Offset(offset),
-            max_bytes: 1 << 20,
-            at_least_one: true,
-            current_leader_epoch: LeaderEpoch::NONE,
-            read_committed: false,
-            any_replica: false,
-            follower: None,
-        };
+        let request = ReadRequest::at(Offset(offset), 1 << 20, LeaderEpoch::NONE);
         self.partition.read(&request).map(|outcome| outcome.chunk.bytes)
     }
+}
+
+/// Returns the fetch that a follower sends from `position`.
+pub(super) fn fetch_of(position: &Position, broker: BrokerId, broker_epoch: BrokerEpoch) -> ReadRequest {
+    let &Position { last_fetched_epoch, log_start, refused, fills, compaction, .. } = position;
+    let follower = FollowerState { broker, broker_epoch, last_fetched_epoch, log_start, refused, fills, compaction };
+    ReadRequest { follower: Some(follower), ..ReadRequest::at(position.offset, 1 << 20, position.leader_epoch) }
+}
+
+/// Returns the first fetch of an empty follower.
+#[cfg(test)]
+pub(super) fn first_fetch(broker: i32, broker_epoch: i64, leader_epoch: i32) -> ReadRequest {
+    let position = Position {
+        leader_epoch: LeaderEpoch(leader_epoch),
+        offset: Offset::ZERO,
+        last_fetched_epoch: LeaderEpoch::NONE,
+        log_start: Offset::ZERO,
+        needs_flush: false,
+        refused: false,
+        fills: false,
+        compaction: Default::default(),
+    };
+    fetch_of(&position, BrokerId(broker), BrokerEpoch(broker_epoch))
 }
 
 pub(super) fn three(durability: Durability) -> [Replica; 3] {

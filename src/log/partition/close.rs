@@ -32,11 +32,7 @@ impl PartitionLog {
 
     fn flush_and_checkpoint(&mut self) -> io::Result<()> {
         self.release_reserved()?;
-        while let Some(task) = self.begin_flush() {
-            let result = task.sync();
-            self.end_flush(&task, &result);
-            result?;
-        }
+        self.flush_now()?;
         self.writer.take_file();
         let Some(content) = self.checkpoint_for_close() else { return Ok(()) };
         for index in self.active().write_indexes()? {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 /// Invariants:
 /// - `end` is at most the log end. Only a flush raises it, and only a truncation lowers it.
 /// - `names_synced` ≤ `names_made`.
+#[derive(Default)]
 pub(super) struct Durability {
     end: Offset,
     /// Sealed segments whose bytes may not be durable, oldest first. Each file stays open until they are.
@@ -40,15 +41,7 @@ pub(super) struct UnsyncedNames {
 impl Durability {
     /// Returns the state of a log that was just opened: all its records are durable.
     pub fn new(log_end: Offset, is_folder_new: bool) -> Durability {
-        Durability {
-            end: log_end,
-            sealed: Vec::new(),
-            names_made: 0,
-            names_synced: 0,
-            is_folder_new,
-            uncovered_since_ms: None,
-            flushing_to: None,
-        }
+        Durability { end: log_end, is_folder_new, ..Durability::default() }
     }
 
     pub fn end(&self) -> Offset {

@@ -139,6 +139,16 @@ impl PartitionLog {
         self.unless_failed(task)
     }
 
+    /// Makes everything durable that the log holds. Waits for the disk.
+    pub fn flush_now(&mut self) -> io::Result<()> {
+        while let Some(task) = self.begin_flush() {
+            let result = task.sync();
+            self.end_flush(&task, &result);
+            result?;
+        }
+        Ok(())
+    }
+
     fn unless_failed(&mut self, task: io::Result<FlushTask>) -> Option<FlushTask> {
         task.inspect_err(|error| self.go_offline_unless_transient(error)).ok()
     }

@@ -14,6 +14,7 @@ use super::transactions::unstable::Ended;
 use crate::error::ReadError;
 use crate::segment::walk::{LocatedBatch, Walk};
 use crate::segment::{Segment, file_name};
+use crc_fast::crc32_iscsi as checksum;
 use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_platform::disk::free_space::FreeSpace;
@@ -286,10 +287,6 @@ pub(super) fn take_in(
 /// Returns the marker in a batch that was checked a moment ago. Only control batches are read.
 pub(super) fn read_marker(file: &disk::File, header: &BatchHeader, position: u64) -> io::Result<Option<Marker>> {
     Ok(if header.is_control() { marker_in(header, &file.read_vec_at(header.size(), position)?) } else { None })
-}
-
-fn checksum(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
 
 struct Cursor<'a>(&'a [u8]);

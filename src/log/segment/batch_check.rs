@@ -131,9 +131,7 @@ impl<'a> FileWindow<'a> {
     pub fn without_caching(file: &'a File, length: u64) -> FileWindow<'a> {
         FileWindow { file, length, bytes: Vec::new(), position: 0, without_caching: true }
     }
-}
 
-impl FileWindow<'_> {
     /// Bytes of the file that the window may show.
     pub fn length(&self) -> u64 {
         self.length

@@ -3,10 +3,8 @@
 //! starts.
 
 use super::table::{Row, Table};
-use crate::disk::folder::open_files::LazyFile;
-use highwater_platform::disk::{File, Reach};
+use highwater_platform::disk::Reach;
 use std::io;
-use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetIndexRow {
@@ -29,62 +27,39 @@ impl Row for OffsetIndexRow {
     }
 }
 
-pub struct OffsetIndex(Table<OffsetIndexRow>);
+pub type OffsetIndex = Table<OffsetIndexRow>;
 
 impl OffsetIndex {
-    pub fn empty(file: Arc<LazyFile>) -> Self {
-        OffsetIndex(Table::empty(file))
-    }
-
-    pub fn existing(file: Arc<LazyFile>) -> Self {
-        OffsetIndex(Table::existing(file))
-    }
-
     /// Adds a row: the batch at `position` ends with the offset `relative`. Both must be larger than in all rows
     /// before.
-    pub fn push(&self, relative: u32, position: u32) -> io::Result<()> {
-        self.0.push(OffsetIndexRow { relative, position })
+    pub fn add(&self, relative: u32, position: u32) -> io::Result<()> {
+        self.push(OffsetIndexRow { relative, position })
     }
 
     /// Returns a position from which walking the batches leads to `relative`. It is a hint, which the walk checks.
     pub fn lookup(&self, reach: Reach, relative: u32) -> io::Result<u32> {
-        Ok(self.0.last_where(reach, |row| row.relative <= relative)?.map_or(0, |row| row.position))
+        Ok(self.last_where(reach, |row| row.relative <= relative)?.map_or(0, |row| row.position))
     }
 
     /// Returns the last row whose batch begins at or before `position`.
     pub fn last_up_to(&self, position: u64) -> io::Result<Option<OffsetIndexRow>> {
-        self.0.last_where(Reach::Disk, |row| u64::from(row.position) <= position)
+        self.last_where(Reach::Disk, |row| u64::from(row.position) <= position)
     }
 
     /// Forgets batches at or after `position`.
-    pub fn truncate(&self, position: u32) -> io::Result<()> {
-        self.0.truncate(|row| row.position < position)
-    }
-
-    pub fn bytes(&self) -> u64 {
-        self.0.bytes()
-    }
-
-    pub fn keep_open(&self) -> io::Result<()> {
-        self.0.keep_open()
-    }
-
-    pub fn spill_if_many(&self) -> io::Result<()> {
-        self.0.spill_if_many()
-    }
-
-    pub fn spill(&self) -> io::Result<Option<Arc<File>>> {
-        self.0.spill()
+    pub fn cut(&self, position: u32) -> io::Result<()> {
+        self.truncate(|row| row.position < position)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::folder::open_files::OpenFiles;
+    use crate::disk::folder::open_files::{LazyFile, OpenFiles};
     use highwater_platform::disk::free_space::FreeSpace;
     use proptest::prelude::*;
     use std::path::Path;
+    use std::sync::Arc;
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(24) })]
@@ -104,7 +79,7 @@ mod tests {
             for (i, (offsets, bytes)) in steps.iter().enumerate() {
                 offset += offsets;
                 position += bytes;
-                index.push(offset, position).unwrap();
+                index.add(offset, position).unwrap();
                 index.spill_if_many().unwrap();
                 if i == spill_at { index.spill().unwrap(); }
                 rows.push((offset, position));
@@ -123,10 +98,10 @@ mod tests {
             }
             let keep = if rows.is_empty() { 0 } else { cut.index(rows.len()) };
             let at = rows.get(keep).map_or(position + 1, |r| r.1);
-            index.truncate(at).unwrap();
+            index.cut(at).unwrap();
             rows.truncate(keep);
             check(&index, &rows);
-            index.push(offset + 100, position + 100).unwrap();
+            index.add(offset + 100, position + 100).unwrap();
             rows.push((offset + 100, position + 100));
             index.spill().unwrap();
             check(&OffsetIndex::existing(file()), &rows);

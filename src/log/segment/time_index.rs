@@ -3,10 +3,8 @@
 //! has it.
 
 use super::table::{Row, Table};
-use crate::disk::folder::open_files::LazyFile;
-use highwater_platform::disk::{File, Reach};
+use highwater_platform::disk::Reach;
 use std::io;
-use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeIndexRow {
@@ -33,68 +31,41 @@ impl Row for TimeIndexRow {
 }
 
 /// Invariant: timestamps and offsets both rise from row to row.
-pub struct TimeIndex(Table<TimeIndexRow>);
+pub type TimeIndex = Table<TimeIndexRow>;
 
 impl TimeIndex {
-    pub fn empty(file: Arc<LazyFile>) -> Self {
-        TimeIndex(Table::empty(file))
-    }
-
-    pub fn existing(file: Arc<LazyFile>) -> Self {
-        TimeIndex(Table::existing(file))
-    }
-
     /// Adds the largest timestamp so far, unless it has not risen since the last row.
     pub fn push_if_later(&self, row: TimeIndexRow) -> io::Result<()> {
-        match self.0.last()? {
+        match self.last()? {
             Some(last) if row.timestamp_ms <= last.timestamp_ms || row.relative <= last.relative => Ok(()),
-            _ => self.0.push(row),
+            _ => self.push(row),
         }
-    }
-
-    pub fn last(&self) -> io::Result<Option<TimeIndexRow>> {
-        self.0.last()
     }
 
     /// Returns the last row at or before `timestamp_ms`. Every batch before that row's batch is older.
     pub fn at_or_before(&self, timestamp_ms: i64) -> io::Result<Option<TimeIndexRow>> {
-        self.0.last_where(Reach::Disk, |row| row.timestamp_ms <= timestamp_ms)
+        self.last_where(Reach::Disk, |row| row.timestamp_ms <= timestamp_ms)
     }
 
     /// Returns the last row about offsets below `relative`.
     pub fn below_offset(&self, relative: u32) -> io::Result<Option<TimeIndexRow>> {
-        self.0.last_where(Reach::Disk, |row| row.relative < relative)
+        self.last_where(Reach::Disk, |row| row.relative < relative)
     }
 
     /// Forgets offsets at or after `relative`.
-    pub fn truncate(&self, relative: u32) -> io::Result<()> {
-        self.0.truncate(|row| row.relative < relative)
-    }
-
-    pub fn bytes(&self) -> u64 {
-        self.0.bytes()
-    }
-
-    pub fn keep_open(&self) -> io::Result<()> {
-        self.0.keep_open()
-    }
-
-    pub fn spill_if_many(&self) -> io::Result<()> {
-        self.0.spill_if_many()
-    }
-
-    pub fn spill(&self) -> io::Result<Option<Arc<File>>> {
-        self.0.spill()
+    pub fn cut(&self, relative: u32) -> io::Result<()> {
+        self.truncate(|row| row.relative < relative)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::folder::open_files::OpenFiles;
+    use crate::disk::folder::open_files::{LazyFile, OpenFiles};
     use highwater_platform::disk::free_space::FreeSpace;
     use proptest::prelude::*;
     use std::path::Path;
+    use std::sync::Arc;
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(24) })]
@@ -112,7 +83,7 @@ mod tests {
                 index.push_if_later(largest).unwrap();
                 if rows.last().is_none_or(|r| r.timestamp_ms < largest.timestamp_ms) { rows.push(largest); }
             }
-            index.truncate(cut).unwrap();
+            index.cut(cut).unwrap();
             rows.retain(|r| r.relative < cut);
             index.spill().unwrap();
             let index = TimeIndex::existing(file());

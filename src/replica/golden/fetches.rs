@@ -5,8 +5,9 @@ use super::world::{World, error_name, values};
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::partition::flush::sync_all;
-use crate::request::{Fetched, FollowerState, ReadOutcome, ReadRequest};
+use crate::request::{Fetched, ReadOutcome, ReadRequest};
 use crate::status::RoleSnapshot;
+use crate::testing::fetch_of;
 use crate::watcher::Watcher;
 use highwater_ids::*;
 use highwater_log::damage::Damage;
@@ -81,23 +82,9 @@ impl World {
                 _ => return vec!["does not fetch: what it holds could not be flushed".into()],
             }
         }
-        let request = ReadRequest {
-            any_replica: false,
-            offset: position.offset,
-            max_bytes: 1 << 20,
-            at_least_one: true,
-            current_leader_epoch: LeaderEpoch(after(rest, "claiming").map_or(epoch.0, |e| number(e) as i32)),
-            read_committed: false,
-            follower: Some(FollowerState {
-                broker: node.broker,
-                broker_epoch: BrokerEpoch(after(rest, "registered").map_or(node.epoch().0, number)),
-                last_fetched_epoch: position.last_fetched_epoch,
-                log_start: position.log_start,
-                refused: position.refused,
-                fills: position.fills,
-                compaction: position.compaction,
-            }),
-        };
+        position.leader_epoch = LeaderEpoch(after(rest, "claiming").map_or(epoch.0, |e| number(e) as i32));
+        let registered = BrokerEpoch(after(rest, "registered").map_or(node.epoch().0, number));
+        let request = fetch_of(&position, node.broker, registered);
         let at = self.process(leader).partition.clone();
         let watcher = Watcher::new();
         at.watch(&watcher, 0);

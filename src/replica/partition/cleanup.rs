@@ -1,7 +1,8 @@
 //! Removes old records: on request, by retention, and by compaction. Each waits for the disk mostly without the lock.
 //!
 //! For DeleteRecords the leader moves its log start, and followers take it over with their next fetch. The caller may
-//! wait until no live broker holds the deleted records. The start of a tiered partition is committed through Raft first.
+//! wait until no live broker holds the deleted records. The start of a tiered partition is committed through Raft
+//! first.
 
 use super::Partition;
 use super::state::PartitionState;

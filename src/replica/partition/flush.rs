@@ -1,8 +1,8 @@
 //! Flushes of a partition's log. On a leader the end of a flush may raise the high watermark, and so acknowledge a
 //! produce. A follower flushes before its next fetch, because that fetch is the acknowledgement.
 //!
-//! A move to another log directory happens between two flushes. The partition keeps its role, and its requests only wait
-//! for the switch.
+//! A move to another log directory happens between two flushes. The partition keeps its role, and its requests only
+//! wait for the switch.
 
 use super::Partition;
 use super::state::actions::PendingActions;

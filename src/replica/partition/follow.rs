@@ -142,12 +142,86 @@ impl Partition {
 
     /// Truncates this log to where it diverges from the leader's.
     pub(crate) fn on_diverging(&self, epoch: LeaderEpoch, answer: (LeaderEpoch, Offset)) -> Result<(), FollowError> {
-        self.while_truncating(|state, actions| self.truncate_to_leader(state, epoch, answer, actions))
+        self.while_truncating(|state, actions| {
+            if state.is_filling(epoch) {
+                // The logs already differ below the damage, so nobody can use the records behind it.
+                return state.repair(self, actions, |repair| repair.cut()).ok_or(FollowError::Superseded)?;
+            }
+            let high_watermark = state.watermarks.high();
+            let may_go_back = has_only_skipped(state);
+            let log = following(&mut state.log, &state.role, epoch)?;
+            if let Some((newest, from)) = log.latest_epoch().filter(|(newest, _)| *newest > epoch) {
+                let reason = format!("the log has leader epoch {newest}, but the newest that ever led is {epoch}");
+                // If this node's image is out of date, the leader may be an old one, so the log is not marked as damaged.
+                if self.node.is_caught_up(&self.node.image.load()) {
+                    // The leader epoch of a batch is not covered by its CRC, so only the current leader shows that it is
+                    // wrong. The range is noted for truncation and not for filling, because the epochs that this log
+                    // remembers are wrong too.
+                    self.note_damage(state, Damage { from, to: from, reason: reason.clone() }, actions);
+                }
+                return Err(FollowError::Damaged(TruncateError::Damaged { damaged_from: from, reason }));
+            }
+            let unclean = state.role.is_unclean_since(log);
+            let to = match truncation::plan_truncation(&*log, high_watermark, unclean || may_go_back, answer) {
+                Truncation::To(to) => to,
+                Truncation::BelowHighWatermark { to } => {
+                    return Err(FollowError::BelowHighWatermark { to, high_watermark });
+                }
+            };
+            let lost = log.log_end() - to;
+            let cut = match to < log.log_start() {
+                true => log.restart_at(to).map_err(TruncateError::Disk),
+                false if state.mirror.is_some() && !unclean => log.truncate_mirrored(to),
+                false => log.truncate_to(to),
+            };
+            match cut {
+                Ok(()) => state.watermarks.fit(log),
+                Err(TruncateError::Disk(error)) => return Err(error.into()),
+                Err(error @ TruncateError::Damaged { damaged_from, .. }) => {
+                    // The truncation waits for the repair. Few clients read from a follower, so ask for it here.
+                    state.integrity.suspect(damaged_from, clock::now(), actions);
+                    return Err(FollowError::Damaged(error));
+                }
+            }
+            if to < high_watermark && !may_go_back {
+                logging::warn!(
+                        partition = ?self, %to, %high_watermark, lost,
+                        "truncated below the high watermark, after an unclean election or the loss of the only copy's \
+                         page cache: acknowledged records may be lost"
+                );
+            } else {
+                logging::info!(partition = ?self, %to, lost, "truncated this log to where it agrees with the leader's");
+            }
+            Ok(())
+        })
     }
 
     /// Handles a leader that has no records at our end. Restarts this log at the leader's log start if we are below it.
     pub(crate) fn on_out_of_range(&self, epoch: LeaderEpoch, leader_start: Offset) -> Result<(), FollowError> {
-        self.while_truncating(|state, actions| self.restart_at_leader(state, epoch, leader_start, actions))
+        self.while_truncating(|state, actions| {
+            if state.is_filling(epoch) {
+                let handled = state.repair(self, actions, |repair| repair.on_out_of_range(leader_start));
+                return handled.ok_or(FollowError::Superseded)?;
+            }
+            let high_watermark = state.watermarks.high();
+            let may_go_back = has_only_skipped(state);
+            let log = following(&mut state.log, &state.role, epoch)?;
+            let end = log.log_end();
+            if leader_start <= end && end > log.log_start() {
+                // A log with records is compared by epochs. It is never dropped because of an offset alone.
+                return Err(FollowError::OutOfRange { start: leader_start, end });
+            }
+            if leader_start < high_watermark && !state.role.is_unclean_since(log) && !may_go_back {
+                return Err(FollowError::BelowHighWatermark { to: leader_start, high_watermark });
+            }
+            logging::warn!(
+                partition = ?self, from = %end, to = %leader_start,
+                "this log is emptied, and starts again at the leader's log start"
+            );
+            log.restart_at(leader_start)?;
+            state.watermarks.fit(log);
+            Ok(())
+        })
     }
 
     /// Empties this log, so that all of it is copied again. It may hold values that were deleted while this replica was
@@ -178,96 +252,6 @@ impl Partition {
         let done = self.update(cut);
         self.is_truncating.store(false, Ordering::Release);
         done
-    }
-
-    fn truncate_to_leader(
-        &self,
-        state: &mut PartitionState,
-        epoch: LeaderEpoch,
-        answer: (LeaderEpoch, Offset),
-        actions: &mut PendingActions,
-    ) -> Result<(), FollowError> {
-        if state.is_filling(epoch) {
-            // The logs already differ below the damage, so nobody can use the records behind it.
-            return state.repair(self, actions, |repair| repair.cut()).ok_or(FollowError::Superseded)?;
-        }
-        let high_watermark = state.watermarks.high();
-        let may_go_back = has_only_skipped(state);
-        let log = following(&mut state.log, &state.role, epoch)?;
-        if let Some((newest, from)) = log.latest_epoch().filter(|(newest, _)| *newest > epoch) {
-            let reason = format!("the log has leader epoch {newest}, but the newest that ever led is {epoch}");
-            // If this node's image is out of date, the leader may be an old one, so the log is not marked as damaged.
-            if self.node.is_caught_up(&self.node.image.load()) {
-                // The leader epoch of a batch is not covered by its CRC, so only the current leader shows that it is
-                // wrong. The range is noted for truncation and not for filling, because the epochs that this log
-                // remembers are wrong too.
-                self.note_damage(state, Damage { from, to: from, reason: reason.clone() }, actions);
-            }
-            return Err(FollowError::Damaged(TruncateError::Damaged { damaged_from: from, reason }));
-        }
-        let unclean = state.role.is_unclean_since(log);
-        let to = match truncation::plan_truncation(&*log, high_watermark, unclean || may_go_back, answer) {
-            Truncation::To(to) => to,
-            Truncation::BelowHighWatermark { to } => {
-                return Err(FollowError::BelowHighWatermark { to, high_watermark });
-            }
-        };
-        let lost = log.log_end() - to;
-        let cut = match to < log.log_start() {
-            true => log.restart_at(to).map_err(TruncateError::Disk),
-            false if state.mirror.is_some() && !unclean => log.truncate_mirrored(to),
-            false => log.truncate_to(to),
-        };
-        match cut {
-            Ok(()) => state.watermarks.fit(log),
-            Err(TruncateError::Disk(error)) => return Err(error.into()),
-            Err(error @ TruncateError::Damaged { damaged_from, .. }) => {
-                // The truncation waits for the repair. Few clients read from a follower, so ask for it here.
-                state.integrity.suspect(damaged_from, clock::now(), actions);
-                return Err(FollowError::Damaged(error));
-            }
-        }
-        if to < high_watermark && !may_go_back {
-            logging::warn!(
-                partition = ?self, %to, %high_watermark, lost,
-                "truncated below the high watermark, after an unclean election or the loss of the only copy's page \
-                 cache: acknowledged records may be lost"
-            );
-        } else {
-            logging::info!(partition = ?self, %to, lost, "truncated this log to where it agrees with the leader's");
-        }
-        Ok(())
-    }
-
-    fn restart_at_leader(
-        &self,
-        state: &mut PartitionState,
-        epoch: LeaderEpoch,
-        leader_start: Offset,
-        actions: &mut PendingActions,
-    ) -> Result<(), FollowError> {
-        if state.is_filling(epoch) {
-            let handled = state.repair(self, actions, |repair| repair.on_out_of_range(leader_start));
-            return handled.ok_or(FollowError::Superseded)?;
-        }
-        let high_watermark = state.watermarks.high();
-        let may_go_back = has_only_skipped(state);
-        let log = following(&mut state.log, &state.role, epoch)?;
-        let end = log.log_end();
-        if leader_start <= end && end > log.log_start() {
-            // A log with records is compared by epochs. It is never dropped because of an offset alone.
-            return Err(FollowError::OutOfRange { start: leader_start, end });
-        }
-        if leader_start < high_watermark && !state.role.is_unclean_since(log) && !may_go_back {
-            return Err(FollowError::BelowHighWatermark { to: leader_start, high_watermark });
-        }
-        logging::warn!(
-            partition = ?self, from = %end, to = %leader_start,
-            "this log is emptied, and starts again at the leader's log start"
-        );
-        log.restart_at(leader_start)?;
-        state.watermarks.fit(log);
-        Ok(())
     }
 }
 

@@ -69,15 +69,7 @@ mod tests {
     use std::time::Duration;
 
     fn request(offset: i64, epoch: i32) -> ReadRequest {
-        ReadRequest {
-            offset: Offset(offset),
-            max_bytes: 1 << 20,
-            at_least_one: true,
-            current_leader_epoch: LeaderEpoch(epoch),
-            read_committed: false,
-            any_replica: true,
-            follower: None,
-        }
+        ReadRequest { any_replica: true, ..ReadRequest::at(Offset(offset), 1 << 20, LeaderEpoch(epoch)) }
     }
 
     fn read(replica: &Replica, offset: i64) -> Result<usize, PartitionError> {

@@ -206,18 +206,17 @@ impl Partition {
             if !leader.is_replica(follower.broker) || registered.is_none_or(|epoch| follower.broker_epoch < epoch) {
                 return Err(PartitionError::UnknownReplica);
             }
-            if let Some(diverging) = truncation::diverging(log, request.offset, follower.last_fetched_epoch)
-                && !bugs::is(Bug::NoTruncation)
-            {
-                let outcome = ReadOutcome { diverging: Some(diverging), ..state.watermarks.outcome(log) };
-                return Ok(Planned::without_records(outcome));
-            }
-            if follower.fills && request.offset == log.log_end() {
-                // The follower's log is longer than ours. We never sent it those records in this epoch, so report a
-                // divergence and let it truncate.
-                let epoch = epoch_before(log, log.log_end()).max(LeaderEpoch(0));
-                let outcome = ReadOutcome { diverging: Some((epoch, request.offset)), ..state.watermarks.outcome(log) };
-                return Ok(Planned::without_records(outcome));
+            let diverges = |diverging, compaction| {
+                let outcome = ReadOutcome { diverging: Some(diverging), compaction, ..state.watermarks.outcome(log) };
+                Ok(Planned::without_records(outcome))
+            };
+            let diverging = truncation::diverging(log, request.offset, follower.last_fetched_epoch);
+            // A follower that fills at our end has a longer log. We never sent it those records in this epoch, so
+            // report a divergence and let it truncate.
+            let is_longer = follower.fills && request.offset == log.log_end();
+            let at_end = || is_longer.then(|| (epoch_before(log, request.offset).max(LeaderEpoch(0)), request.offset));
+            if let Some(diverging) = diverging.filter(|_| !bugs::is(Bug::NoTruncation)).or_else(at_end) {
+                return diverges(diverging, LeaderCompaction::default());
             }
             if let Some(tier) = &state.tier {
                 // A follower in sync agrees with this log below the high watermark.
@@ -242,10 +241,8 @@ impl Partition {
             let is_eligible = image.partition(self.id).is_some_and(|view| view.elr.contains(&follower.broker));
             let deletions_end = follower.compaction.deletions_end;
             if !is_eligible && leader.has_missed_deletions(&fetch, deletions_end, own.removed_tombstones_end) {
-                let diverging = Some((follower.last_fetched_epoch, start));
                 let compaction = LeaderCompaction { must_restart: true, ..LeaderCompaction::default() };
-                let outcome = ReadOutcome { diverging, compaction, ..state.watermarks.outcome(log) };
-                return Ok(Planned::without_records(outcome));
+                return diverges((follower.last_fetched_epoch, start), compaction);
             }
             // A local start rises all the time and deletes nothing, so a follower whose last record was compared by its
             // epoch need not have heard of the newest one.

@@ -1,10 +1,12 @@
 //! Writes new segments under temporary names. They take part in the log only after the swap.
 
 use super::swap::{EXTENSIONS, temporary_name};
+use crate::config::LogConfig;
 use crate::disk::folder::context::Context;
 use crate::segment::Segment;
 use highwater_ids::Offset;
 use highwater_platform::disk::File;
+use highwater_platform::random;
 use highwater_records::batch::BatchHeader;
 use std::io;
 use std::path::Path;
@@ -22,6 +24,14 @@ pub struct Destination {
     pub folder: Arc<Path>,
     pub swap_id: u32,
     pub index_interval_bytes: u32,
+}
+
+impl Destination {
+    pub fn new(context: &Arc<Context>, folder: &Arc<Path>, config: &LogConfig) -> Destination {
+        let swap_id = u32::try_from(random::between(0..1 << 32)).unwrap_or(0);
+        let index_interval_bytes = config.index_interval_bytes;
+        Destination { context: context.clone(), folder: folder.clone(), swap_id, index_interval_bytes }
+    }
 }
 
 /// A new segment, durable but for its names. Its temporary files are removed when this is dropped.

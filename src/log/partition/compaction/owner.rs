@@ -11,7 +11,7 @@ use crate::partition::log::PartitionLog;
 use crate::partition::writer::segment_bytes;
 use crate::segment::Segment;
 use highwater_ids::Offset;
-use highwater_platform::{random, threads};
+use highwater_platform::threads;
 use highwater_records::validate::ValidBatches;
 use highwater_wire::compaction::LeaderCompaction;
 use std::io;
@@ -83,12 +83,7 @@ impl PartitionLog {
         }
         let replaced = self.segments[..count].to_vec();
         let target = Target { generation: self.generation(), new_start, old_start, replaced, end };
-        let destination = Destination {
-            context: self.context.clone(),
-            folder: self.folder.clone(),
-            swap_id: u32::try_from(random::between(0..1 << 32)).unwrap_or(0),
-            index_interval_bytes: self.config.index_interval_bytes,
-        };
+        let destination = Destination::new(&self.context, &self.folder, &self.config);
         let (source, compaction) = (self.upload_source(), Arc::downgrade(&self.compaction));
         Ok(Some(PrefixWriter::new(target, destination, source, compaction, segment_bytes(&self.config))))
     }

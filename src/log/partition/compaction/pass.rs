@@ -23,7 +23,7 @@ use crate::partition::transactions::reader::AbortedReader;
 use crate::partition::view::{LogVersion, Published, View};
 use crate::segment::{SEGMENT_BYTES_MAX, Segment};
 use highwater_ids::{Offset, ProducerEpoch, ProducerId};
-use highwater_platform::{disk, random};
+use highwater_platform::disk;
 use highwater_records::batch::BatchHeader;
 use highwater_records::scan::scan;
 use std::borrow::Cow;
@@ -385,12 +385,7 @@ impl Pass {
     ) -> Result<(Vec<NewSegment>, Swap), CompactionError> {
         let (log, survivors) = (&self.log, &mut self.survivors);
         let end = self.segments[group.end - 1].end;
-        let destination = Destination {
-            context: log.context.clone(),
-            folder: log.folder.clone(),
-            swap_id: u32::try_from(random::between(0..1 << 32)).unwrap_or(0),
-            index_interval_bytes: log.config.index_interval_bytes,
-        };
+        let destination = Destination::new(&log.context, &log.folder, &log.config);
         let modified = old.iter().map(|segment| disk::modified_ms(&segment.log.path()));
         let modified_ms = modified.collect::<io::Result<Vec<_>>>()?.into_iter().max().unwrap_or(0);
         let mut writer = log.written(SegmentWriter::begin(&destination, self.segments[group.start].base))?;

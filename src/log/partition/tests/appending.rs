@@ -7,7 +7,7 @@ use crate::error::AppendError;
 use crate::partition::checkpoint::Checkpoint;
 use crate::partition::flush::FlushTask;
 use crate::partition::log::PartitionLog;
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_platform::disk::faults::{Fault, Operation, arm};
@@ -27,8 +27,7 @@ fn disk_bytes(log: &PartitionLog) -> Vec<(String, u64)> {
 
 #[test]
 fn the_leader_assigns_offsets_and_epoch_and_nothing_else() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     // The offsets of a client's batches count from 0 in each batch.
     let sent = [Batch::at(0).records(3).bytes(), Batch::at(0).records(2).value(vec![9; 500]).bytes()].concat();
@@ -54,8 +53,7 @@ fn the_leader_assigns_offsets_and_epoch_and_nothing_else() {
 
 #[test]
 fn an_idle_log_costs_no_disk_and_a_small_one_little() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     assert_eq!(disk_bytes(&log), []);
     log.append_as_leader(&valid(Batch::at(0).bytes()), LeaderEpoch(0), 0).unwrap();
@@ -68,8 +66,7 @@ fn an_idle_log_costs_no_disk_and_a_small_one_little() {
 
 #[test]
 fn log_append_time_is_stamped_under_a_good_crc() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { log_append_time: true, ..config() });
     let sent = [Batch::at(0).records(3).bytes(), Batch::at(0).bytes()].concat();
     let appended = log.append_as_leader(&valid(sent), LeaderEpoch(0), 777_000).unwrap();
@@ -85,8 +82,7 @@ fn log_append_time_is_stamped_under_a_good_crc() {
 
 #[test]
 fn limits_are_checked_before_anything_is_written() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { max_message_bytes: 200, ..config() });
     let mut send = |batch: Batch| log.append_as_leader(&valid(batch.bytes()), LeaderEpoch(0), 10_000);
     assert!(matches!(send(Batch::at(0).value(vec![0; 200])), Err(AppendError::TooLarge { limit: 200, .. })));
@@ -127,8 +123,7 @@ fn bases(log: &PartitionLog) -> Vec<i64> {
 
 #[test]
 fn imported_history_is_cut_by_its_own_time_on_leaders_and_followers() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let weekly = LogConfig { segment_ms: 7 * DAY_MS, retention_ms: 30 * DAY_MS, ..config() };
     let mut leader = open(&folder, weekly.clone());
     let now_ms = 20_000 * DAY_MS;
@@ -223,8 +218,7 @@ fn segments_grow_on_while_too_many_rolled_ones_wait_for_their_sync() {
 
 #[test]
 fn a_follower_appends_only_at_the_end_of_its_log() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     log.restart_at(Offset(100)).unwrap();
     let mut take = |batch: Batch| log.append_as_follower(&valid(batch.bytes()), 0);
@@ -264,8 +258,7 @@ fn a_duplicate_answers_its_original_offsets_after_a_restart_too() {
 fn a_full_disk_refuses_and_leaves_no_trace() {
     let two = [Batch::at(0).records(2).bytes(), Batch::at(0).bytes()].concat();
     for fits in 0..two.len() as u64 {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (data, folder) = new_folder(false);
         let mut log = open(&folder, config());
         log.append_as_leader(&valid(Batch::at(0).records(4).bytes()), LeaderEpoch(0), 0).unwrap();
         let armed = arm(data.path(), Fault::full_after(fits));
@@ -288,8 +281,7 @@ fn a_full_disk_refuses_and_leaves_no_trace() {
 
 #[test]
 fn a_full_disk_at_a_roll_keeps_the_old_segment_active() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let batch = valid(Batch::at(0).value(vec![1; 100]).bytes());
     let mut log = open(&folder, LogConfig { segment_bytes: batch.bytes.len() as u64, ..config() });
     log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
@@ -311,8 +303,7 @@ fn a_full_disk_at_a_roll_keeps_the_old_segment_active() {
 #[test]
 fn a_broken_disk_takes_the_whole_folder_offline() {
     for operation in [Operation::Write, Operation::Sync, Operation::Preallocate] {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (data, folder) = new_folder(false);
         let mut log = open(&folder, config());
         let other_id = TopicPartition::new(TopicId(Uuid::from_u128(2)), 0);
         let mut other = folder.log(other_id, "other", config()).unwrap();
@@ -365,8 +356,7 @@ impl Flushable for Flushed {
 
 #[test]
 fn the_flusher_makes_logs_durable_and_drains_when_stopped() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let flusher = Flusher::start(3);
     let logs: Vec<_> = (0..10)
         .map(|i| {
@@ -399,8 +389,7 @@ fn the_flusher_makes_logs_durable_and_drains_when_stopped() {
 
 #[test]
 fn flushing_sealed_segments_raises_the_recovery_point_and_leaves_the_active_one_alone() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let id = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
     let mut log = folder.log(id, "t", LogConfig { segment_bytes: 150, ..config() }).unwrap();
     let mut rolls = 0;

@@ -7,7 +7,7 @@ use crate::partition::compaction::error::CompactionError;
 use crate::partition::compaction::state::CompactionState;
 use crate::partition::log::PartitionLog;
 use crate::partition::scrub::ScrubCursor;
-use crate::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, open, records_of, valid};
+use crate::testing::{KeyedRecord, batches_in, compact, config, flush, keyed, new_folder, open, records_of, valid};
 use highwater_ids::*;
 use highwater_platform::disk::faults::{Fault, arm, end_after};
 use highwater_platform::disk::free_space::FreeSpace;
@@ -62,8 +62,7 @@ fn damage_in(log: &PartitionLog) -> Option<Damage> {
 
 #[test]
 fn the_newest_record_of_each_key_is_left_and_small_segments_grow_together() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let (before, segments, bytes) = (records_of(&log), log.segments.len(), log.size_bytes());
@@ -107,8 +106,7 @@ fn the_newest_record_of_each_key_is_left_and_small_segments_grow_together() {
 
 #[test]
 fn only_closed_durable_and_committed_segments_are_compacted() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     assert!(log.compactable(ALL).is_none(), "the only segment is the active one");
     write(&mut log);
@@ -135,8 +133,7 @@ fn only_closed_durable_and_committed_segments_are_compacted() {
 
 #[test]
 fn a_tombstone_deletes_its_key_and_goes_after_its_time() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     append(&mut log, &[("a", Some("1")), ("b", Some("1"))]);
     log.roll().unwrap();
@@ -156,8 +153,7 @@ fn a_tombstone_deletes_its_key_and_goes_after_its_time() {
 
 #[test]
 fn a_quiet_log_gets_one_more_pass_for_its_tombstones_even_after_a_restart() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     append(&mut log, &[("a", Some("1")), ("b", Some("1")), ("a", None)]);
     log.roll().unwrap();
@@ -174,8 +170,7 @@ fn a_quiet_log_gets_one_more_pass_for_its_tombstones_even_after_a_restart() {
 
 #[test]
 fn more_keys_than_fit_take_several_passes() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let expected = newest_of(&records_of(&log));
@@ -191,8 +186,7 @@ fn more_keys_than_fit_take_several_passes() {
 
 #[test]
 fn a_batch_that_tells_a_producers_sequence_stays_without_records() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, compacted());
     let sent =
         |sequence| keyed(BatchBuilder::new().producer(ProducerId(7), ProducerEpoch(0), sequence), &[("a", Some("1"))]);
@@ -239,8 +233,7 @@ fn readers_that_hold_old_segments_go_on_reading_them() {
 #[test]
 fn new_segments_keep_to_their_limit_in_any_codec() {
     for codec in Compression::ALL {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), true).unwrap();
+        let (_data, folder) = new_folder(true);
         let mut log = open(&folder, LogConfig { segment_bytes: 1 << 20, ..compacted() });
         let value = "x".repeat(100);
         for i in 0..100 {
@@ -264,8 +257,7 @@ fn new_segments_keep_to_their_limit_in_any_codec() {
 
 #[test]
 fn compaction_stops_at_damage_and_reports_it_as_the_scrub_does() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let segment = log.segments[2].clone();
@@ -289,8 +281,7 @@ fn compaction_stops_at_damage_and_reports_it_as_the_scrub_does() {
 #[test]
 fn a_segment_that_lost_its_end_or_its_file_does_not_become_a_gap() {
     for kept_offsets in [None, Some(0), Some(2)] {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), true).unwrap();
+        let (_data, folder) = new_folder(true);
         let mut log = open(&folder, compacted());
         write(&mut log);
         let (from, to) = (log.segments[2].base + kept_offsets.unwrap_or(0), log.segments[3].base);
@@ -311,8 +302,7 @@ fn a_segment_that_lost_its_end_or_its_file_does_not_become_a_gap() {
 
 #[test]
 fn appends_go_on_during_a_pass() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let mut pace = |_| true;
@@ -332,8 +322,7 @@ fn appends_go_on_during_a_pass() {
 
 #[test]
 fn retention_may_remove_segments_during_a_pass() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let mut pace = |_| true;
@@ -348,8 +337,7 @@ fn retention_may_remove_segments_during_a_pass() {
 
 #[test]
 fn a_pass_ends_when_it_is_told_to_or_the_log_is_closed() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let before = records_of(&log);
@@ -370,8 +358,7 @@ fn a_swap_is_refused_when_the_log_has_changed() {
         ("a restart", |log| log.restart_at(Offset(500)).unwrap()),
     ];
     for (what, change) in changes {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), true).unwrap();
+        let (_data, folder) = new_folder(true);
         let mut log = open(&folder, compacted());
         write(&mut log);
         append(&mut log, &[("0", Some("1"))]);
@@ -392,8 +379,7 @@ fn a_swap_is_refused_when_the_log_has_changed() {
 
 #[test]
 fn a_full_disk_ends_a_pass_and_nothing_else() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, compacted());
     write(&mut log);
     let before = records_of(&log);
@@ -413,8 +399,7 @@ fn a_crash_at_any_moment_leaves_old_segments_or_new_ones() {
     for (rolls, segment_bytes) in [(true, 10_000), (false, 250)] {
         let config = LogConfig { segment_bytes, ..compacted() };
         for changes in 0.. {
-            let data = tempfile::tempdir().unwrap();
-            let folder = LogFolder::open(data.path(), false).unwrap();
+            let (data, folder) = new_folder(false);
             let mut log = open(&folder, LogConfig { segment_bytes: 10_000, ..compacted() });
             for i in 0..9 {
                 append(&mut log, &[("a", Some("1")), (&i.to_string(), Some("1")), ("b", None)]);
@@ -458,8 +443,7 @@ fn a_crash_at_any_moment_leaves_old_segments_or_new_ones() {
 
 #[test]
 fn a_log_that_was_never_compacted_has_the_same_files_as_before() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, config());
     append(&mut log, &[("a", Some("1"))]);
     log.roll().unwrap();
@@ -504,8 +488,7 @@ fn a_pass_goes_on_behind_a_segment_for_which_the_disk_has_no_room() {
 #[test]
 fn old_keys_expire_although_each_pass_brings_new_ones() {
     const HOUR_MS: i64 = DAY_MS / 24;
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let config = LogConfig { delete: true, retention_ms: DAY_MS, segment_bytes: 1 << 20, ..compacted() };
     let mut log = open(&folder, config);
     for hour in 0..48 {
@@ -524,8 +507,7 @@ fn old_keys_expire_although_each_pass_brings_new_ones() {
 
 #[test]
 fn a_large_batch_that_an_older_release_skipped_brings_no_deleted_value_back() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { segment_bytes: 1 << 20, ..compacted() });
     append(&mut log, &[("a", Some("1"))]);
     let value = "v".repeat(65 << 20);

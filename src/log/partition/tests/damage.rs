@@ -7,7 +7,7 @@ use crate::error::TruncateError;
 use crate::partition::log::PartitionLog;
 use crate::partition::patch::PatchOutcome;
 use crate::partition::scrub::{ScrubCursor, ScrubProgress};
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
@@ -62,8 +62,7 @@ fn pass(log: &PartitionLog, step: u64) -> Option<Damage> {
 
 #[test]
 fn every_flipped_bit_is_found_and_only_its_batch_is_given_up() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let log = write(&folder);
     for step in [1, 200, 1 << 20] {
         assert_eq!(pass(&log, step), None, "a good log is good, in steps of {step}");
@@ -92,8 +91,7 @@ fn every_flipped_bit_is_found_and_only_its_batch_is_given_up() {
 #[test]
 fn known_damage_outlives_a_restart_and_is_cut_when_told() {
     for (what, byte) in [("records", 70), ("a header", 16), ("a length", 8)] {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (data, folder) = new_folder(false);
         let mut log = write(&folder);
         let place = log.segments[1].locate(log.segments[1].base + 3).unwrap().unwrap();
         let from = place.header.base_offset;
@@ -123,8 +121,7 @@ fn known_damage_outlives_a_restart_and_is_cut_when_told() {
 #[test]
 fn damage_is_filled_in_place_with_matching_batches() {
     for (what, byte) in [("records", 70), ("a header", 16), ("a length", 8)] {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (data, folder) = new_folder(false);
         let mut log = write(&folder);
         let segment = log.segments[1].clone();
         let path = segment.log.path();
@@ -192,8 +189,7 @@ fn second_of(good: &Bytes) -> (ValidBatches, Offset) {
 
 #[test]
 fn filling_ends_where_the_logs_own_bytes_are_good_again() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let (mut log, good) = with_a_lost_header(&folder);
     // The other copy has only this batch, because it is damaged behind it.
     let (one, end) = second_of(&good);
@@ -203,13 +199,9 @@ fn filling_ends_where_the_logs_own_bytes_are_good_again() {
 
 #[test]
 fn the_damage_note_is_removed_once_the_repair_is_on_disk() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (data, folder) = new_folder(true);
     let (mut log, good) = with_a_lost_header(&folder);
-    while let Some(task) = log.begin_flush() {
-        let synced = task.sync();
-        log.end_flush(&task, &synced);
-    }
+    log.flush_now().unwrap();
     let note = log.folder().join("damage");
     let text = disk::read_file(&note).unwrap().unwrap();
     let (one, _) = second_of(&good);
@@ -268,8 +260,7 @@ fn damaged_epochs_at_the_end_are_written_anew() {
 
 #[test]
 fn a_damaged_epoch_that_the_log_knows_is_written_anew() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = write(&folder);
     let path = log.segments[1].log.path();
     let place = log.segments[1].locate(log.segments[1].base).unwrap().unwrap();
@@ -293,8 +284,7 @@ fn a_damaged_epoch_that_the_log_knows_is_written_anew() {
 
 #[test]
 fn an_epoch_is_not_written_anew_where_more_is_damaged() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = write(&folder);
     let place = log.segments[0].locate(Offset(0)).unwrap().unwrap();
     for byte in [13, 70] {
@@ -308,8 +298,7 @@ fn an_epoch_is_not_written_anew_where_more_is_damaged() {
 
 #[test]
 fn damage_at_the_very_start_begins_the_copy_anew() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = write(&folder);
     log.advance_log_start(Offset(1)).unwrap();
     flip(&log.segments[0].log.path(), 16);
@@ -322,8 +311,7 @@ fn damage_at_the_very_start_begins_the_copy_anew() {
 
 #[test]
 fn damage_that_retention_takes_away_is_no_damage_any_more() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = write(&folder);
     flip(&log.segments[0].log.path(), 70);
     log.note_damage(pass(&log, 1 << 20).unwrap());
@@ -337,8 +325,7 @@ fn damage_that_retention_takes_away_is_no_damage_any_more() {
 /// Writes a log, flips a bit in one of its last batches or cuts the file there, and opens the log after a crash.
 /// Returns the damage found, the log's end, and the batch's offset.
 fn crash_with(batch_from_end: usize, byte: u64, torn: bool) -> (Option<Damage>, Offset, Offset) {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     for _ in 0..6 {
         append(&mut log, 2);
@@ -377,8 +364,7 @@ fn recovery_tells_damage_from_a_write_that_was_cut_short() {
 
 #[test]
 fn stray_bytes_behind_the_last_batch_of_a_sealed_segment_are_no_damage() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let log = write(&folder);
     let (sealed, size, end) = (log.segments[0].log.path(), log.segments[0].size(), log.log_end());
     assert!(log.segments.len() > 2);
@@ -393,8 +379,7 @@ fn stray_bytes_behind_the_last_batch_of_a_sealed_segment_are_no_damage() {
 
 #[test]
 fn a_lost_header_below_the_recovery_point_does_not_keep_the_log_closed() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let mut log = write(&folder);
     let task = log.begin_flush().unwrap();
     let synced = task.sync();
@@ -417,8 +402,7 @@ fn a_lost_header_below_the_recovery_point_does_not_keep_the_log_closed() {
 fn a_cut_above_a_lost_header_takes_no_folder_offline() {
     for index_interval_bytes in [1 << 20, 100] {
         for lost in [0, 2] {
-            let data = tempfile::tempdir().unwrap();
-            let folder = LogFolder::open(data.path(), false).unwrap();
+            let (_data, folder) = new_folder(false);
             let mut log = open(&folder, LogConfig { index_interval_bytes, ..config() });
             for _ in 0..12 {
                 append(&mut log, 2);

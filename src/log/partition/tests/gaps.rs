@@ -6,7 +6,7 @@ use crate::error::AppendError;
 use crate::partition::log::PartitionLog;
 use crate::partition::patch::PatchOutcome;
 use crate::partition::scrub::ScrubCursor;
-use crate::testing::{Batch, KeyedRecord, compact, config, flush, keyed, open, records_of, valid};
+use crate::testing::{Batch, KeyedRecord, compact, config, flush, keyed, new_folder, open, records_of, valid};
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
 use highwater_records::builder::BatchBuilder;
@@ -50,8 +50,7 @@ fn fetch(follower: &mut PartitionLog, leader: &PartitionLog, max_bytes: usize) -
 
 #[test]
 fn a_consumer_gets_records_and_no_empty_batches_from_every_offset() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let log = leader(&folder);
     let records = records_of(&log);
     for (from, max_bytes) in (0..log.log_end().0).flat_map(|from| [(from, 1), (from, 1 << 20)]) {
@@ -96,8 +95,7 @@ fn a_follower_copies_a_compacted_log_and_keeps_it_over_crashes() {
 
 #[test]
 fn a_gap_is_refused_unless_the_leader_was_compacted_there() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     let batch = |base| valid(Batch::at(base).records(2).bytes());
     let refused = |log: &mut PartitionLog, base, gaps_end| {
@@ -117,8 +115,7 @@ fn a_gap_is_refused_unless_the_leader_was_compacted_there() {
 
 #[test]
 fn a_compacted_part_is_never_cut() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     for (to, expected) in [(125, 125), (121, 120), (120, 120), (119, 0), (50, 0)] {
         let mut log = leader(&folder);
         assert_eq!(log.log_end(), Offset(120));
@@ -161,8 +158,7 @@ fn a_leader_that_had_copied_a_part_only_can_truncate_its_own_records() {
 
 #[test]
 fn damage_in_a_compacted_part_is_filled_by_the_same_batch_only() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = leader(&folder);
     let record = &records_of(&log)[2];
     let at = log.segments.partition_point(|segment| segment.base <= Offset(record.0)) - 1;
@@ -201,8 +197,7 @@ proptest! {
         upper in 0i64..150,
         now_ms in 0i64..5_000,
     ) {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), true).unwrap();
+        let (_data, folder) = new_folder(true);
         let config = LogConfig { log_append_time: append_time, delete_retention_ms: 1_000, ..compacted() };
         let mut log = open(&folder, config);
         for (keys, first_ms) in &batches {

@@ -1,7 +1,6 @@
 //! The files of a log as `highwater log` reads them: while the log is open, after its close, and damaged.
 
 use crate::config::LogConfig;
-use crate::disk::folder::LogFolder;
 use crate::inspect::batches::{Found, Rest, SegmentFile};
 use crate::inspect::entries::{Field, entries};
 use crate::inspect::error::InspectError;
@@ -10,7 +9,7 @@ use crate::inspect::report::FileReport;
 use crate::inspect::verify::{Listener, verify};
 use crate::partition::log::PartitionLog;
 use crate::segment::file_name;
-use crate::testing::{Batch, compact, config, flush, keyed, open, valid};
+use crate::testing::{Batch, compact, config, flush, keyed, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
 use highwater_records::builder::BatchBuilder;
@@ -61,8 +60,7 @@ fn fact(report: &FileReport, name: &str) -> Option<i64> {
 
 #[test]
 fn every_file_of_an_open_a_closed_and_a_compacted_log_is_good() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { compact: true, ..small() });
     write(&mut log);
     assert_eq!(problems(log.folder()), [""; 0], "while it is open and not durable");
@@ -99,8 +97,7 @@ struct Closed {
 
 impl Closed {
     fn new() -> Closed {
-        let data = tempfile::tempdir().unwrap();
-        let logs = LogFolder::open(data.path(), false).unwrap();
+        let (data, logs) = new_folder(false);
         let mut log = open(&logs, small());
         write(&mut log);
         log.close().unwrap();
@@ -165,8 +162,7 @@ fn each_kind_of_damage_is_named_with_its_place() {
 
 #[test]
 fn a_write_that_a_crash_cut_short_is_no_damage() {
-    let data = tempfile::tempdir().unwrap();
-    let logs = LogFolder::open(data.path(), false).unwrap();
+    let (data, logs) = new_folder(false);
     let mut log = open(&logs, LogConfig { segment_bytes: 1 << 20, ..small() });
     for _ in 0..3 {
         log.append_as_leader(&valid(Batch::at(0).records(2).bytes()), LeaderEpoch(0), 0).unwrap();

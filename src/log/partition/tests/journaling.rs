@@ -6,7 +6,7 @@ use crate::disk::folder::LogFolder;
 use crate::disk::journal::lap::{Frame, Lap};
 use crate::inspect::unreplayed::incomplete_segments;
 use crate::partition::log::PartitionLog;
-use crate::testing::{compact, config, flush, keyed, open, records_of};
+use crate::testing::{compact, config, flush, keyed, new_folder, open, records_of};
 use highwater_ids::*;
 use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
 use highwater_platform::disk::{self, File, Reach};
@@ -25,8 +25,7 @@ struct Stage {
 
 impl Stage {
     fn new() -> Stage {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (data, folder) = new_folder(false);
         let log = open(&folder, LogConfig { compact: true, ..config() });
         let mut stage = Stage { log, folder, data, synced_bytes: 0 };
         assert!(stage.checkpoint().unwrap());

@@ -4,7 +4,7 @@ use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::error::ReadError;
 use crate::partition::reader::Remaining;
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk::Reach;
 use highwater_platform::disk::faults::{Fault, arm};
@@ -17,8 +17,7 @@ const ALL: Offset = Offset(i64::MAX);
 
 #[test]
 fn reads_return_whole_batches_at_every_boundary() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     // Three batches of three records fill a segment; the rest goes into the next one.
     let size = Batch::at(0).records(3).bytes().len();
     let mut log = open(&folder, LogConfig { segment_bytes: 3 * size as u64, index_interval_bytes: 0, ..config() });
@@ -55,8 +54,7 @@ fn reads_return_whole_batches_at_every_boundary() {
 /// A fetch that waits for many bytes must know whether there are more than it was given.
 #[test]
 fn a_chunk_says_whether_more_batches_follow() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let size = Batch::at(0).records(3).bytes().len();
     let mut log = open(&folder, LogConfig { segment_bytes: 3 * size as u64, index_interval_bytes: 0, ..config() });
     for _ in 0..5 {
@@ -83,8 +81,7 @@ fn a_chunk_says_whether_more_batches_follow() {
 
 #[test]
 fn a_read_that_may_not_wait_says_that_the_records_are_on_the_disk() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (data, folder) = new_folder(false);
     let config = LogConfig { segment_bytes: 1 << 20, ..config() };
     let id = TopicPartition::new(TopicId(uuid::Uuid::from_u128(1)), 0);
     let mut log = folder.log(id, "t", config.clone()).unwrap();
@@ -111,8 +108,7 @@ fn a_read_that_may_not_wait_says_that_the_records_are_on_the_disk() {
 
 #[test]
 fn a_shared_thread_copies_a_bounded_piece_and_a_larger_batch_whole() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     let batch = |bytes: usize| Batch::at(0).value(vec![7; bytes]).bytes();
     let (small, large) = (batch(900_000), batch(5 << 20));
@@ -133,8 +129,7 @@ fn a_shared_thread_copies_a_bounded_piece_and_a_larger_batch_whole() {
 /// batches.
 #[test]
 fn bytes_left_are_found_without_reading_batches() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let size = Batch::at(0).records(2).bytes().len() as u64;
     let (in_segment, interval) = (10, 3 * size);
     let config = LogConfig { segment_bytes: in_segment * size, index_interval_bytes: interval as u32, ..config() };
@@ -193,8 +188,7 @@ fn a_follower_gets_the_same_log_as_its_leader() {
 /// A follower appends and truncates while others read. Each read gives whole, good batches that begin where asked.
 #[test]
 fn readers_never_see_a_torn_batch() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { segment_bytes: 20_000, index_interval_bytes: 500, ..config() });
     let reader = log.reader();
     let done = AtomicBool::new(false);
@@ -246,8 +240,7 @@ proptest! {
         upper in 0i64..150,
         reopen in any::<bool>(),
     ) {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), true).unwrap();
+        let (_data, folder) = new_folder(true);
         let small = LogConfig { segment_bytes: 1500, index_interval_bytes: 150, ..config() };
         let mut log = open(&folder, small.clone());
         // Each record's offset, its timestamp, and the end offset of its batch.

@@ -5,7 +5,7 @@ use crate::disk::folder::LogFolder;
 use crate::error::FolderError;
 use crate::partition::log::PartitionLog;
 use crate::segment::file_name;
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk::faults::{Fault, Operation, arm};
 use highwater_platform::disk::{self, File};
@@ -63,8 +63,7 @@ fn same_state(log: &PartitionLog, expected: &PartitionLog) {
 
 #[test]
 fn cut_at_every_byte_of_the_last_two_batches() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, small());
     let active = write(&mut log);
     let path = log.folder().to_path_buf();
@@ -110,8 +109,7 @@ fn cut_at_every_byte_of_the_last_two_batches() {
 
 #[test]
 fn damage_in_the_middle_ends_the_log_there() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, small());
     write(&mut log);
     let path = log.folder().to_path_buf();
@@ -137,15 +135,11 @@ fn damage_in_the_middle_ends_the_log_there() {
 
 #[test]
 fn derived_files_may_be_missing_torn_or_stale() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, small());
     write(&mut log);
     // Make the log durable up to the active segment, so that recovery begins there.
-    while let Some(task) = log.begin_flush() {
-        let result = task.sync();
-        log.end_flush(&task, &result);
-    }
+    log.flush_now().unwrap();
     let path = log.folder().to_path_buf();
     let end = log.log_end();
     let expected: Vec<u8> = read_all(&log);
@@ -177,8 +171,7 @@ fn derived_files_may_be_missing_torn_or_stale() {
 #[test]
 fn removed_indexes_are_made_again_at_every_kind_of_start() {
     for is_clean in [true, false] {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), is_clean).unwrap();
+        let (_data, folder) = new_folder(is_clean);
         let mut log = open(&folder, small());
         write(&mut log);
         log.close().unwrap();
@@ -206,8 +199,7 @@ fn reopen(folder: &LogFolder) -> Result<(), FolderError> {
 
 #[test]
 fn a_file_that_recovery_cannot_open_leaves_the_folder_online() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, small());
     write(&mut log);
     let (path, end) = (log.folder().to_path_buf(), log.log_end());
@@ -228,8 +220,7 @@ fn a_file_that_recovery_cannot_open_leaves_the_folder_online() {
 
 #[test]
 fn a_flush_that_cannot_open_its_folder_is_repeated() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     write(&mut log);
     let path = log.folder().to_path_buf();
@@ -259,8 +250,7 @@ fn read_all(log: &PartitionLog) -> Vec<u8> {
 
 #[test]
 fn a_clean_close_is_trusted_and_a_false_one_is_not() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), true).unwrap();
+    let (_data, folder) = new_folder(true);
     let mut log = open(&folder, small());
     write(&mut log);
     log.advance_log_start(Offset(1)).unwrap();

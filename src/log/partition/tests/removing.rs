@@ -3,7 +3,7 @@
 use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::partition::log::PartitionLog;
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk;
 
@@ -25,8 +25,7 @@ fn append(log: &mut PartitionLog, batch: Batch, epoch: i32) {
 
 #[test]
 fn a_flush_begun_before_a_truncation_raises_nothing() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     append(&mut log, Batch::at(0).records(10), 0);
     assert_eq!(flush(&mut log), Offset(10));
@@ -143,8 +142,7 @@ fn the_log_start_moves_and_is_remembered() {
 
 #[test]
 fn a_log_start_that_falls_with_a_truncation_is_remembered() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     append(&mut log, Batch::at(0), 0);
     append(&mut log, Batch::at(0).records(3), 0);
@@ -160,8 +158,7 @@ fn a_log_start_that_falls_with_a_truncation_is_remembered() {
 
 #[test]
 fn retention_drops_whole_segments_below_the_high_watermark() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { segment_bytes: 200, retention_ms: 1_000, ..config() });
     for i in 0..10 {
         append(&mut log, Batch::at(0).timestamps(i * 100, 0).value(vec![0; 20]), 0);
@@ -196,8 +193,7 @@ fn reader_bytes(log: &PartitionLog) -> Vec<u8> {
 
 #[test]
 fn segments_roll_by_time() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     let mut log = open(&folder, LogConfig { segment_ms: 1_000, ..config() });
     let batch = valid(Batch::at(0).bytes());
     log.append_as_leader(&batch, LeaderEpoch(0), 10_000).unwrap();

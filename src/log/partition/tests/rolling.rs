@@ -3,7 +3,7 @@
 use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::partition::log::PartitionLog;
-use crate::testing::{Batch, config, valid};
+use crate::testing::{Batch, config, new_folder, valid};
 use highwater_ids::*;
 use highwater_platform::disk;
 use uuid::Uuid;
@@ -21,8 +21,7 @@ fn append(log: &mut PartitionLog, now_ms: i64) {
 fn with_a_jitter_segments_made_together_do_not_roll_together() {
     // How many of forty logs roll at an append after so many milliseconds.
     let rolled = |segment_jitter_ms, after_ms| {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (_data, folder) = new_folder(false);
         let config = LogConfig { segment_ms: 1_000, segment_jitter_ms, ..config() };
         let mut logs = logs(&folder, 40, &config);
         for log in &mut logs {
@@ -40,8 +39,7 @@ fn with_a_jitter_segments_made_together_do_not_roll_together() {
 
 #[test]
 fn a_full_index_ends_its_segment() {
-    let data = tempfile::tempdir().unwrap();
-    let folder = LogFolder::open(data.path(), false).unwrap();
+    let (_data, folder) = new_folder(false);
     // Every batch but the first of a segment gets a row of eight bytes.
     let config = LogConfig { segment_index_bytes: 24, index_interval_bytes: 0, ..config() };
     let log = &mut logs(&folder, 1, &config)[0];
@@ -55,8 +53,7 @@ fn a_full_index_ends_its_segment() {
 #[test]
 fn preallocate_reserves_a_whole_segment() {
     let length = |preallocate| {
-        let data = tempfile::tempdir().unwrap();
-        let folder = LogFolder::open(data.path(), false).unwrap();
+        let (_data, folder) = new_folder(false);
         let config = LogConfig { segment_bytes: 3 << 20, preallocate, ..config() };
         let log = &mut logs(&folder, 1, &config)[0];
         append(log, 0);

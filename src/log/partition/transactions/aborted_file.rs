@@ -6,6 +6,7 @@
 use super::aborted::Block;
 use super::types::AbortedTransaction;
 use crate::segment::file_name;
+use crc_fast::crc32_iscsi as checksum;
 use highwater_ids::*;
 use highwater_platform::disk;
 use std::io;
@@ -59,8 +60,4 @@ pub fn decode_row(bytes: &[u8; ROW_BYTES]) -> AbortedTransaction {
 
 fn path(folder: &Path, block: &Block) -> PathBuf {
     folder.join(file_name(block.last_marker, EXTENSION))
-}
-
-fn checksum(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }

@@ -3,8 +3,7 @@
 use super::*;
 use crate::error::PartitionError;
 use crate::partition::IntegrityEvent;
-use crate::request::{FollowerState, ReadRequest};
-use crate::testing::{Replica, batch, flip, image, three};
+use crate::testing::{Replica, batch, first_fetch, flip, image, three};
 use highwater_log::config::LogConfig;
 use highwater_wire::compaction::LeaderCompaction;
 
@@ -58,23 +57,7 @@ async fn a_follower_takes_nothing_of_a_newer_epoch_than_it_follows() {
     two.show(&newer);
     two.partition.append(&batch(&["x"]), 1).unwrap();
     // A leader of epoch 0 was deposed while it read, and sends its successor's records.
-    let request = ReadRequest {
-        any_replica: false,
-        offset: Offset::ZERO,
-        max_bytes: 1024,
-        at_least_one: true,
-        current_leader_epoch: LeaderEpoch(1),
-        read_committed: false,
-        follower: Some(FollowerState {
-            broker: BrokerId(3),
-            broker_epoch: BrokerEpoch(103),
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start: Offset::ZERO,
-            refused: false,
-            fills: false,
-            compaction: Default::default(),
-        }),
-    };
+    let request = first_fetch(3, 103, 1);
     let records = two.partition.read(&request).unwrap().chunk.bytes;
     assert!(!records.is_empty());
     let fetched = crate::request::Fetched {
@@ -122,10 +105,7 @@ async fn a_follower_that_cannot_truncate_checks_and_repairs_its_own_log() {
 fn compact(partition: &Partition) {
     let mut state = partition.lock_state();
     let log = state.log.as_mut().expect("it runs");
-    while let Some(task) = log.begin_flush() {
-        let synced = task.sync();
-        log.end_flush(&task, &synced);
-    }
+    log.flush_now().unwrap();
     log.set_config(LogConfig { compact: true, segment_bytes: 1 << 20, ..log.config().clone() });
     let mut pace = |_| true;
     let compactable = log.compactable(Offset(i64::MAX)).expect("segments are closed");

@@ -1,30 +1,14 @@
 //! Fetches of followers, as the leader answers them.
 
 use super::*;
-use crate::testing::{batch, image, three};
+use crate::testing::{batch, first_fetch, image, three};
 use highwater_config::topic::Durability;
 use std::sync::Arc;
 
 #[tokio::test]
 async fn a_follower_of_an_older_registration_is_not_known() {
     let [one, two, _three] = three(Durability::PageCache);
-    let mut request = ReadRequest {
-        offset: Offset::ZERO,
-        max_bytes: 1024,
-        at_least_one: true,
-        current_leader_epoch: LeaderEpoch(0),
-        read_committed: false,
-        any_replica: false,
-        follower: Some(FollowerState {
-            broker: BrokerId(2),
-            broker_epoch: BrokerEpoch(101),
-            last_fetched_epoch: LeaderEpoch::NONE,
-            refused: false,
-            fills: false,
-            compaction: Default::default(),
-            log_start: Offset::ZERO,
-        }),
-    };
+    let mut request = first_fetch(2, 101, 0);
     assert!(matches!(one.partition.read(&request), Err(PartitionError::UnknownReplica)));
     request.follower.as_mut().unwrap().broker_epoch = BrokerEpoch(102);
     assert!(one.partition.read(&request).is_ok());
@@ -42,23 +26,7 @@ async fn a_leader_deposed_while_it_reads_answers_nothing() {
     *one.partition.after_read.lock() = Some(Box::new(move || {
         deposed.apply(&newer, clock::now());
     }));
-    let request = ReadRequest {
-        any_replica: false,
-        offset: Offset::ZERO,
-        max_bytes: 1024,
-        at_least_one: true,
-        current_leader_epoch: LeaderEpoch(0),
-        read_committed: false,
-        follower: Some(FollowerState {
-            broker: BrokerId(3),
-            broker_epoch: BrokerEpoch(103),
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start: Offset::ZERO,
-            refused: false,
-            fills: false,
-            compaction: Default::default(),
-        }),
-    };
+    let request = first_fetch(3, 103, 0);
     assert!(matches!(one.partition.read(&request), Err(PartitionError::FencedEpoch(_))));
     assert_eq!(three.end(), 0);
 }

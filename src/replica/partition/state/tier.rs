@@ -5,8 +5,8 @@
 //!     ├── the bucket only ──┼──── both ─────┼── disks only ──────┼──── … log end
 //! ```
 //!
-//! `plan` decides the steps that commit or upload. `copy` decides when uploaded records leave the disk or come back, and
-//! when the log begins again at the tiered end.
+//! `plan` decides the steps that commit or upload. `copy` decides when uploaded records leave the disk or come back,
+//! and when the log begins again at the tiered end.
 
 use super::actions::PendingActions;
 use super::integrity::Integrity;
@@ -31,7 +31,7 @@ const FOLLOWER_WAIT_MS: i64 = 30_000;
 /// Invariants:
 /// - `entry` never goes back to an older image.
 /// - `wanted_start` and `restart` belong to one leader epoch, in which `wanted_start` never falls.
-/// - No offset that it lets local retention or a trim reach lies above the high watermark.
+/// - Local retention and trims never reach above the high watermark.
 pub struct TierState {
     tiering: Tiering,
     /// The topic's own retention and compaction, which apply to the bucket. The log has the local ones.

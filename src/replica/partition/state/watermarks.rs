@@ -12,7 +12,7 @@ use highwater_wire::compaction::LeaderCompaction;
 
 /// Invariants:
 /// - log start ≤ high watermark ≤ log end. The log derives the last stable offset, which lies between the first two.
-/// - The high watermark falls only with the end of the log, so never while this replica leads.
+/// - A leader's high watermark never falls. A follower's falls only with the end of its log.
 /// - A reply is released only once the high watermark has reached the end of its records.
 pub struct Watermarks {
     high: Offset,
