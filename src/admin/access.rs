@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status};
 const NO_CREDENTIALS: [(ScramMechanism, Option<ScramCredential>); 2] =
     [(ScramMechanism::Sha256, None), (ScramMechanism::Sha512, None)];
 
-pub struct AccessService {
+pub(crate) struct AccessService {
     pub parts: Arc<AdminParts>,
 }
 

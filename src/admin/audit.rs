@@ -29,7 +29,7 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 /// Bounds the threads that a hanging disk can hold.
 const SEARCHES_MAX: usize = 2;
 
-pub struct AuditService {
+pub(crate) struct AuditService {
     parts: Arc<AdminParts>,
     searches: Arc<Semaphore>,
 }
@@ -70,7 +70,7 @@ impl Audit for AuditService {
 }
 
 impl AuditService {
-    pub fn new(parts: Arc<AdminParts>) -> AuditService {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> AuditService {
         AuditService { parts, searches: Arc::new(Semaphore::new(SEARCHES_MAX)) }
     }
 

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 const DEFAULT_LIMIT: u32 = 100;
 
-pub struct BalanceService {
+pub(crate) struct BalanceService {
     pub parts: Arc<AdminParts>,
 }
 

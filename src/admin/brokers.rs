@@ -21,7 +21,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 #[derive(Clone)]
-pub struct BrokersService {
+pub(crate) struct BrokersService {
     pub parts: Arc<AdminParts>,
     pub stop_check: StopCheck,
 }

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response};
 
-pub struct ClusterService {
+pub(crate) struct ClusterService {
     pub parts: Arc<AdminParts>,
 }
 

@@ -25,7 +25,7 @@ mod losses;
 
 const BROKER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(3));
 
-pub struct ConfigsService {
+pub(crate) struct ConfigsService {
     pub parts: Arc<AdminParts>,
 }
 
@@ -96,7 +96,7 @@ fn resource(
 }
 
 /// Returns the configs sorted by name, without the values of secrets.
-pub fn entries(configs: &[DescribedConfig]) -> Vec<ConfigEntry> {
+pub(crate) fn entries(configs: &[DescribedConfig]) -> Vec<ConfigEntry> {
     let entry = |config: &DescribedConfig| ConfigEntry {
         name: config.name.into(),
         value: config.value().map(String::from),

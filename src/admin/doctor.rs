@@ -1,6 +1,6 @@
 //! The methods of the `Doctor` service.
 
-pub mod bundle;
+mod bundle;
 
 use crate::metrics::Metrics;
 use highwater_admin_context::errors::{Reply, stopping};
@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 const PART_WAIT: Duration = Duration::from_secs(3);
 const NODE_CALL: CallTerms = CallTerms::wait(Duration::from_secs(8));
 
-pub struct DoctorService {
+pub(crate) struct DoctorService {
     pub config: Arc<NodeConfig>,
     pub metrics: Arc<Metrics>,
     pub examiner: Arc<Examiner>,

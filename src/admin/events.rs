@@ -30,14 +30,14 @@ const WATCHERS_MAX: usize = 128;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
-pub struct EventsService {
+pub(crate) struct EventsService {
     quorum: Quorum,
     stop: watch::Receiver<bool>,
     places: Arc<Semaphore>,
 }
 
 impl EventsService {
-    pub fn new(quorum: Quorum, stop: watch::Receiver<bool>) -> EventsService {
+    pub(crate) fn new(quorum: Quorum, stop: watch::Receiver<bool>) -> EventsService {
         EventsService { quorum, stop, places: Arc::new(Semaphore::new(WATCHERS_MAX)) }
     }
 }

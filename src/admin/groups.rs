@@ -27,7 +27,7 @@ const LIST_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release
 const SILENCE: &str = "the group's coordinator did not answer; check whether the change was made before you retry";
 
 #[derive(Clone)]
-pub struct GroupsService {
+pub(crate) struct GroupsService {
     pub parts: Arc<AdminParts>,
 }
 

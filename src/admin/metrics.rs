@@ -1,6 +1,6 @@
 //! The `/metrics` page, computed at each request.
 
-pub mod counts;
+pub(crate) mod counts;
 mod health;
 mod mirrors;
 mod queues;
@@ -36,7 +36,7 @@ use highwater_telemetry::traffic::totals::are_client_listeners_closed;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-pub struct Metrics {
+pub(crate) struct Metrics {
     parts: Arc<AdminParts>,
     counts: Counts,
     examiner: Arc<Examiner>,
@@ -49,7 +49,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub fn new(parts: &Arc<AdminParts>, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
+    pub(crate) fn new(parts: &Arc<AdminParts>, counts: Counts, examiner: Arc<Examiner>) -> Metrics {
         let lag_lines_max = parts.config.kafka.get(LAG_METRICS_MAX);
         Metrics {
             parts: parts.clone(),
@@ -63,7 +63,7 @@ impl Metrics {
     }
 
     /// Computes the page on a thread that serves no requests. Returns `None` if the node stops meanwhile.
-    pub async fn page(self: Arc<Self>) -> Option<String> {
+    pub(crate) async fn page(self: Arc<Self>) -> Option<String> {
         let examination = self.examiner.examine_promptly().await;
         let _turn = self.turn.acquire().await.ok()?;
         let own = self.clone();

@@ -10,7 +10,7 @@ use highwater_platform::threads;
 use highwater_telemetry::health::HealthState;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Probe {
+pub(crate) enum Probe {
     InSync,
     /// Like `InSync`, but one broker passes while all of them lag. A Kubernetes Service would else have no pod left.
     Bootstrap,
@@ -18,7 +18,7 @@ pub enum Probe {
 }
 
 impl Probe {
-    pub fn at(path: &str) -> Option<Probe> {
+    pub(crate) fn at(path: &str) -> Option<Probe> {
         match path {
             "/readyz/in-sync" => Some(Probe::InSync),
             "/readyz/bootstrap" => Some(Probe::Bootstrap),
@@ -28,14 +28,14 @@ impl Probe {
     }
 }
 
-pub struct Probes {
+pub(crate) struct Probes {
     pub quorum: Quorum,
     pub stop_check: StopCheck,
 }
 
 impl Probes {
     /// Returns the text of the page, as an error if the probe fails.
-    pub async fn check(&self, probe: Probe, health: &HealthState) -> Result<String, String> {
+    pub(crate) async fn check(&self, probe: Probe, health: &HealthState) -> Result<String, String> {
         match probe {
             Probe::CanStop => self.can_stop().await,
             _ if !health.is_ready() => Err(health.to_string()),

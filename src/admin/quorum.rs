@@ -18,7 +18,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const CHANGE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
-pub struct QuorumService {
+pub(crate) struct QuorumService {
     pub parts: Arc<AdminParts>,
 }
 

@@ -13,7 +13,7 @@ use highwater_quota::entity::{self, CLIENT_ID, IP, InvalidQuota, USER};
 use std::sync::Arc;
 use tonic::{Request, Response};
 
-pub struct QuotasService {
+pub(crate) struct QuotasService {
     pub parts: Arc<AdminParts>,
 }
 

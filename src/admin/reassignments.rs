@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 /// Changes in one request.
 const CHANGES_MAX: usize = 50_000;
 
-pub struct ReassignmentsService {
+pub(crate) struct ReassignmentsService {
     pub parts: Arc<AdminParts>,
 }
 

@@ -21,11 +21,11 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 type Route = Arc<dyn Fn(Request<Body>) -> BoxFuture<Response<Body>, Infallible> + Send + Sync>;
 
 /// Returns the present text of a page; `None` if the node is stopping.
-pub type Page = Arc<dyn Fn() -> BoxFuture<Option<String>, Infallible> + Send + Sync>;
+pub(crate) type Page = Arc<dyn Fn() -> BoxFuture<Option<String>, Infallible> + Send + Sync>;
 
 /// The router of the admin port. Cheap to clone; each connection has its own.
 #[derive(Clone)]
-pub struct AdminRouter {
+pub(crate) struct AdminRouter {
     routes: Arc<[(&'static str, Route)]>,
     ready: watch::Receiver<HealthState>,
     probes: Option<Arc<Probes>>,
@@ -37,16 +37,16 @@ pub struct AdminRouter {
 
 impl AdminRouter {
     /// Returns the router of a node whose services do not exist yet. It answers only `/healthz` and `/readyz`.
-    pub fn starting(ready: watch::Receiver<HealthState>) -> AdminRouter {
+    pub(crate) fn starting(ready: watch::Receiver<HealthState>) -> AdminRouter {
         Routes::new().into_router(ready, Arc::new(|| Box::pin(async { Ok(None) })))
     }
 
     /// Sets the source of the metadata's age while the node has no quorum. Responses of the admin API then carry it.
-    pub fn with_stale_ms(self, age: impl Fn() -> Option<u64> + Send + Sync + 'static) -> AdminRouter {
+    pub(crate) fn with_stale_ms(self, age: impl Fn() -> Option<u64> + Send + Sync + 'static) -> AdminRouter {
         AdminRouter { stale_ms: Arc::new(age), ..self }
     }
 
-    pub fn is_stale(&self) -> bool {
+    pub(crate) fn is_stale(&self) -> bool {
         (self.stale_ms)().is_some()
     }
 
@@ -61,31 +61,31 @@ impl AdminRouter {
     }
 
     /// Sets the checks behind the pages below `/readyz/`, which fail until then.
-    pub fn with_probes(self, probes: Probes) -> AdminRouter {
+    pub(crate) fn with_probes(self, probes: Probes) -> AdminRouter {
         AdminRouter { probes: Some(Arc::new(probes)), ..self }
     }
 
     /// Sets the source of the lines about full and failed disks. Such disks fail only `/healthz/disks`, because a node
     /// that is restarted or taken out of service for them would serve even less.
-    pub fn with_disk_troubles(self, lines: impl Fn() -> String + Send + Sync + 'static) -> AdminRouter {
+    pub(crate) fn with_disk_troubles(self, lines: impl Fn() -> String + Send + Sync + 'static) -> AdminRouter {
         AdminRouter { disk_troubles: Arc::new(lines), ..self }
     }
 
     /// Sets the source of the verdict on `/healthz/cluster`, which is unknown until then.
-    pub fn with_examiner(self, examiner: Arc<Examiner>) -> AdminRouter {
+    pub(crate) fn with_examiner(self, examiner: Arc<Examiner>) -> AdminRouter {
         AdminRouter { examiner: Some(examiner), ..self }
     }
 }
 
 /// Collects the services behind an [`AdminRouter`].
-pub struct Routes(Vec<(&'static str, Route)>);
+pub(crate) struct Routes(Vec<(&'static str, Route)>);
 
 impl Routes {
-    pub fn new() -> Routes {
+    pub(crate) fn new() -> Routes {
         Routes(Vec::new())
     }
 
-    pub fn with<S>(mut self, service: S) -> Routes
+    pub(crate) fn with<S>(mut self, service: S) -> Routes
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
             + NamedService
@@ -101,11 +101,11 @@ impl Routes {
     }
 
     /// Returns the names of the services so far.
-    pub fn names(&self) -> Vec<&'static str> {
+    pub(crate) fn names(&self) -> Vec<&'static str> {
         self.0.iter().map(|(name, _)| *name).collect()
     }
 
-    pub fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
+    pub(crate) fn into_router(self, ready: watch::Receiver<HealthState>, metrics: Page) -> AdminRouter {
         AdminRouter {
             routes: self.0.into(),
             ready,
@@ -206,7 +206,7 @@ async fn verdict_page(examiner: Option<Arc<Examiner>>) -> Result<Response<Body>,
 }
 
 /// Returns the answer to a request that the gate refused, in the request's own protocol.
-pub fn refusal(request: &Request<Body>, status: Status) -> Response<Body> {
+pub(crate) fn refusal(request: &Request<Body>, status: Status) -> Response<Body> {
     if is_grpc(request) {
         return status.into_http();
     }

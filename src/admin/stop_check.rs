@@ -23,7 +23,7 @@ type Outcome = Result<Arc<StopDecision>, Status>;
 
 /// Cheap to clone; all clones share their work.
 #[derive(Clone)]
-pub struct StopCheck {
+pub(crate) struct StopCheck {
     parts: Arc<AdminParts>,
     examiner: Arc<Examiner>,
     /// The newest outcome, with the time at which its roll call began. Callers queue here and share the next outcome,
@@ -32,12 +32,12 @@ pub struct StopCheck {
 }
 
 impl StopCheck {
-    pub fn new(parts: Arc<AdminParts>, examiner: Arc<Examiner>) -> StopCheck {
+    pub(crate) fn new(parts: Arc<AdminParts>, examiner: Arc<Examiner>) -> StopCheck {
         StopCheck { parts, examiner, newest: Arc::default() }
     }
 
     /// Returns a decision from facts that are newer than this call. UNAVAILABLE if the node cannot get such facts.
-    pub async fn decide(&self) -> Outcome {
+    pub(crate) async fn decide(&self) -> Outcome {
         if let Some(hint) = self.parts.quorum.disconnection_hint() {
             return Err(Status::unavailable(hint));
         }

@@ -29,7 +29,7 @@ mod purge;
 /// How long the other nodes may take to report their offsets.
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
 
-pub struct TopicsService {
+pub(crate) struct TopicsService {
     pub parts: Arc<AdminParts>,
 }
 

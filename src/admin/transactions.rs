@@ -20,7 +20,7 @@ const SILENCE: &str = "the broker did not answer in time; retry";
 const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
-pub struct TransactionsService {
+pub(crate) struct TransactionsService {
     pub parts: Arc<AdminParts>,
 }
 

@@ -20,10 +20,10 @@ impl RefusedItems {
 pub struct StreamResult(watch::Receiver<Option<Status>>);
 
 /// Dropping this without a result says that the caller has left.
-pub struct StreamResultSender(watch::Sender<Option<Status>>);
+pub(crate) struct StreamResultSender(watch::Sender<Option<Status>>);
 
 impl StreamResult {
-    pub fn channel() -> (StreamResultSender, StreamResult) {
+    pub(crate) fn channel() -> (StreamResultSender, StreamResult) {
         let (sender, receiver) = watch::channel(None);
         (StreamResultSender(sender), StreamResult(receiver))
     }
@@ -36,7 +36,7 @@ impl StreamResult {
 }
 
 impl StreamResultSender {
-    pub fn send<T>(self, result: &Result<T, Status>) {
+    pub(crate) fn send<T>(self, result: &Result<T, Status>) {
         self.0.send_replace(Some(result.as_ref().err().cloned().unwrap_or_else(|| Status::ok(""))));
     }
 }

@@ -59,7 +59,7 @@ impl LocalTier {
     }
 
     /// Returns the reason why this node cannot do its work on the bucket.
-    pub fn problem(&self) -> Option<String> {
+    fn problem(&self) -> Option<String> {
         let image = self.quorum.image();
         let Some(keeper) = &self.keeper else {
             let is_needed = image
@@ -87,7 +87,7 @@ impl LocalTier {
     }
 
     /// Returns the tiered partitions that this node leads. Reads the disk.
-    pub fn led_partitions(&self) -> Vec<TierPartition> {
+    fn led_partitions(&self) -> Vec<TierPartition> {
         if self.keeper.is_none() {
             return Vec::new();
         }

@@ -34,7 +34,7 @@ pub const BRIEF_WAIT: Duration = Duration::from_millis(700);
 /// The terms of a call that is passed on to the broker in charge. The wait is longer than that broker's own waits.
 pub const FORWARDED: CallTerms = CallTerms::wait(Duration::from_secs(15)).any_release();
 /// Size limit of a response: a group or a topic with some 50,000 partitions.
-pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Size limit of a response with a whole record, whose batch may have 64 MiB, or with the history of all nodes.
 pub const LARGE_RESPONSE_BYTES_MAX: usize = 65 << 20;
 

@@ -15,13 +15,13 @@ use highwater_tier::probe;
 use std::sync::Arc;
 use tonic::Status;
 
-pub async fn submit(cluster: &TierCluster, change: BucketChange) -> Result<(), Status> {
+pub(crate) async fn submit(cluster: &TierCluster, change: BucketChange) -> Result<(), Status> {
     cluster.parts.submit_one(Intent::ChangeBucket(change)).await
 }
 
 /// Writes the checkpoint again under the next number, with this cluster as its owner. The former owner then
 /// stops. Another writer may be faster, so the caller must read the newest checkpoint again.
-pub async fn for_restore(cluster: &TierCluster, source: &Source) -> Result<(), Status> {
+pub(crate) async fn for_restore(cluster: &TierCluster, source: &Source) -> Result<(), Status> {
     let (bucket, writer) = (cluster.local.bucket()?, random::uuid());
     let store_id = match probe::read(bucket.store()).await.map_err(refused)? {
         Some(id) => id,

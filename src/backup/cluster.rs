@@ -15,28 +15,28 @@ use std::time::Duration;
 use tonic::Status;
 
 const NODE_WAIT: Duration = Duration::from_secs(5);
-pub const NODE_CALL: CallTerms = CallTerms::wait(NODE_WAIT);
+pub(crate) const NODE_CALL: CallTerms = CallTerms::wait(NODE_WAIT);
 const PROBE_WAIT: Duration = Duration::from_secs(30);
 const PROBE_POLL: Duration = Duration::from_millis(100);
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct TierCluster {
+pub(crate) struct TierCluster {
     pub parts: Arc<AdminParts>,
     pub local: LocalTier,
 }
 
 impl TierCluster {
-    pub fn new(parts: Arc<AdminParts>) -> TierCluster {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> TierCluster {
         TierCluster { local: LocalTier::new(&parts), parts }
     }
 
-    pub fn controller_node(&self) -> Option<BrokerId> {
+    pub(crate) fn controller_node(&self) -> Option<BrokerId> {
         self.parts.quorum.leadership().borrow().leader.map(|leader| leader.node)
     }
 
     /// Fails unless this node may write to the bucket. A node that has just started first gets time for its probe.
-    pub async fn until_writable(&self) -> Result<(), Status> {
+    pub(crate) async fn until_writable(&self) -> Result<(), Status> {
         let deadline = clock::now() + PROBE_WAIT;
         loop {
             let (bucket, image) = (self.local.bucket()?, self.parts.image());
@@ -51,7 +51,7 @@ impl TierCluster {
         }
     }
 
-    pub async fn write_checkpoint(&self) -> Result<TierCheckpoint, Status> {
+    pub(crate) async fn write_checkpoint(&self) -> Result<TierCheckpoint, Status> {
         let node = self.controller_node().ok_or_else(|| Status::unavailable("the cluster has no controller"))?;
         if node == self.parts.me() {
             return self.local.write_checkpoint().await;

@@ -20,7 +20,10 @@ use tonic::Status;
 /// The upload of one segment may have to wait for the rate limit.
 const UPLOAD_CALL: CallTerms = CallTerms::wait(Duration::from_secs(3_600));
 
-pub async fn describe(cluster: &TierCluster, request: DescribeCopiesRequest) -> Result<DescribeCopiesResponse, Status> {
+pub(crate) async fn describe(
+    cluster: &TierCluster,
+    request: DescribeCopiesRequest,
+) -> Result<DescribeCopiesResponse, Status> {
     let image = cluster.parts.image();
     let topic = errors::find_topic(&image, &request.topic)?;
     let numbers = (0..).take(topic.partitions.len()).filter(|number| request.partition.is_none_or(|it| it == *number));
@@ -43,7 +46,7 @@ fn copy_of(partition: &Partition) -> Option<TierCopy> {
 }
 
 /// Uploads one segment from the disk. It counts only once the partition's leader has committed a manifest with it.
-pub async fn upload(cluster: &TierCluster, request: UploadCopyRequest) -> Result<UploadedCopy, Status> {
+pub(crate) async fn upload(cluster: &TierCluster, request: UploadCopyRequest) -> Result<UploadedCopy, Status> {
     let range = request.offsets.ok_or_else(|| Status::invalid_argument("the offsets are missing"))?;
     let (partition, offsets) = (hosted(cluster, &range.topic, range.partition)?, ranges::offsets(&range));
     let objects = cluster.local.objects(partition.id)?;
@@ -59,18 +62,18 @@ pub async fn upload(cluster: &TierCluster, request: UploadCopyRequest) -> Result
     Ok(UploadedCopy { random: id.random, end, bytes, trailer_bytes, newest_ms })
 }
 
-pub fn hosted(cluster: &TierCluster, topic: &str, number: i32) -> Result<Arc<Partition>, Status> {
+pub(crate) fn hosted(cluster: &TierCluster, topic: &str, number: i32) -> Result<Arc<Partition>, Status> {
     let id = errors::find_topic(&cluster.parts.image(), topic)?.id;
     let partition = cluster.local.partition(TopicPartition::new(id, number));
     partition.ok_or_else(|| refused(format!("node {} has no open log of {topic}-{number}", cluster.parts.me())))
 }
 
-pub async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+pub(crate) async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     threads::spawn_blocking(work).await.map_err(|_| errors::stopping())
 }
 
 impl TierCluster {
-    pub async fn describe_copies(
+    pub(crate) async fn describe_copies(
         &self,
         node: BrokerId,
         request: DescribeCopiesRequest,
@@ -79,7 +82,7 @@ impl TierCluster {
         Ok(self.parts.nodes.ask(node, rpc::tier::DESCRIBE_COPIES, request, NODE_CALL, here).await?)
     }
 
-    pub async fn upload_copy(&self, node: BrokerId, request: UploadCopyRequest) -> Result<UploadedCopy, Status> {
+    pub(crate) async fn upload_copy(&self, node: BrokerId, request: UploadCopyRequest) -> Result<UploadedCopy, Status> {
         let here = |request| upload(self, request);
         let uploaded = self.parts.nodes.ask(node, rpc::tier::UPLOAD_COPY, request, UPLOAD_CALL, here).await;
         uploaded

@@ -19,7 +19,7 @@ use tonic::Status;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub async fn run(
+pub(crate) async fn run(
     cluster: TierCluster,
     DisableTierRequest { topic: name }: DisableTierRequest,
     progress: Progress<DisableTierResponse>,

@@ -27,7 +27,7 @@ const PARTITIONS_AT_ONCE: usize = 8;
 const NAMED_MAX: usize = 100;
 
 #[derive(Default)]
-pub struct Findings {
+pub(crate) struct Findings {
     /// The first of the missing and damaged objects.
     pub damage: Vec<RestoreDamage>,
     pub damaged_objects: u64,
@@ -46,7 +46,7 @@ struct PartitionFindings {
 }
 
 /// Fails if the store does, because nothing is known then.
-pub async fn run(
+pub(crate) async fn run(
     bucket: &Bucket,
     topics: &[SavedTopic],
     retentions: &BTreeMap<TopicId, Retention>,
@@ -100,7 +100,7 @@ impl Findings {
         Ok(())
     }
 
-    pub fn loss(&self) -> String {
+    pub(crate) fn loss(&self) -> String {
         let topics = named("topic", &Vec::from_iter(&self.damaged_topics));
         let verb = if self.damaged_objects == 1 { "is" } else { "are" };
         format!("{} of {topics} {verb} missing or damaged in the bucket", counted(self.damaged_objects, "object"))

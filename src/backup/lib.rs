@@ -17,18 +17,18 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod claim;
-pub mod cluster;
-pub mod copies;
-pub mod disable;
-pub mod inspection;
+mod claim;
+mod cluster;
+mod copies;
+mod disable;
+mod inspection;
 pub mod leaving;
-pub mod repair;
-pub mod restore;
+mod repair;
+mod restore;
 pub mod service;
-pub mod source;
-pub mod status;
-pub mod sync;
-pub mod takeover;
-pub mod topic_restore;
-pub mod verify;
+mod source;
+mod status;
+mod sync;
+mod takeover;
+mod topic_restore;
+mod verify;

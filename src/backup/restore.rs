@@ -1,11 +1,11 @@
 //! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
 //! one.
 
-pub mod offsets;
+pub(crate) mod offsets;
 mod owner;
-pub mod plan;
-pub mod serving;
-pub mod summary;
+pub(crate) mod plan;
+pub(crate) mod serving;
+pub(crate) mod summary;
 
 use self::owner::OwnerState;
 use self::plan::Plan;
@@ -46,7 +46,7 @@ struct Prepared {
     summary: RestoreSummary,
 }
 
-pub async fn run(
+pub(crate) async fn run(
     cluster: TierCluster,
     request: RestoreRequest,
     progress: Progress<RestoreResponse>,

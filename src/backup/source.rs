@@ -16,7 +16,7 @@ use tonic::Status;
 /// Listings of a bucket whose owner deletes each checkpoint before it can be read.
 const LISTINGS_MAX: usize = 8;
 
-pub struct Source {
+pub(crate) struct Source {
     pub number: u64,
     pub checkpoint: Arc<Checkpoint>,
     pub listing: Vec<Listed>,
@@ -28,7 +28,7 @@ pub struct Source {
 }
 
 impl Source {
-    pub async fn newest(bucket: &Bucket) -> Result<Source, Status> {
+    pub(crate) async fn newest(bucket: &Bucket) -> Result<Source, Status> {
         for _ in 0..LISTINGS_MAX {
             let listing = storage::list(bucket).await.map_err(refused)?;
             let newest = match storage::newest(bucket, &listing).await {
@@ -44,7 +44,7 @@ impl Source {
     }
 
     /// Reads the chosen checkpoint, or else the newest. A restore that has begun stays with its checkpoint.
-    pub async fn read(bucket: &Bucket, image: &Image, chosen: Option<u64>) -> Result<Source, Status> {
+    pub(crate) async fn read(bucket: &Bucket, image: &Image, chosen: Option<u64>) -> Result<Source, Status> {
         let (newest, state) = (Source::newest(bucket).await?, &image.tiers.bucket);
         let is_claimed = state.ownership == Ownership::Restoring && newest.is_ours(image);
         let begun = match is_claimed {
@@ -67,7 +67,7 @@ impl Source {
     }
 
     /// Reads another checkpoint of the same bucket. Returns `None` if it is not kept.
-    pub async fn older(&self, bucket: &Bucket, number: u64) -> Result<Option<Source>, Status> {
+    pub(crate) async fn older(&self, bucket: &Bucket, number: u64) -> Result<Option<Source>, Status> {
         let checkpoint = match storage::read(bucket, number).await {
             Err(error) if is_gone(&error) => return Ok(None),
             read => Arc::new(read.map_err(|error| refused(format!("cannot use checkpoint {number}: {error}")))?),
@@ -77,21 +77,21 @@ impl Source {
     }
 
     /// Tells whether the bucket still has the checkpoint. Otherwise its objects may have been deleted as garbage.
-    pub async fn is_kept(&self, bucket: &Bucket) -> Result<bool, Status> {
+    pub(crate) async fn is_kept(&self, bucket: &Bucket) -> Result<bool, Status> {
         Ok(storage::list(bucket).await.map_err(refused)?.iter().any(|kept| kept.number == self.number))
     }
 
-    pub fn highest_number(&self) -> u64 {
+    pub(crate) fn highest_number(&self) -> u64 {
         storage::newest_number(&self.listing)
     }
 
     /// Tells whether this is the newest checkpoint, and was written by the cluster of `image`.
-    pub fn is_ours(&self, image: &Image) -> bool {
+    pub(crate) fn is_ours(&self, image: &Image) -> bool {
         self.number == self.highest_number() && image.tiers.bucket.writers.contains(&self.checkpoint.header.writer)
     }
 }
 
-pub fn not_kept(number: u64) -> Status {
+pub(crate) fn not_kept(number: u64) -> Status {
     Status::not_found(format!("checkpoint {number} is not kept; --dry-run shows those that are"))
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 /// Returns the tiered topics in the order of their names, or only `wanted` unless that is empty.
-pub fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Status> {
+pub(crate) fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Status> {
     if wanted.is_empty() {
         let names = image.topic_ids.keys().filter(|name| image.configs.is_tiered(name));
         return Ok(names.filter_map(|name| image.topic_by_name(name).cloned()).collect());
@@ -29,7 +29,7 @@ pub fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Sta
     Ok(vec![topic.clone()])
 }
 
-pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTierResponse, Status> {
+pub(crate) async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTierResponse, Status> {
     let image = cluster.parts.image();
     let topics = tiered_topics(&image, topic)?;
     let bucket = cluster.local.bucket().ok();
@@ -87,7 +87,7 @@ pub async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTier
 }
 
 /// Asks each replica of a topic where its disk begins.
-pub async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierDisk>, Status> {
+pub(crate) async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierDisk>, Status> {
     let topic = errors::find_topic(&cluster.parts.image(), name)?.clone();
     let nodes: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|one| one.replicas.iter().copied()).collect();
     let request = DescribeCopiesRequest { topic: name.to_string(), partition: None };

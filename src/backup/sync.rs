@@ -34,7 +34,10 @@ struct Target {
     end: i64,
 }
 
-pub async fn run(cluster: TierCluster, progress: Progress<SyncTierResponse>) -> Result<SyncTierResponse, Status> {
+pub(crate) async fn run(
+    cluster: TierCluster,
+    progress: Progress<SyncTierResponse>,
+) -> Result<SyncTierResponse, Status> {
     let bucket = cluster.local.bucket()?;
     let (mut not_copied, mut wanted_ms) = (BTreeSet::new(), None);
     loop {

@@ -29,7 +29,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use tonic::Status;
 
-pub async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<TakeBucketResponse, Status> {
+pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<TakeBucketResponse, Status> {
     let bucket = cluster.local.bucket()?;
     let image = cluster.parts.current_image().await?;
     let state = &image.tiers.bucket;

@@ -31,7 +31,7 @@ use tonic::Status;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-pub async fn run(
+pub(crate) async fn run(
     cluster: TierCluster,
     request: RestoreRequest,
     progress: Progress<RestoreResponse>,

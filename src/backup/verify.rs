@@ -39,7 +39,7 @@ struct Verifier {
     reported_at: Instant,
 }
 
-pub async fn run(
+pub(crate) async fn run(
     cluster: TierCluster,
     request: VerifyTierRequest,
     progress: Progress<VerifyTierResponse>,

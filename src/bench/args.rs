@@ -21,11 +21,11 @@ Examples:
   highwater bench produce --bootstrap kafka-1:9093 --client-config client.properties")]
 pub struct Bench {
     #[command(subcommand)]
-    pub mode: Mode,
+    pub(crate) mode: Mode,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Write records, and measure the time until each is acked
     Produce(Options),
     /// Read a topic from its start to its end; without a TOPIC, fill a new one first
@@ -35,7 +35,7 @@ pub enum Mode {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Case {
+pub(crate) enum Case {
     /// Batches of 512 KiB at full speed
     Bulk,
     /// Records of 100 bytes in batches of 16 KiB at full speed
@@ -49,7 +49,7 @@ pub enum Case {
 }
 
 #[derive(Debug, Default, Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// Use this existing topic, and keep it. The records that the command writes stay in it
     #[arg(conflicts_with_all = ["partitions", "replication_factor", "config"])]
     pub topic: Option<String>,

@@ -13,18 +13,18 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// Writes and reads the key of a batch's first record: the id of the run, and the moment at which the batch was due.
 #[derive(Clone, Copy)]
-pub struct Stamps {
+pub(crate) struct Stamps {
     run_id: [u8; 8],
     origin: Instant,
 }
 
 impl Stamps {
-    pub fn for_new_run() -> Stamps {
+    pub(crate) fn for_new_run() -> Stamps {
         Stamps { run_id: random::between(0..u64::MAX).to_be_bytes(), origin: clock::now() }
     }
 
     /// Returns the moment at which a batch was due; `None` if another producer wrote it.
-    pub fn read(&self, batch: &[u8]) -> Option<Instant> {
+    pub(crate) fn read(&self, batch: &[u8]) -> Option<Instant> {
         let records = Records::open(batch, DECOMPRESSED_BYTES_MAX).ok()?;
         let first = records.iter().next()?.ok()?;
         let nanos = u64::from_be_bytes(first.key?.strip_prefix(&self.run_id)?.try_into().ok()?);
@@ -38,7 +38,7 @@ impl Stamps {
 }
 
 /// The source of batches. All its batches have the same size.
-pub struct Batches {
+pub(crate) struct Batches {
     shape: Shape,
     /// The values of one batch. They are random, so that no compression on the way flatters a result.
     values: Vec<u8>,
@@ -47,14 +47,14 @@ pub struct Batches {
 }
 
 impl Batches {
-    pub fn new(shape: Shape, stamps: Option<Stamps>) -> Batches {
+    pub(crate) fn new(shape: Shape, stamps: Option<Stamps>) -> Batches {
         let words = 0..shape.batch_bytes().div_ceil(8);
         let values = words.flat_map(|_| random::between(0..u64::MAX).to_be_bytes()).collect();
         Batches { shape, values, stamps, prepared: None }
     }
 
     /// Returns a batch that is due at this moment. Without stamps, all connections share one buffer.
-    pub fn batch(&mut self, due: Instant) -> Bytes {
+    pub(crate) fn batch(&mut self, due: Instant) -> Bytes {
         if let Some(stamps) = self.stamps {
             return self.build(Some(&stamps.key(due)));
         }

@@ -27,7 +27,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The records that consumers count, and the latency that they measure.
 #[derive(Clone, Copy)]
-pub enum Counting {
+pub(crate) enum Counting {
     /// All records, with their size in the log. The latency is the time of a fetch.
     All,
     /// The records of this run, with the size of their values. The latency begins when a batch was due.
@@ -35,7 +35,7 @@ pub enum Counting {
 }
 
 /// Dropping the consumers closes their connections.
-pub struct Consumers {
+pub(crate) struct Consumers {
     tally: Arc<Mutex<Tally>>,
     tasks: JoinSet<anyhow::Result<()>>,
 }
@@ -52,7 +52,7 @@ struct PartitionReader {
 
 impl Consumers {
     /// Starts to read these offsets from each leader.
-    pub fn start(
+    pub(crate) fn start(
         partitions: Vec<(Leader, Range<i64>)>,
         counting: Counting,
         begin: Instant,
@@ -65,12 +65,12 @@ impl Consumers {
         Consumers { tally, tasks }
     }
 
-    pub fn with_tally<T>(&self, read: impl FnOnce(&mut Tally) -> T) -> T {
+    pub(crate) fn with_tally<T>(&self, read: impl FnOnce(&mut Tally) -> T) -> T {
         read(&mut self.tally.lock())
     }
 
     /// Returns whether all offsets are read. Fails after an error that will not pass.
-    pub fn is_done(&mut self) -> anyhow::Result<bool> {
+    pub(crate) fn is_done(&mut self) -> anyhow::Result<bool> {
         while let Some(ended) = self.tasks.try_join_next() {
             ended??;
         }

@@ -21,10 +21,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Ctrl-C and the other signals that end a run early.
-pub struct Interrupts([Signal; 3]);
+pub(crate) struct Interrupts([Signal; 3]);
 
 impl Interrupts {
-    pub fn listen() -> io::Result<Interrupts> {
+    pub(crate) fn listen() -> io::Result<Interrupts> {
         Ok(Interrupts([
             signal(SignalKind::interrupt())?,
             signal(SignalKind::terminate())?,
@@ -32,7 +32,7 @@ impl Interrupts {
         ]))
     }
 
-    pub async fn next(&mut self) {
+    pub(crate) async fn next(&mut self) {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => {}
@@ -42,7 +42,7 @@ impl Interrupts {
     }
 }
 
-pub enum Load {
+pub(crate) enum Load {
     Produce(Producers),
     Consume(Consumers),
     EndToEnd(Producers, Consumers),
@@ -59,7 +59,7 @@ enum Ending {
 
 impl Load {
     /// Returns the result, also after a failure, which is the second value.
-    pub async fn watch(
+    pub(crate) async fn watch(
         mut self,
         begin: Instant,
         limits: Limits,

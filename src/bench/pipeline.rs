@@ -27,11 +27,11 @@ const CORRELATION_ID_AT: usize = 8;
 
 /// The bytes of a request before its batch.
 #[derive(Clone)]
-pub struct RequestHead(Vec<u8>);
+pub(crate) struct RequestHead(Vec<u8>);
 
 impl RequestHead {
     /// Returns the head for batches of the size of `batch`.
-    pub fn new(topic: &str, acks: Acks, batch: Bytes) -> anyhow::Result<RequestHead> {
+    pub(crate) fn new(topic: &str, acks: Acks, batch: Bytes) -> anyhow::Result<RequestHead> {
         let batch_bytes = batch.len();
         let topic = TopicProduceData::default()
             .with_name(topic_name(topic))
@@ -44,7 +44,7 @@ impl RequestHead {
         Ok(RequestHead(frame[..frame.len() - batch_bytes].to_vec()))
     }
 
-    pub fn for_partition(&self, partition: usize) -> RequestHead {
+    pub(crate) fn for_partition(&self, partition: usize) -> RequestHead {
         let mut head = self.clone();
         // The head ends with the partition and the length of the batch.
         head.set(self.0.len() - 8, i32::try_from(partition).expect("Kafka counts partitions in an i32"));
@@ -56,7 +56,7 @@ impl RequestHead {
     }
 }
 
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     frames: FrameReader<Stream>,
     head: RequestHead,
     /// The batch of the request that is being written, and the bytes of that request that the stream has taken.
@@ -69,20 +69,20 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    pub fn new(frames: FrameReader<Stream>, head: RequestHead, waker: Waker) -> Pipeline {
+    pub(crate) fn new(frames: FrameReader<Stream>, head: RequestHead, waker: Waker) -> Pipeline {
         Pipeline { frames, head, writing: None, in_flight: VecDeque::new(), next_correlation_id: 0, waker }
     }
 
-    pub fn in_flight(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
 
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.waker.wake_by_ref();
     }
 
     /// Begins a request. The one before it must be written.
-    pub fn begin(&mut self, batch: Bytes, due: Instant) {
+    pub(crate) fn begin(&mut self, batch: Bytes, due: Instant) {
         assert!(self.writing.is_none(), "a request begins only after the last one is written");
         self.head.set(CORRELATION_ID_AT, self.next_correlation_id);
         self.in_flight.push_back((self.next_correlation_id, due));
@@ -91,7 +91,7 @@ impl Pipeline {
     }
 
     /// Writes the rest of the last request.
-    pub fn poll_write(&mut self) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_write(&mut self) -> Poll<io::Result<()>> {
         let Some((batch, written)) = &mut self.writing else { return Poll::Ready(Ok(())) };
         let (head, context) = (&self.head.0, &mut Context::from_waker(&self.waker));
         let mut stream = Pin::new(self.frames.get_mut());
@@ -108,12 +108,12 @@ impl Pipeline {
     }
 
     /// Ends the oldest request without a response, as acks=0 needs. Returns false if there is none.
-    pub fn forget_oldest(&mut self) -> bool {
+    pub(crate) fn forget_oldest(&mut self) -> bool {
         self.in_flight.pop_front().is_some()
     }
 
     /// Reads a response. Returns the due moment of its request, and its error code.
-    pub fn poll_response(&mut self) -> Poll<anyhow::Result<(Instant, i16)>> {
+    pub(crate) fn poll_response(&mut self) -> Poll<anyhow::Result<(Instant, i16)>> {
         let frame = ready!(pin!(self.frames.next()).poll(&mut Context::from_waker(&self.waker)))?;
         Poll::Ready(frame.context("the broker closed the connection").and_then(|frame| self.decode(frame)))
     }

@@ -39,7 +39,7 @@ const FORMER_LEADER_TIMEOUT: Duration = Duration::from_millis(100);
 const NEW_LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Dropping the producers closes their connections.
-pub struct Producers {
+pub(crate) struct Producers {
     state: Arc<Mutex<State>>,
     _tasks: JoinSet<()>,
 }
@@ -65,7 +65,7 @@ struct Open {
 
 /// The records that producers did not get acked.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Shortfall {
+pub(crate) struct Shortfall {
     /// Records that were sent, and got an error or no response.
     pub failed: u64,
     /// Records that were due, and were still waiting for their connection.
@@ -74,7 +74,7 @@ pub struct Shortfall {
 
 impl Producers {
     /// Opens all connections, and sends nothing yet.
-    pub async fn connect(
+    pub(crate) async fn connect(
         metadata: &Metadata,
         partitions: usize,
         shape: Shape,
@@ -111,7 +111,7 @@ impl Producers {
         }
     }
 
-    pub fn start(&self, begin: Instant, limits: Limits) -> anyhow::Result<()> {
+    pub(crate) fn start(&self, begin: Instant, limits: Limits) -> anyhow::Result<()> {
         let mut state = self.state.lock();
         state.schedule = Some(Schedule::new(begin, limits, state.shape.batch_records, state.connections.len()));
         state.tally = Tally::new(begin, limits);
@@ -129,12 +129,12 @@ impl Producers {
         Ok(())
     }
 
-    pub fn with_tally<T>(&self, read: impl FnOnce(&mut Tally) -> T) -> T {
+    pub(crate) fn with_tally<T>(&self, read: impl FnOnce(&mut Tally) -> T) -> T {
         read(&mut self.state.lock().tally)
     }
 
     /// Returns whether all batches are sent and have their responses. Fails after an error that will not pass.
-    pub fn is_done(&self, now: Instant) -> anyhow::Result<bool> {
+    pub(crate) fn is_done(&self, now: Instant) -> anyhow::Result<bool> {
         let mut state = self.state.lock();
         state.failure.take().map_or(Ok(()), Err)?;
         Ok(state.schedule.as_ref().is_some_and(|schedule| schedule.is_exhausted(now)) && state.in_flight() == 0)
@@ -142,7 +142,7 @@ impl Producers {
 
     /// Ends the run. Requests in flight count as errors only if `is_overdue`, because an interrupted run gave them no
     /// time.
-    pub fn finish(self, now: Instant, is_overdue: bool) -> (Tally, Shortfall) {
+    pub(crate) fn finish(self, now: Instant, is_overdue: bool) -> (Tally, Shortfall) {
         let mut state = self.state.lock();
         let (in_flight, batch_records) = (state.in_flight(), u64::from(state.shape.batch_records));
         let (taken, backlog) =

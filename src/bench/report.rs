@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The JSON key and the quantile of each latency that a result shows.
 const QUANTILES: [(&str, f64); 5] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99_9", 0.999), ("max", 1.0)];
 
-pub struct Report {
+pub(crate) struct Report {
     /// The tally of the consumers if there are any, else that of the producers.
     pub main: Tally,
     /// The word for the main tally's records: "acked", "fetched" or "received".
@@ -28,7 +28,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub fn print(&self, topic: &str, format: Format) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, topic: &str, format: Format) -> anyhow::Result<()> {
         match format {
             Format::Json => output::json(&self.json(topic)),
             Format::Table => self.print_table(),
@@ -104,7 +104,7 @@ impl Report {
         missing.try_for_each(|(count, fate)| output::line(format!("{} records {fate}", thousands(count))))
     }
 
-    pub fn errors(&self) -> BTreeMap<&str, u64> {
+    fn errors(&self) -> BTreeMap<&str, u64> {
         // The causes of consumers begin with "fetch:", so the two sides share none.
         let all = self.acks.iter().chain([&self.main]).flat_map(|tally| &tally.errors);
         all.map(|(cause, count)| (cause.as_str(), *count)).collect()
@@ -112,7 +112,13 @@ impl Report {
 }
 
 /// Returns the line of progress for a sample that took `length`, and ended `elapsed` after the run began.
-pub fn progress_line(elapsed: Duration, length: Duration, sample: &Sample, errors: u64, is_warm_up: bool) -> String {
+pub(crate) fn progress_line(
+    elapsed: Duration,
+    length: Duration,
+    sample: &Sample,
+    errors: u64,
+    is_warm_up: bool,
+) -> String {
     format!(
         "{:>4.0} s {:>11} records/s {:>8.1} MB/s   p50 {:>6} ms   p99 {:>6} ms{}{}",
         elapsed.as_secs_f64(),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const TICKS_PER_SECOND_MAX: u128 = 5_000;
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-pub struct Schedule {
+pub(crate) struct Schedule {
     begin: Instant,
     end: Option<Instant>,
     pace: Option<Pace>,
@@ -29,7 +29,7 @@ struct Pace {
 }
 
 impl Schedule {
-    pub fn new(begin: Instant, limits: Limits, batch_records: u32, connections: usize) -> Schedule {
+    pub(crate) fn new(begin: Instant, limits: Limits, batch_records: u32, connections: usize) -> Schedule {
         let length = limits.duration.map(|duration| limits.warm_up + duration);
         let batch_records = u128::from(batch_records);
         let pace = limits.rate.map(u128::from).map(|records_per_second| {
@@ -46,7 +46,7 @@ impl Schedule {
     }
 
     /// Takes the next batch of a connection, if one is due. Returns the moment at which it was due.
-    pub fn take(&mut self, connection: usize, now: Instant) -> Option<Instant> {
+    pub(crate) fn take(&mut self, connection: usize, now: Instant) -> Option<Instant> {
         let due = match self.pace {
             None => (self.taken_total < self.batches_max && self.end.is_none_or(|end| now < end)).then_some(now)?,
             Some(_) => {
@@ -60,7 +60,7 @@ impl Schedule {
     }
 
     /// Returns the moment of a batch; `None` at full speed, and behind the last batch.
-    pub fn due_at(&self, number: u64) -> Option<Instant> {
+    pub(crate) fn due_at(&self, number: u64) -> Option<Instant> {
         let pace = self.pace.filter(|_| number < self.batches_max)?;
         let records_before = u128::from(number) / pace.batches_per_tick * pace.records_per_tick;
         let nanos = (records_before * NANOS_PER_SECOND).div_ceil(pace.records_per_second);
@@ -68,7 +68,7 @@ impl Schedule {
     }
 
     /// Counts the batches whose moment has come; 0 at full speed.
-    pub fn count_due(&self, now: Instant) -> u64 {
+    pub(crate) fn count_due(&self, now: Instant) -> u64 {
         let Some(pace) = self.pace else { return 0 };
         let nanos = now.saturating_duration_since(self.begin).as_nanos();
         let ticks = nanos * pace.records_per_second / (pace.records_per_tick * NANOS_PER_SECOND) + 1;
@@ -76,16 +76,16 @@ impl Schedule {
     }
 
     /// Counts the batches that are due and were not taken.
-    pub fn backlog(&self, now: Instant) -> u64 {
+    pub(crate) fn backlog(&self, now: Instant) -> u64 {
         self.count_due(now).saturating_sub(self.taken_total)
     }
 
-    pub fn taken_total(&self) -> u64 {
+    pub(crate) fn taken_total(&self) -> u64 {
         self.taken_total
     }
 
     /// Whether no further batch will be taken.
-    pub fn is_exhausted(&self, now: Instant) -> bool {
+    pub(crate) fn is_exhausted(&self, now: Instant) -> bool {
         self.taken_total == self.batches_max || (self.pace.is_none() && self.end.is_some_and(|end| now >= end))
     }
 }

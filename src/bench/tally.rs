@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const LATENCY_MICROS_MAX: u64 = 86_400_000_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub(crate) struct Counts {
     pub requests: u64,
     pub records: u64,
     pub bytes: u64,
@@ -25,7 +25,7 @@ impl Counts {
 
 /// Counts with their latencies, in microseconds.
 #[derive(Clone, Debug)]
-pub struct Sample {
+pub(crate) struct Sample {
     pub counts: Counts,
     latencies: Histogram<u64>,
 }
@@ -37,13 +37,13 @@ impl Sample {
     }
 
     /// Returns the latency that this share of the requests did not exceed; `None` if no request was timed.
-    pub fn latency_ms(&self, quantile: f64) -> Option<f64> {
+    pub(crate) fn latency_ms(&self, quantile: f64) -> Option<f64> {
         (!self.latencies.is_empty()).then(|| self.latencies.value_at_quantile(quantile) as f64 / 1_000.0)
     }
 }
 
 #[derive(Clone, Debug)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// The end of the warm-up.
     from: Instant,
     until: Option<Instant>,
@@ -60,7 +60,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn new(begin: Instant, limits: Limits) -> Tally {
+    pub(crate) fn new(begin: Instant, limits: Limits) -> Tally {
         let from = begin + limits.warm_up;
         Tally {
             from,
@@ -73,7 +73,7 @@ impl Tally {
         }
     }
 
-    pub fn count(&mut self, now: Instant, counts: Counts) {
+    pub(crate) fn count(&mut self, now: Instant, counts: Counts) {
         self.last_at = now;
         self.total.add(counts);
         self.recent.counts.add(counts);
@@ -82,7 +82,7 @@ impl Tally {
         }
     }
 
-    pub fn time(&mut self, due: Instant, now: Instant) {
+    pub(crate) fn time(&mut self, due: Instant, now: Instant) {
         let micros = u64::try_from(now.saturating_duration_since(due).as_micros()).unwrap_or(u64::MAX);
         self.recent.latencies.saturating_record(micros);
         if now >= self.from {
@@ -90,14 +90,14 @@ impl Tally {
         }
     }
 
-    pub fn count_errors(&mut self, cause: &str, count: usize) {
+    pub(crate) fn count_errors(&mut self, cause: &str, count: usize) {
         if count > 0 {
             *self.errors.entry(cause.to_string()).or_default() += count as u64;
         }
     }
 
     /// Returns the sample since the last call, and the number of errors in the whole run.
-    pub fn take_recent(&mut self) -> (Sample, u64) {
+    pub(crate) fn take_recent(&mut self) -> (Sample, u64) {
         let recent = self.recent.clone();
         self.recent.counts = Counts::default();
         self.recent.latencies.reset();
@@ -105,7 +105,7 @@ impl Tally {
     }
 
     /// Returns the length of the measurement in a run that ended at `end`.
-    pub fn measured_time(&self, end: Instant) -> Duration {
+    pub(crate) fn measured_time(&self, end: Instant) -> Duration {
         self.until.map_or(end, |until| until.min(end)).saturating_duration_since(self.from)
     }
 }

@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const PARTITIONS_AT_ONCE: usize = 32;
 
 /// A topic with a random name that begins with `highwater-bench-`.
-pub struct OwnTopic {
+pub(crate) struct OwnTopic {
     pub name: String,
     broker: AnyBroker,
     /// Set while the cluster may have the topic.
@@ -35,7 +35,7 @@ pub struct OwnTopic {
 }
 
 impl OwnTopic {
-    pub fn new(access: &ClusterAccess) -> OwnTopic {
+    pub(crate) fn new(access: &ClusterAccess) -> OwnTopic {
         let name = format!("highwater-bench-{:012x}", random::between(0..1 << 48));
         OwnTopic {
             name,
@@ -44,7 +44,12 @@ impl OwnTopic {
         }
     }
 
-    pub async fn create(&mut self, access: &ClusterAccess, partitions: i32, options: &Options) -> anyhow::Result<()> {
+    pub(crate) async fn create(
+        &mut self,
+        access: &ClusterAccess,
+        partitions: i32,
+        options: &Options,
+    ) -> anyhow::Result<()> {
         let mut first = AnyBroker::new(access.bootstrap.clone(), access.settings.clone(), FIRST_CONTACT_DEADLINE);
         let cluster = first.call(METADATA_VERSION, &metadata_of_cluster()).await;
         let brokers = cluster.context("cannot reach the cluster; check --bootstrap and --client-config")?.brokers.len();
@@ -73,7 +78,7 @@ impl OwnTopic {
         }
     }
 
-    pub async fn delete(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn delete(&mut self) -> anyhow::Result<()> {
         if !self.may_exist {
             return Ok(());
         }
@@ -91,13 +96,13 @@ impl OwnTopic {
 }
 
 /// Returns an offset of each partition. So it also waits until all leaders serve.
-pub async fn offsets(metadata: &Metadata, partitions: usize, start: Start) -> anyhow::Result<Vec<i64>> {
+pub(crate) async fn offsets(metadata: &Metadata, partitions: usize, start: Start) -> anyhow::Result<Vec<i64>> {
     let asked = stream::iter(0..partitions).map(|partition| start_offset(metadata, partition, start, DEADLINE));
     asked.buffered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
 /// Connects to the leader of each partition, so that no handshake falls into the measurement.
-pub async fn connect_leaders(
+pub(crate) async fn connect_leaders(
     metadata: &Metadata,
     offsets: impl Iterator<Item = Range<i64>>,
 ) -> Vec<(Leader, Range<i64>)> {

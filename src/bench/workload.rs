@@ -13,7 +13,7 @@ const FILL_RECORDS_MAX: u64 = 5_000_000;
 
 /// The requests that producers send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// `None`: one for each partition.
     pub connections: Option<u32>,
     pub in_flight: u32,
@@ -24,7 +24,7 @@ pub struct Shape {
 
 /// The speed and the length of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Records a second; `None` for full speed.
     pub rate: Option<u64>,
     pub warm_up: Duration,
@@ -34,7 +34,7 @@ pub struct Limits {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Workload {
+pub(crate) struct Workload {
     /// Partitions of the run's own topic.
     pub partitions: i32,
     pub shape: Shape,
@@ -42,7 +42,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub fn for_producers(options: &Options) -> anyhow::Result<Workload> {
+    pub(crate) fn for_producers(options: &Options) -> anyhow::Result<Workload> {
         let mut workload = Workload::of(options, options.rate)?;
         if options.records.is_none() {
             workload.limits.warm_up = options.warm_up.unwrap_or(Duration::from_secs(2));
@@ -52,7 +52,7 @@ impl Workload {
     }
 
     /// Returns the consumers' limits, with the shape of the requests that fill the run's own topic.
-    pub fn for_consumers(options: &Options) -> anyhow::Result<Workload> {
+    pub(crate) fn for_consumers(options: &Options) -> anyhow::Result<Workload> {
         let Options { case, connections, in_flight, batch_records, record_size, acks, .. } = options;
         let has_shape = case.is_some() || acks.is_some();
         let has_sizes = [connections, in_flight, batch_records, record_size].iter().any(|size| size.is_some());
@@ -66,7 +66,7 @@ impl Workload {
     }
 
     /// Returns the limits of the run that fills a topic for consumers.
-    pub fn fill_limits(&self) -> Limits {
+    pub(crate) fn fill_limits(&self) -> Limits {
         let by_size = (FILL_BYTES / u64::from(self.shape.record_size.max(1))).min(FILL_RECORDS_MAX);
         Limits { records: Some(self.limits.records.unwrap_or(by_size)), ..Limits::default() }
     }
@@ -104,7 +104,7 @@ impl Workload {
 
 impl Shape {
     /// Returns the bytes of the values in one batch.
-    pub fn batch_bytes(&self) -> u64 {
+    pub(crate) fn batch_bytes(&self) -> u64 {
         u64::from(self.batch_records) * u64::from(self.record_size)
     }
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Dropping this closes the listeners too.
-pub struct ClientPorts {
+pub(crate) struct ClientPorts {
     services: Arc<Services>,
     tls: Arc<NodeTls>,
     isolation: watch::Receiver<Option<Isolation>>,
@@ -27,7 +27,11 @@ pub struct ClientPorts {
 }
 
 impl ClientPorts {
-    pub fn new(services: Arc<Services>, tls: Arc<NodeTls>, isolation: watch::Receiver<Option<Isolation>>) -> Self {
+    pub(crate) fn new(
+        services: Arc<Services>,
+        tls: Arc<NodeTls>,
+        isolation: watch::Receiver<Option<Isolation>>,
+    ) -> Self {
         ClientPorts {
             services,
             tls,
@@ -39,7 +43,7 @@ impl ClientPorts {
     }
 
     /// Opens the listeners that are closed.
-    pub async fn open(&mut self) -> Result<(), BrokerError> {
+    pub(crate) async fn open(&mut self) -> Result<(), BrokerError> {
         for config in &self.services.config.kafka_listeners[self.tasks.len()..] {
             let serving =
                 listener::serve(self.services.clone(), self.tls.clone(), config.clone(), false, self.stop.subscribe());
@@ -53,14 +57,14 @@ impl ClientPorts {
     }
 
     /// Tells the listeners and their connections to end, and returns their tasks.
-    pub fn stop(&mut self) -> Vec<JoinHandle<()>> {
+    pub(crate) fn stop(&mut self) -> Vec<JoinHandle<()>> {
         std::mem::take(&mut self.stop).send_replace(true);
         std::mem::take(&mut self.tasks)
     }
 
     /// Closes or opens the listeners. Fails if the broker is back in its cluster and another program has taken a port,
     /// because the broker would then lead partitions that no client reaches.
-    pub async fn follow_isolation(&mut self) -> Result<(), BrokerError> {
+    pub(crate) async fn follow_isolation(&mut self) -> Result<(), BrokerError> {
         let has_quorum = self.services.quorum.stale_ms().is_none();
         let isolation = self.isolation.borrow().filter(|isolation| !has_quorum && isolation.holds_at(clock::now()));
         match isolation {
@@ -99,7 +103,7 @@ fn report(isolation: Isolation) {
 }
 
 /// Waits for listeners whose `stop` is set. Aborts those that take too long.
-pub async fn close_ports(tasks: Vec<JoinHandle<()>>) {
+pub(crate) async fn close_ports(tasks: Vec<JoinHandle<()>>) {
     for mut task in tasks {
         if tokio::time::timeout(PORT_TIMEOUT, &mut task).await.is_err() {
             task.abort();

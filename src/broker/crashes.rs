@@ -12,7 +12,7 @@ const FILE: &str = "crashes";
 const KEPT_MAX: usize = 100;
 
 /// Returns the recent crashes in milliseconds since 1970, with one for now if the last run did not end orderly.
-pub fn note_start(data_dir: &Path) -> Vec<i64> {
+pub(crate) fn note_start(data_dir: &Path) -> Vec<i64> {
     let has_crashed = disk::exists(&data_dir.join(RUNNING));
     let _ = disk::File::open_or_create(&data_dir.join(RUNNING));
     let (path, now_ms) = (data_dir.join(FILE), clock::wall_ms());
@@ -27,6 +27,6 @@ pub fn note_start(data_dir: &Path) -> Vec<i64> {
     times
 }
 
-pub fn note_stop(data_dir: &Path) {
+pub(crate) fn note_stop(data_dir: &Path) {
     let _ = disk::remove_file(&data_dir.join(RUNNING));
 }

@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns once the topics exist, so that no client creates them with other settings. If that takes too long, a task
 /// goes on: a broker that never gets ready could keep the missing brokers from being started.
-pub async fn start(
+pub(crate) async fn start(
     config: &Arc<NodeConfig>,
     quorum: &Quorum,
     controller: Arc<dyn ControllerChannel>,

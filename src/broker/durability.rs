@@ -8,7 +8,7 @@ use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_platform::disk::file_system::volatile_kind;
 
 /// Logs a warning for each such directory that holds the metadata or synced topics, or will get new synced topics.
-pub fn warn_of_volatile_directories(config: &NodeConfig, image: &Image, folders: &FolderSet) {
+pub(crate) fn warn_of_volatile_directories(config: &NodeConfig, image: &Image, folders: &FolderSet) {
     if let Some(file_system) = volatile_kind(&config.data_dir) {
         logging::warn!(
             directory = %config.data_dir.display(), file_system,

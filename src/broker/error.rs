@@ -60,6 +60,6 @@ pub enum BrokerError {
     Runtime(io::Error),
 }
 
-pub fn port_error(listener: &ListenerConfig, cause: io::Error) -> BrokerError {
+pub(crate) fn port_error(listener: &ListenerConfig, cause: io::Error) -> BrokerError {
     BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), cause }
 }

@@ -39,7 +39,7 @@ struct FormatOnly {
 }
 
 /// The locked data folder. The lock is released when this value is dropped.
-pub struct DataFolder {
+pub(crate) struct DataFolder {
     path: PathBuf,
     identity: Identity,
     /// Whether the marker of a clean stop existed when this process started.
@@ -49,7 +49,7 @@ pub struct DataFolder {
 
 impl DataFolder {
     /// Locks the folder, and reads its identity. Creates both if they are missing.
-    pub fn open(path: &Path, node: BrokerId) -> Result<DataFolder, BrokerError> {
+    pub(crate) fn open(path: &Path, node: BrokerId) -> Result<DataFolder, BrokerError> {
         let failed = |source| BrokerError::Folder { path: path.to_path_buf(), source };
         disk::create_dir_all_durable(path).map_err(failed)?;
         let lock = disk::FolderLock::acquire(path).map_err(|error| match error.kind() {
@@ -69,34 +69,34 @@ impl DataFolder {
         Ok(DataFolder { path: path.to_path_buf(), identity, clean_stop, _lock: lock })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    pub fn metadata(&self) -> PathBuf {
+    pub(crate) fn metadata(&self) -> PathBuf {
         self.path.join("metadata")
     }
 
-    pub fn directory_id(&self) -> DirectoryId {
+    pub(crate) fn directory_id(&self) -> DirectoryId {
         self.identity.directory_id
     }
 
-    pub fn cluster_id(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
         self.identity.cluster_id
     }
 
-    pub fn was_clean(&self) -> bool {
+    pub(crate) fn was_clean(&self) -> bool {
         self.clean_stop
     }
 
     /// Stores the id of the cluster that the folder belongs to. Call this only once the quorum holds metadata, because
     /// a folder with a cluster id and no metadata counts as having lost it.
-    pub fn remember_cluster(&mut self, cluster: ClusterId) -> Result<(), BrokerError> {
+    pub(crate) fn remember_cluster(&mut self, cluster: ClusterId) -> Result<(), BrokerError> {
         self.store(Identity { cluster_id: Some(cluster), ..self.identity.clone() })
     }
 
     /// Stores the folder's format, durably.
-    pub fn set_format(&mut self, version: Format) -> Result<(), BrokerError> {
+    pub(crate) fn set_format(&mut self, version: Format) -> Result<(), BrokerError> {
         self.store(Identity { version, ..self.identity.clone() })
     }
 
@@ -110,14 +110,14 @@ impl DataFolder {
 
     /// Removes the marker of a clean stop, so that a crash from now on counts as an unclean one. This is durable before
     /// the process registers or opens a log.
-    pub fn begin_use(&self) -> Result<(), BrokerError> {
+    pub(crate) fn begin_use(&self) -> Result<(), BrokerError> {
         disk::remove_file(&self.path.join(CLEAN_STOP))
             .and_then(|()| disk::sync_dir(&self.path))
             .map_err(|source| self.failed(source))
     }
 
     /// Writes the marker of a clean stop. This is the last step, when every log is closed and on disk.
-    pub fn end_use(&self) -> Result<(), BrokerError> {
+    pub(crate) fn end_use(&self) -> Result<(), BrokerError> {
         disk::write_atomic(&self.path.join(CLEAN_STOP), b"").map_err(|source| self.failed(source))
     }
 
@@ -127,7 +127,7 @@ impl DataFolder {
 }
 
 /// Repeats `write` while the disk is full. The node may be voting by now, and needs only a few bytes to go on.
-pub async fn retry_while_full<T>(
+pub(crate) async fn retry_while_full<T>(
     health: &Health,
     mut write: impl AsyncFnMut() -> Result<T, BrokerError>,
 ) -> Result<T, BrokerError> {

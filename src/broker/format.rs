@@ -17,16 +17,16 @@ const NEWEST_KNOWN: u32 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Format {
+pub(crate) enum Format {
     Number(u32),
     WithAdvice(String),
 }
 
 impl Format {
-    pub const PLAIN: Format = Format::Number(1);
+    pub(crate) const PLAIN: Format = Format::Number(1);
 
     /// Release 0.1.0 ignores a journal, and writes other records in the place of those in it.
-    pub fn with_journal() -> Format {
+    pub(crate) fn with_journal() -> Format {
         Format::WithAdvice(format!(
             "2: Highwater {0} was not stopped cleanly, and its journal may hold the only copy of records. This \
              directory is NOT lost. Start {0} on it and stop it with SIGTERM; then an older release can open it",
@@ -35,7 +35,7 @@ impl Format {
     }
 
     /// Returns what the operator should do, if this release cannot read the format.
-    pub fn refusal(&self) -> Option<String> {
+    pub(crate) fn refusal(&self) -> Option<String> {
         let is_known = |number: u32| (1..=NEWEST_KNOWN).contains(&number);
         match self {
             Format::Number(number) => (!is_known(*number)).then(|| {

@@ -16,7 +16,7 @@ use std::ops::Range;
 
 const STARTING: &str = "the broker is still starting";
 
-pub struct CoordinatedGroups {
+pub(crate) struct CoordinatedGroups {
     pub node: BrokerId,
     pub quorum: Quorum,
     pub groups: LocalGroups,

@@ -27,7 +27,7 @@ use tokio::task::JoinHandle;
 /// The parts of a node that have been started.
 ///
 /// Invariant: the fields are set in the order of the start, so they tell how far it came.
-pub struct StartedParts {
+pub(crate) struct StartedParts {
     pub config: Arc<NodeConfig>,
     pub tls: Arc<NodeTls>,
     pub folder: DataFolder,
@@ -66,13 +66,17 @@ pub struct StartedParts {
 }
 
 /// This node as a member of the cluster. Set once the quorum runs and the cluster port serves.
-pub struct ClusterParts {
+pub(crate) struct ClusterParts {
     pub node: ClusterMember,
     pub channel: Arc<dyn ControllerChannel>,
 }
 
 impl StartedParts {
-    pub fn new(config: Arc<NodeConfig>, folder: DataFolder, health: Health) -> Result<StartedParts, BrokerError> {
+    pub(crate) fn new(
+        config: Arc<NodeConfig>,
+        folder: DataFolder,
+        health: Health,
+    ) -> Result<StartedParts, BrokerError> {
         let tls = Arc::new(NodeTls::load(&config)?);
         tls.watch_files().map_err(BrokerError::Runtime)?;
         warn_of_open_ports(&config);
@@ -105,7 +109,7 @@ impl StartedParts {
 
     /// Shuts out older releases, and then starts the journals. Does nothing while the data folder's disk is full,
     /// because the node must serve meanwhile. Flushes then sync their segments, until a later call succeeds.
-    pub fn start_journals(&mut self) -> Result<(), BrokerError> {
+    pub(crate) fn start_journals(&mut self) -> Result<(), BrokerError> {
         let Some(folders) = self.log_folders.as_ref().filter(|_| !self.are_journals_started) else { return Ok(()) };
         match self.folder.set_format(Format::with_journal()) {
             Err(BrokerError::Folder { source, .. }) if disk::is_transient(&source) => return Ok(()),
@@ -117,7 +121,7 @@ impl StartedParts {
     }
 
     /// Fails once every log folder is offline.
-    pub fn check_log_folders(&self) -> Result<(), BrokerError> {
+    pub(crate) fn check_log_folders(&self) -> Result<(), BrokerError> {
         let Some(folders) = self.log_folders.as_ref().filter(|folders| folders.is_offline()) else { return Ok(()) };
         // The data folder may lie on the failed disk. Then only the marker in the log folder tells the next start.
         let _ = folders.note_failures();
@@ -125,7 +129,7 @@ impl StartedParts {
     }
 
     /// Tells whether the image shows the present registration of this broker as unfenced.
-    pub fn is_unfenced(&self, image: &Image) -> bool {
+    pub(crate) fn is_unfenced(&self, image: &Image) -> bool {
         let broker = image.brokers.get(&self.config.node_id);
         broker.is_some_and(|broker| broker.epoch == *self.epoch.borrow() && !broker.fenced)
     }

@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 
 /// Closes the folders, because they hold records and SCRAM keys. Their group keeps its rights, for backups. A node
 /// without TLS and logins keeps its modes: every local user can read its records through a port anyway.
-pub fn protect_folders(config: &NodeConfig) {
+pub(crate) fn protect_folders(config: &NodeConfig) {
     let is_plain = config.kafka_listeners.iter().all(|listener| listener.protocol == SecurityProtocol::Plaintext);
     if is_plain && config.tls.between_nodes == BetweenNodes::Off {
         return;

@@ -10,19 +10,19 @@ use highwater_platform::{disk, random};
 
 /// A registration that lacks one fact: whether the log folder has lost data. It can be sent only after
 /// [`complete`](Self::complete).
-pub struct UnfinishedRegistration(BrokerRegistration);
+pub(crate) struct UnfinishedRegistration(BrokerRegistration);
 
 impl UnfinishedRegistration {
     /// Completes the registration. It reports a loss of all replicas (replication.md, rule 19). If only some log
     /// folders are lost, their replicas are reported one by one afterwards.
-    pub fn complete(self, logs: &FolderSet) -> BrokerRegistration {
+    pub(crate) fn complete(self, logs: &FolderSet) -> BrokerRegistration {
         BrokerRegistration { data_lost: logs.has_lost_all(), ..self.0 }
     }
 }
 
 /// Builds a registration with a new incarnation id. If the boot id cannot be read a new one is sent, so that data that
 /// only the page cache could have held is not trusted.
-pub fn registration(config: &NodeConfig, folder: &DataFolder) -> Result<UnfinishedRegistration, BrokerError> {
+pub(crate) fn registration(config: &NodeConfig, folder: &DataFolder) -> Result<UnfinishedRegistration, BrokerError> {
     let kafka_endpoints = config.kafka_listeners.iter().map(endpoint).collect::<Result<_, _>>()?;
     Ok(UnfinishedRegistration(BrokerRegistration {
         broker: config.node_id,

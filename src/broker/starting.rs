@@ -67,7 +67,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 impl StartedParts {
     /// Starts all parts, from the lowest floor up. Returns when the node is ready.
-    pub async fn start(&mut self) -> Result<(), BrokerError> {
+    pub(crate) async fn start(&mut self) -> Result<(), BrokerError> {
         // Check addresses and ports before anything is written, so that a mistake in them does not cost a registration.
         let registration = registration::registration(&self.config, &self.folder)?;
         let logins = Logins::open(&self.config).await.map_err(BrokerError::Logins)?;

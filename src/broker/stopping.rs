@@ -26,7 +26,7 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl StartedParts {
     /// Stops the started parts in reverse order.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.health.stopping("handing over leaders");
         self.wants_shutdown.send_replace(true);
         let me = self.config.node_id;
@@ -75,7 +75,7 @@ impl StartedParts {
     }
 
     /// Ends the tasks at once, without a clean stop.
-    pub async fn abandon(self) {
+    pub(crate) async fn abandon(self) {
         drop(self.client_ports);
         for stop in [&self.ports_stop, &self.hosted_stop, &self.control_stop] {
             stop.send_replace(true);

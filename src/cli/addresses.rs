@@ -14,14 +14,14 @@ pub enum Port {
 
 /// The addresses from one source.
 #[derive(Clone, Debug)]
-pub struct AddressSource {
+pub(crate) struct AddressSource {
     pub origin: Origin,
     pub admin: Option<Vec<String>>,
     pub bootstrap: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Origin {
+pub(crate) enum Origin {
     Flags,
     Variables,
     ClientSettings,
@@ -33,14 +33,14 @@ pub enum Origin {
 
 impl AddressSource {
     /// Splits lists with commas between the addresses.
-    pub fn parse(origin: Origin, admin: Option<&str>, bootstrap: Option<&str>) -> AddressSource {
+    pub(crate) fn parse(origin: Origin, admin: Option<&str>, bootstrap: Option<&str>) -> AddressSource {
         let split = |list: &str| -> Vec<String> {
             list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(ToString::to_string).collect()
         };
         AddressSource { origin, admin: admin.map(split), bootstrap: bootstrap.map(split) }
     }
 
-    pub fn of(&self, port: Port) -> Option<&[String]> {
+    pub(crate) fn of(&self, port: Port) -> Option<&[String]> {
         match port {
             Port::Admin => self.admin.as_deref(),
             Port::Kafka => self.bootstrap.as_deref(),
@@ -50,7 +50,7 @@ impl AddressSource {
 
 /// Returns the addresses of `port`. Fails if the user named a cluster only by its other port, and no source is known to
 /// describe the same cluster.
-pub fn choose(sources: &[AddressSource], port: Port) -> anyhow::Result<Vec<String>> {
+pub(crate) fn choose(sources: &[AddressSource], port: Port) -> anyhow::Result<Vec<String>> {
     let (other, kind, flag) = match port {
         Port::Admin => (Port::Kafka, "admin", "--admin HOST:9094"),
         Port::Kafka => (Port::Admin, "Kafka", "--bootstrap HOST:9092"),

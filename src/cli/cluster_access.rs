@@ -175,7 +175,7 @@ impl ClusterAccess {
     }
 
     /// Returns a channel for a stream, which has no deadline of its own.
-    pub async fn stream_channel(&self, address: &str) -> Result<AdminChannel, String> {
+    pub(crate) async fn stream_channel(&self, address: &str) -> Result<AdminChannel, String> {
         self.connect(address, endpoint(address)?).await
     }
 
@@ -239,7 +239,7 @@ pub fn call_error(status: Status) -> anyhow::Error {
 }
 
 /// Like [`call_error`], but a node of a release without the method gives the error `advice`.
-pub fn call_error_or_upgrade(status: Status, advice: &'static str) -> anyhow::Error {
+pub(crate) fn call_error_or_upgrade(status: Status, advice: &'static str) -> anyhow::Error {
     if status.code() == Code::Unimplemented { anyhow::anyhow!(advice) } else { call_error(status) }
 }
 
@@ -273,10 +273,10 @@ services! {
     users: users_client::UsersClient, MESSAGE_BYTES_MAX;
 }
 
-pub type ReassignmentsClient = proto::reassignments_client::ReassignmentsClient<AdminChannel>;
+pub(crate) type ReassignmentsClient = proto::reassignments_client::ReassignmentsClient<AdminChannel>;
 
 impl ClusterAccess {
-    pub async fn reassignments(&self) -> anyhow::Result<ReassignmentsClient> {
+    pub(crate) async fn reassignments(&self) -> anyhow::Result<ReassignmentsClient> {
         let client = ReassignmentsClient::new(self.admin().await?);
         Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }

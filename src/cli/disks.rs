@@ -11,7 +11,7 @@ use highwater_text::amounts;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let cluster = access.cluster().await?.describe(DescribeClusterRequest::default()).await.map_err(call_error)?;
     let mut brokers = cluster.into_inner().nodes;
     brokers.retain(|node| node.broker);

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::fmt;
 
 #[derive(Debug, Subcommand)]
-pub enum Command<T: Args> {
+pub(crate) enum Command<T: Args> {
     /// List the configs that differ from the built-in defaults, with the source of each value
     List {
         #[command(flatten)]
@@ -46,19 +46,19 @@ pub enum Command<T: Args> {
 }
 
 #[derive(Debug, Args)]
-pub struct TopicName {
+pub(crate) struct TopicName {
     /// The name of the topic
     pub topic: String,
 }
 
 #[derive(Debug, Args)]
-pub struct GroupName {
+pub(crate) struct GroupName {
     /// The name of the group, which need not exist yet
     pub group: String,
 }
 
 #[derive(Debug, Args)]
-pub struct BrokerName {
+pub(crate) struct BrokerName {
     /// The id of a broker, or `default` for the defaults of all brokers
     #[arg(value_parser = broker_or_default)]
     broker: Target,
@@ -66,14 +66,14 @@ pub struct BrokerName {
 
 /// The owner of configs.
 #[derive(Clone, Debug)]
-pub enum Target {
+pub(crate) enum Target {
     Topic(String),
     Group(String),
     Broker(i32),
     AllBrokers,
 }
 
-pub async fn run<T: Args + Into<Target>>(
+pub(crate) async fn run<T: Args + Into<Target>>(
     command: Command<T>,
     access: &ClusterAccess,
     format: Format,

@@ -97,18 +97,18 @@ pub fn words(event: &Event) -> String {
 
 /// Formats events as lines with their time, their Raft index and a description. A line with the date precedes the first
 /// event of another day.
-pub struct EventLines {
+pub(crate) struct EventLines {
     day: String,
     /// True while events from before the watch are being read.
     is_past: bool,
 }
 
 impl EventLines {
-    pub fn new(is_past: bool, now_ms: i64) -> EventLines {
+    pub(crate) fn new(is_past: bool, now_ms: i64) -> EventLines {
         EventLines { day: times::day_and_time(now_ms).0, is_past }
     }
 
-    pub fn line(&mut self, index: u64, event: &Event, now_ms: i64) -> String {
+    pub(crate) fn line(&mut self, index: u64, event: &Event, now_ms: i64) -> String {
         let words = escaped(&words(event)).into_owned();
         // Nodes of an earlier release report no times. A new event happens now; the time of an old one is not known.
         let Some(at_ms) = event.at_ms.or((!self.is_past).then_some(now_ms)) else {
@@ -124,7 +124,7 @@ impl EventLines {
     }
 
     /// Notes that all events from before the watch have been read.
-    pub fn reached_now(&mut self) {
+    pub(crate) fn reached_now(&mut self) {
         self.is_past = false;
     }
 }

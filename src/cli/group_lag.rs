@@ -18,6 +18,6 @@ pub fn cells(group: &GroupSummary, number: impl Fn(i64) -> String) -> [String; 2
 }
 
 /// Returns the age of the oldest record that waits, if it is known.
-pub fn age(lag: &GroupLag) -> Option<String> {
+pub(crate) fn age(lag: &GroupLag) -> Option<String> {
     (!lag.age_unknown).then(|| amounts::duration(lag.age_ms))
 }

@@ -26,11 +26,11 @@ impl StopSignals {
     }
 }
 
-pub struct Interrupt(watch::Receiver<bool>);
+pub(crate) struct Interrupt(watch::Receiver<bool>);
 
 impl Interrupt {
     /// From now on, these signals no longer end the process.
-    pub fn catch() -> io::Result<Interrupt> {
+    pub(crate) fn catch() -> io::Result<Interrupt> {
         let mut signals = StopSignals::new()?;
         let (flag, watcher) = watch::channel(false);
         tokio::spawn(async move {
@@ -40,11 +40,11 @@ impl Interrupt {
         Ok(Interrupt(watcher))
     }
 
-    pub fn has_come(&self) -> bool {
+    pub(crate) fn has_come(&self) -> bool {
         *self.0.borrow()
     }
 
-    pub async fn wait(&mut self) {
+    pub(crate) async fn wait(&mut self) {
         let _ = self.0.wait_for(|has_come| *has_come).await;
     }
 }

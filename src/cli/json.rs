@@ -37,16 +37,16 @@ const DIFFERENCES: &[(&str, Difference)] = &[
     ("RestoreSummary", Renamed("is_owner_running", "owner_is_running")),
 ];
 
-pub fn of(message: &impl Message) -> Value {
+pub(crate) fn of(message: &impl Message) -> Value {
     convert(&reflect(message))
 }
 
-pub fn list(messages: &[impl Message]) -> Value {
+pub(crate) fn list(messages: &[impl Message]) -> Value {
     messages.iter().map(of).collect()
 }
 
 /// Like [`of`], but the keys of the object `more` are added, or replace those of the message.
-pub fn with(message: &impl Message, more: Value) -> Value {
+pub(crate) fn with(message: &impl Message, more: Value) -> Value {
     let mut value = of(message);
     if let (Value::Object(object), Value::Object(more)) = (&mut value, more) {
         object.extend(more);

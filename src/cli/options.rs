@@ -6,8 +6,8 @@ use highwater_config::paths;
 use std::collections::HashMap;
 use std::path::PathBuf;
 
-pub const ADMIN_VARIABLE: &str = "HIGHWATER_ADMIN";
-pub const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
+pub(crate) const ADMIN_VARIABLE: &str = "HIGHWATER_ADMIN";
+pub(crate) const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
 
 /// The options that every command takes, before or after its name.
 #[derive(Clone, Debug, Args)]
@@ -50,7 +50,7 @@ pub fn name_and_value(text: &str) -> Result<(String, String), String> {
 }
 
 /// Collects `name=value` pairs, and refuses a name that repeats.
-pub fn by_name<T>(pairs: Vec<(String, T)>) -> anyhow::Result<HashMap<String, T>> {
+pub(crate) fn by_name<T>(pairs: Vec<(String, T)>) -> anyhow::Result<HashMap<String, T>> {
     let mut values = HashMap::new();
     for (name, value) in pairs {
         anyhow::ensure!(values.insert(name.clone(), value).is_none(), "{name} is given more than once");

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct ProfileFile {
+pub(crate) struct ProfileFile {
     /// The profile of commands that name no cluster.
     pub default: Option<String>,
     #[serde(default)]
@@ -19,7 +19,7 @@ pub struct ProfileFile {
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct ClusterProfile {
+pub(crate) struct ClusterProfile {
     pub admin: Option<String>,
     pub bootstrap: Option<String>,
     pub client_config: Option<PathBuf>,
@@ -27,14 +27,14 @@ pub struct ClusterProfile {
 
 impl ProfileFile {
     /// Returns the file's place; `None` for a user without a home directory.
-    pub fn path() -> Option<PathBuf> {
+    fn path() -> Option<PathBuf> {
         let directory = |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
         let configs = directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")))?;
         Some(configs.join("highwater/profiles.toml"))
     }
 
     /// Reads the file. A user who has none, or may not look for it, has no profiles.
-    pub fn read() -> anyhow::Result<ProfileFile> {
+    pub(crate) fn read() -> anyhow::Result<ProfileFile> {
         let Some(path) = ProfileFile::path().filter(|path| disk::exists(path)) else {
             return Ok(ProfileFile::default());
         };
@@ -42,7 +42,7 @@ impl ProfileFile {
         read().with_context(|| format!("cannot read the profiles in {}", path.display()))
     }
 
-    pub fn write(&self) -> anyhow::Result<()> {
+    pub(crate) fn write(&self) -> anyhow::Result<()> {
         let path = ProfileFile::path().context("there is no place for profiles; set HOME or XDG_CONFIG_HOME")?;
         let write = || {
             path.parent().map_or(Ok(()), disk::private::create_folder)?;
@@ -51,7 +51,7 @@ impl ProfileFile {
         write().with_context(|| format!("cannot write {}", path.display()))
     }
 
-    pub fn get(&self, name: &str) -> anyhow::Result<&ClusterProfile> {
+    pub(crate) fn get(&self, name: &str) -> anyhow::Result<&ClusterProfile> {
         self.profiles.get(name).with_context(|| match self.profiles.keys().cloned().collect::<Vec<_>>().join(", ") {
             known if known.is_empty() => format!("there is no profile '{name}'; `highwater profile add` makes one"),
             known => format!("there is no profile '{name}'; the profiles are: {known}"),

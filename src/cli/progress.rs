@@ -18,7 +18,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 const COUNT_TEMPLATE: &str = "{prefix} [{wide_bar}] {pos} of {len} {msg}";
 
 /// Follows reassignments. Call [`MoveProgress::show`] about once a second, and drop it before the command's last line.
-pub struct MoveProgress {
+pub(crate) struct MoveProgress {
     /// Names the work for people, such as "topic orders" or "broker 3".
     subject: String,
     /// The first fields of each JSON line, such as `{"topic": "orders"}`.
@@ -30,13 +30,13 @@ pub struct MoveProgress {
 }
 
 impl MoveProgress {
-    pub fn new(subject: &str, fields: Value, format: Format) -> MoveProgress {
+    pub(crate) fn new(subject: &str, fields: Value, format: Format) -> MoveProgress {
         let bar = terminal_bar(subject, BYTES_TEMPLATE, format);
         MoveProgress { subject: subject.into(), fields, format, bar, bytes_by_partition: BTreeMap::new() }
     }
 
     /// Shows the moves under way. `partitions_left` also counts the partitions that have not begun to move.
-    pub fn show(&mut self, partitions_left: usize, moves: &[Reassignment]) -> anyhow::Result<()> {
+    pub(crate) fn show(&mut self, partitions_left: usize, moves: &[Reassignment]) -> anyhow::Result<()> {
         let left = RemainingData::of(moves);
         if let Some(bar) = self.bar.clone() {
             let (copied, total) = self.copied_and_total_bytes(moves);
@@ -62,7 +62,7 @@ impl MoveProgress {
     }
 
     /// Prints a text on standard error, above the bar.
-    pub fn note(&self, text: &str) {
+    pub(crate) fn note(&self, text: &str) {
         match &self.bar {
             Some(bar) => bar.suspend(|| output::note(text)),
             None => output::note(text),
@@ -82,15 +82,15 @@ impl MoveProgress {
 }
 
 /// Counts items on a terminal, and shows nothing elsewhere. Dropping it removes the bar.
-pub struct CountProgress(Option<ProgressBar>);
+pub(crate) struct CountProgress(Option<ProgressBar>);
 
 impl CountProgress {
     /// `items` says what is counted, such as "leaders moved".
-    pub fn new(subject: &str, items: &'static str, format: Format) -> CountProgress {
+    pub(crate) fn new(subject: &str, items: &'static str, format: Format) -> CountProgress {
         CountProgress(terminal_bar(subject, COUNT_TEMPLATE, format).map(|bar| bar.with_message(items)))
     }
 
-    pub fn show(&self, done: u64, total: u64) {
+    pub(crate) fn show(&self, done: u64, total: u64) {
         if let Some(bar) = &self.0 {
             bar.set_length(total);
             bar.set_position(done);
@@ -99,17 +99,17 @@ impl CountProgress {
 }
 
 /// Follows work in counted steps: with a bar on a terminal, and elsewhere with a line on standard error now and then.
-pub struct StepProgress {
+pub(crate) struct StepProgress {
     bar: Option<ProgressBar>,
     next_line_at: Instant,
 }
 
 impl StepProgress {
-    pub fn new(format: Format) -> StepProgress {
+    pub(crate) fn new(format: Format) -> StepProgress {
         StepProgress { bar: terminal_bar("", STEP_TEMPLATE, format), next_line_at: clock::now() + LINE_INTERVAL }
     }
 
-    pub fn show(&mut self, step: &str, done: u64, total: u64, remark: &str) {
+    pub(crate) fn show(&mut self, step: &str, done: u64, total: u64, remark: &str) {
         let (step, remark) = (escaped(step), escaped(remark));
         if let Some(bar) = &self.bar {
             bar.set_prefix(step.into_owned());
@@ -124,7 +124,7 @@ impl StepProgress {
 }
 
 /// Returns the ticks of a loop that reports its progress. The first comes at once.
-pub fn each_second() -> Interval {
+pub(crate) fn each_second() -> Interval {
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks

@@ -8,7 +8,7 @@ use std::fmt;
 
 /// The data that moves still have to copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RemainingData {
+pub(crate) struct RemainingData {
     pub bytes_total: i64,
     pub bytes_left: i64,
     pub records_left: i64,
@@ -17,7 +17,7 @@ pub struct RemainingData {
 }
 
 impl RemainingData {
-    pub fn of(moves: &[Reassignment]) -> RemainingData {
+    pub(crate) fn of(moves: &[Reassignment]) -> RemainingData {
         let mut left = RemainingData::default();
         for r in moves {
             left.bytes_total += r.bytes_total.unwrap_or(0);
@@ -46,12 +46,12 @@ impl fmt::Display for RemainingData {
     }
 }
 
-pub fn change(topic: &str, partition: i32, replicas: Vec<i32>) -> ReassignmentChange {
+pub(crate) fn change(topic: &str, partition: i32, replicas: Vec<i32>) -> ReassignmentChange {
     ReassignmentChange { topic: topic.to_string(), partition, replicas }
 }
 
 /// Submits all changes. Then fails with every refusal, if there were any.
-pub async fn alter(client: &mut ReassignmentsClient, changes: Vec<ReassignmentChange>) -> anyhow::Result<()> {
+pub(crate) async fn alter(client: &mut ReassignmentsClient, changes: Vec<ReassignmentChange>) -> anyhow::Result<()> {
     let request = AlterReassignmentsRequest { changes };
     let results = client.alter(request).await.map_err(call_error)?.into_inner().results;
     let refused: Vec<String> = results

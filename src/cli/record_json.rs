@@ -12,7 +12,7 @@ const RECORD_FIELDS: [&str; 9] =
 const EXAMPLE: &str = r#"{"key": "alice", "value": "a book"}"#;
 
 /// Bytes that are not text become hexadecimal digits under another name. Headers are a list, because keys may repeat.
-pub fn write(partition: usize, record: &ReceivedRecord) -> Value {
+pub(crate) fn write(partition: usize, record: &ReceivedRecord) -> Value {
     let with_fields = |mut object: Value, key: Option<&[u8]>, value: Option<&[u8]>| {
         record_bytes::put(&mut object, "key", key);
         record_bytes::put(&mut object, "value", value);
@@ -29,7 +29,7 @@ pub fn write(partition: usize, record: &ReceivedRecord) -> Value {
 }
 
 /// Returns the record of a line, with the partition that the line names.
-pub fn read(line: &[u8]) -> anyhow::Result<RecordToSend> {
+pub(crate) fn read(line: &[u8]) -> anyhow::Result<RecordToSend> {
     let value: Value = serde_json::from_slice(line).context("is not JSON; each record needs a line of its own")?;
     let object = fields(&value, &RECORD_FIELDS)?;
     // A forgotten value must not become a tombstone, which deletes its key.

@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Error};
 pub struct Staleness(Arc<Mutex<Option<String>>>);
 
 impl Staleness {
-    pub fn observe(&self, channel: Channel, address: &str) -> ObservedChannel {
+    pub(crate) fn observe(&self, channel: Channel, address: &str) -> ObservedChannel {
         ObservedChannel { channel, address: address.into(), staleness: self.clone() }
     }
 
@@ -27,17 +27,17 @@ impl Staleness {
         }
     }
 
-    pub fn is_stale(&self) -> bool {
+    pub(crate) fn is_stale(&self) -> bool {
         self.0.lock().is_some()
     }
 
-    pub fn take(&self) -> Option<String> {
+    pub(crate) fn take(&self) -> Option<String> {
         self.0.lock().take()
     }
 }
 
 /// Says that a node has no quorum, how old its view is, and what to do.
-pub fn explanation(node: &str, stale_ms: u64) -> String {
+pub(crate) fn explanation(node: &str, stale_ms: u64) -> String {
     format!(
         "{node} has no quorum, so its view is at least {} old. Start a majority of the controllers, or ask another \
          node with --admin",

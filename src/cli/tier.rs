@@ -14,8 +14,8 @@ use std::time::Duration;
 
 mod check;
 mod claim;
-pub mod disable;
-pub mod disks;
+pub(crate) mod disable;
+pub(crate) mod disks;
 mod ranges;
 mod repair;
 mod status;

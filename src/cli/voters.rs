@@ -1,7 +1,7 @@
 //! Finds out which members of the metadata quorum answer the controller.
 
 use super::cluster_access::QuorumClient;
-pub use highwater_admin_api::can_stop::roll_call::is_silent;
+pub(crate) use highwater_admin_api::can_stop::roll_call::is_silent;
 use highwater_proto::admin::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// Returns the controller's report once a majority of the voters has answered the controller since this call began.
 /// Returns `None` at the timeout. Earlier answers prove nothing, because those voters may have died since.
-pub async fn confirmed_report(client: &mut QuorumClient, timeout: Duration) -> Option<DescribeQuorumResponse> {
+pub(crate) async fn confirmed_report(client: &mut QuorumClient, timeout: Duration) -> Option<DescribeQuorumResponse> {
     let asking = async {
         // The term and the time of its controller's first report. Another controller has another clock.
         let mut first: Option<(u64, i64)> = None;
@@ -32,7 +32,7 @@ pub async fn confirmed_report(client: &mut QuorumClient, timeout: Duration) -> O
 }
 
 /// Returns the nodes of the voters that have not answered the controller lately.
-pub fn silent_voters(report: &DescribeQuorumResponse) -> Vec<i32> {
+pub(crate) fn silent_voters(report: &DescribeQuorumResponse) -> Vec<i32> {
     let silent = report.members.iter().filter(|member| member.voter && is_silent(report, member));
     silent.map(|member| member.node).collect()
 }

@@ -14,12 +14,12 @@ use tonic::Code;
 const DESCRIPTIONS_AT_ONCE: usize = 16;
 
 /// Names the loss, and succeeds if `--yes` was given or the person types the group's name.
-pub fn confirm(group: &str, records: u64, yes: bool) -> anyhow::Result<()> {
+pub(crate) fn confirm(group: &str, records: u64, yes: bool) -> anyhow::Result<()> {
     warn(group, records);
     if yes { Ok(()) } else { confirmation::ask(group, "nothing was changed") }
 }
 
-pub fn warn(group: &str, records: u64) {
+pub(crate) fn warn(group: &str, records: u64) {
     output::note(&format!(
         "warning: this gives up {} dead records of share group {group}, whose letters are not written yet. To keep \
          them, mend the problem that `highwater group describe` names, and wait until they are written",
@@ -28,7 +28,7 @@ pub fn warn(group: &str, records: u64) {
 }
 
 /// Describes a group; `None` if it does not exist.
-pub async fn describe(access: &ClusterAccess, group: &str) -> anyhow::Result<Option<DescribeGroupResponse>> {
+pub(crate) async fn describe(access: &ClusterAccess, group: &str) -> anyhow::Result<Option<DescribeGroupResponse>> {
     let request = DescribeGroupRequest { name: group.to_string(), local_only: false };
     match access.groups().await?.describe(request).await {
         Ok(described) => Ok(Some(described.into_inner())),
@@ -42,7 +42,7 @@ pub async fn describe(access: &ClusterAccess, group: &str) -> anyhow::Result<Opt
 ///
 /// A group that cannot be asked gives only a warning. Deleting is the way out of a full disk, so it must work while
 /// coordinators do not.
-pub async fn confirm_for_topic(
+pub(crate) async fn confirm_for_topic(
     access: &ClusterAccess,
     topic: &str,
     yes: bool,

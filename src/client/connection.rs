@@ -127,14 +127,14 @@ impl Connection {
     }
 
     /// Sends a request that has no response (Produce with acks=0).
-    pub async fn send_one_way<T: Request>(&mut self, version: i16, request: &T) -> Result<(), ClientError> {
+    pub(crate) async fn send_one_way<T: Request>(&mut self, version: i16, request: &T) -> Result<(), ClientError> {
         let frame = self.begin(version, request)?;
         self.write(frame).await?;
         self.broken = false;
         Ok(())
     }
 
-    pub fn is_broken(&self) -> bool {
+    pub(crate) fn is_broken(&self) -> bool {
         self.broken
     }
 

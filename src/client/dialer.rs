@@ -17,7 +17,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const REFUSALS_GRACE: Duration = Duration::from_secs(1);
 const REFUSAL_PAUSE: Duration = Duration::from_millis(400);
 
-pub struct Dialer {
+pub(crate) struct Dialer {
     settings: ClientSettings,
     failures: Mutex<Failures>,
 }
@@ -30,11 +30,11 @@ struct Failures {
 }
 
 impl Dialer {
-    pub fn new(settings: ClientSettings) -> Dialer {
+    pub(crate) fn new(settings: ClientSettings) -> Dialer {
         Dialer { settings, failures: Mutex::default() }
     }
 
-    pub async fn open(&self, address: &str, timeout: Duration) -> Result<Connection, LoginError> {
+    pub(crate) async fn open(&self, address: &str, timeout: Duration) -> Result<Connection, LoginError> {
         let opened = self.connect(address, timeout).await;
         match &opened {
             Ok(_) => self.failures.lock().refused_since = None,
@@ -48,7 +48,7 @@ impl Dialer {
     }
 
     /// Sends one request over a new connection. `timeout` applies to the dial, and again to the request.
-    pub async fn call_once<T: Request>(
+    pub(crate) async fn call_once<T: Request>(
         &self,
         address: &str,
         version: i16,
@@ -58,18 +58,18 @@ impl Dialer {
         Ok(self.open(address, timeout).await?.call(version, request, timeout).await?)
     }
 
-    pub fn note_failure(&self, error: &dyn std::error::Error) {
+    pub(crate) fn note_failure(&self, error: &dyn std::error::Error) {
         self.failures.lock().last = Some(error.to_string());
     }
 
     /// Returns the last failure and advice, as further lines of an error.
-    pub fn explanation(&self) -> String {
+    pub(crate) fn explanation(&self) -> String {
         let last = self.failures.lock().last.clone();
         last.map(|last| format!("\n  {last}\n{}", self.settings.advice())).unwrap_or_default()
     }
 
     /// Fails once retries are pointless, because the login or the certificates keep being refused.
-    pub fn check(&self) -> anyhow::Result<()> {
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
         let refusal = self.failures.lock().final_refusal.clone();
         refusal.map_or(Ok(()), |refusal| Err(anyhow!("{refusal}\n{}", self.settings.advice())))
     }

@@ -37,12 +37,12 @@ impl Leader {
     }
 
     /// Returns the leader epoch for the next call; −1 before the first.
-    pub fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.open.as_ref().map_or(-1, |(_, epoch, _)| *epoch)
     }
 
     /// Returns the partition's number as Kafka's messages have it.
-    pub fn index(&self) -> i32 {
+    pub(crate) fn index(&self) -> i32 {
         i32::try_from(self.partition).expect("Kafka counts partitions in an i32")
     }
 
@@ -120,7 +120,12 @@ impl Leader {
     }
 
     /// Sends a request that has no answer.
-    pub async fn send<T: Request>(&mut self, version: i16, request: &T, limit: Duration) -> Result<(), NoAnswer> {
+    pub(crate) async fn send<T: Request>(
+        &mut self,
+        version: i16,
+        request: &T,
+        limit: Duration,
+    ) -> Result<(), NoAnswer> {
         self.reach().await?;
         let Some((_, _, connection)) = &mut self.open else { return Err(NoAnswer) };
         if matches!(timeout(limit, connection.send_one_way(version, request)).await, Ok(Ok(()))) {
@@ -131,7 +136,7 @@ impl Leader {
     }
 
     /// Returns the reaction to an error code. Before another attempt, waits for new metadata or pauses.
-    pub async fn react(&mut self, code: i16) -> Reaction {
+    pub(crate) async fn react(&mut self, code: i16) -> Reaction {
         let reaction = reaction(code);
         match reaction {
             Reaction::AskMetadata => _ = self.refresh_metadata().await,

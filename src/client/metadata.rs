@@ -81,7 +81,7 @@ impl Metadata {
         self.view.borrow().clone()
     }
 
-    pub fn watch(&self) -> watch::Receiver<Arc<ClusterView>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.view.clone()
     }
 

@@ -12,9 +12,9 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 /// Time for a name look-up and a TCP handshake.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Time for a whole Describe call.
-pub const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Bytes of one call or answer: the largest encoded value, and the fields around it.
 pub const CALL_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (1 << 10);
 

@@ -26,7 +26,7 @@ impl InstanceId {
     }
 
     /// Kafka reserves the ids 0 and 1.
-    pub fn is_reserved(self) -> bool {
+    pub(crate) fn is_reserved(self) -> bool {
         self.0.as_u128() <= 1
     }
 }
@@ -68,12 +68,12 @@ impl Client {
         self.connection.strong_count() > 0
     }
 
-    pub fn shares_connection(&self, other: &Client) -> bool {
+    pub(crate) fn shares_connection(&self, other: &Client) -> bool {
         self.connection.ptr_eq(&other.connection)
     }
 
     /// Returns the client's value for each of [`SELECTORS`].
-    pub fn selected(&self) -> [String; SELECTORS.len()] {
+    pub(crate) fn selected(&self) -> [String; SELECTORS.len()] {
         [
             self.instance.to_string(),
             self.client_id.clone(),
@@ -84,7 +84,7 @@ impl Client {
         ]
     }
 
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.client_id.len() + self.principal.len() + self.software_name.len() + self.software_version.len()
     }
 }

@@ -14,8 +14,8 @@ pub mod collector;
 pub mod error;
 pub mod otlp;
 pub mod report;
-pub mod subscriptions;
-pub mod summary;
+mod subscriptions;
+mod summary;
 pub mod table;
 #[cfg(test)]
 mod tests;

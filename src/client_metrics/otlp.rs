@@ -74,7 +74,7 @@ struct AnyValue {
 }
 
 /// Passes each point to `visit`, and returns the labels of the client itself, such as its group.
-pub fn read(metrics_data: &[u8], mut visit: impl FnMut(Point)) -> Result<Labels, TelemetryError> {
+pub(crate) fn read(metrics_data: &[u8], mut visit: impl FnMut(Point)) -> Result<Labels, TelemetryError> {
     let mut of_client = Labels::new();
     nested(metrics_data, 1, |resource_metrics| {
         // Java's client repeats the same resource for each metric.

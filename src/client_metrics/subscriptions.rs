@@ -19,7 +19,7 @@ pub struct Terms {
 
 /// The subscriptions of the cluster, with their patterns compiled.
 #[derive(Default)]
-pub struct Subscriptions {
+pub(crate) struct Subscriptions {
     configs: Vec<OrdMap<String, String>>,
     compiled: Vec<Subscription>,
 }
@@ -32,7 +32,7 @@ struct Subscription {
 
 impl Subscriptions {
     /// Compiles the configs of each subscription. A pattern that this release cannot read matches no client.
-    pub fn compile(configs: Vec<OrdMap<String, String>>) -> Subscriptions {
+    pub(crate) fn compile(configs: Vec<OrdMap<String, String>>) -> Subscriptions {
         let compile = |configs: &OrdMap<String, String>| {
             let own = |name: &str| configs.get(name).map(String::as_str);
             Some(Subscription {
@@ -44,13 +44,13 @@ impl Subscriptions {
         Subscriptions { compiled: configs.iter().filter_map(compile).collect(), configs }
     }
 
-    pub fn are_compiled_from(&self, configs: &[OrdMap<String, String>]) -> bool {
+    pub(crate) fn are_compiled_from(&self, configs: &[OrdMap<String, String>]) -> bool {
         self.configs == configs
     }
 
     /// Returns all metrics of the matching subscriptions, and their shortest interval. As in Kafka, that is never
     /// longer than the default.
-    pub fn terms(&self, client: &Client) -> Terms {
+    pub(crate) fn terms(&self, client: &Client) -> Terms {
         let values = client.selected();
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL.default());
         for subscription in self.compiled.iter().filter(|subscription| subscription.matches(&values)) {

@@ -56,7 +56,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn of(points: &[Point]) -> Summary {
+    pub(crate) fn of(points: &[Point]) -> Summary {
         let named = || points.iter().filter_map(|point| Some((point.name.strip_prefix(PREFIX)?, point.value)));
         let total = |names: &[&str]| {
             let values = named().filter(|(name, _)| names.contains(name)).map(|(_, value)| value);
@@ -79,7 +79,7 @@ impl Summary {
 }
 
 /// Tells whether a figure of the summary depends on this metric.
-pub fn uses(name: &str) -> bool {
+pub(crate) fn uses(name: &str) -> bool {
     let Some(name) = name.strip_prefix(PREFIX) else { return false };
     let stem = name.strip_suffix(".avg").or(name.strip_suffix(".max"));
     stem.is_some_and(|stem| LATENCIES.contains(&stem))

@@ -37,7 +37,7 @@ pub struct Instance {
     age: u64,
 }
 
-pub struct Table {
+pub(crate) struct Table {
     instances: HashMap<InstanceId, Instance>,
     /// The instance that was silent longest comes first.
     by_age: BTreeMap<u64, InstanceId>,
@@ -47,12 +47,12 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn new(bytes_max: usize, now: Instant) -> Table {
+    pub(crate) fn new(bytes_max: usize, now: Instant) -> Table {
         Table { instances: HashMap::new(), by_age: BTreeMap::new(), bytes: 0, bytes_max, swept_at: now }
     }
 
     /// Notes that a client learns its terms. It may ask once in an interval, and whenever a push has told it to.
-    pub fn subscribe(&mut self, client: Client, terms: &Terms, now: Instant) -> Result<(), TelemetryError> {
+    pub(crate) fn subscribe(&mut self, client: Client, terms: &Terms, now: Instant) -> Result<(), TelemetryError> {
         if let Some(known) = self.under_same_terms(&client, terms)?
             && !known.is_due(now)
             && !matches!(
@@ -71,7 +71,7 @@ impl Table {
     }
 
     /// Checks that a push is due, and returns the client's report so far.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         client: &Client,
         terms: &Terms,
@@ -86,7 +86,14 @@ impl Table {
     }
 
     /// Keeps the report of a push. A push without metrics has none, and leaves the former one.
-    pub fn store(&mut self, client: Client, terms: &Terms, report: Option<Report>, is_terminating: bool, now: Instant) {
+    pub(crate) fn store(
+        &mut self,
+        client: Client,
+        terms: &Terms,
+        report: Option<Report>,
+        is_terminating: bool,
+        now: Instant,
+    ) {
         self.update(client, terms, now, |instance| {
             (instance.has_pushed, instance.has_terminated, instance.refusal) = (true, is_terminating, None);
             if let Some(report) = report {
@@ -96,14 +103,14 @@ impl Table {
     }
 
     /// Notes why a push that was due is refused. An unknown client stays unknown.
-    pub fn note_refusal(&mut self, instance: InstanceId, refusal: TelemetryError) {
+    pub(crate) fn note_refusal(&mut self, instance: InstanceId, refusal: TelemetryError) {
         if let Some(known) = self.instances.get_mut(&instance) {
             known.refusal = Some(refusal);
         }
     }
 
     /// Returns all clients, in no order.
-    pub fn list(&mut self, now: Instant) -> Vec<Instance> {
+    pub(crate) fn list(&mut self, now: Instant) -> Vec<Instance> {
         self.sweep(now);
         self.instances.values().cloned().collect()
     }

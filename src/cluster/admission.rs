@@ -16,7 +16,11 @@ use highwater_wire::grpc_error;
 use tonic::Status;
 
 /// Admits a node as a learner, or updates the address of a member. Safe to repeat.
-pub async fn join(node: &ClusterMember, sessions: &Sessions, request: JoinRequest) -> Result<JoinAnswer, Status> {
+pub(crate) async fn join(
+    node: &ClusterMember,
+    sessions: &Sessions,
+    request: JoinRequest,
+) -> Result<JoinAnswer, Status> {
     let joiner =
         RaftNodeId { node: BrokerId(request.node_id), directory: DirectoryId(parse_uuid(&request.directory_id)?) };
     // Read the earlier folders of this node id before anything changes.
@@ -33,7 +37,7 @@ pub async fn join(node: &ClusterMember, sessions: &Sessions, request: JoinReques
 
 /// Admits a broker as a learner again if it was removed while its process was paused or cut off. Such a process only
 /// registers again, and does not ask to join.
-pub async fn readmit(node: &ClusterMember, registration: &BrokerRegistration) -> Result<(), MembershipError> {
+pub(crate) async fn readmit(node: &ClusterMember, registration: &BrokerRegistration) -> Result<(), MembershipError> {
     if node.quorum.status().members.iter().any(|m| m.node.node == registration.broker) {
         return Ok(());
     }

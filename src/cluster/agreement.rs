@@ -18,12 +18,12 @@ struct Report {
 /// The newest reports of all brokers. Bound: the brokers that have sent a heartbeat; those that are no longer
 /// registered are removed.
 #[derive(Debug, Default)]
-pub struct Agreement {
+pub(crate) struct Agreement {
     reports: BTreeMap<BrokerId, Report>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Finding {
+pub(crate) enum Finding {
     /// The broker agrees with the others, or there is nothing to compare with.
     Agrees,
     /// There are different images, and none has a majority. `is_new` unless the broker reported the same before.
@@ -34,7 +34,7 @@ pub enum Finding {
 
 impl Agreement {
     /// Notes a heartbeat's hash and compares it. Index 0 means that the broker has no hash yet.
-    pub fn report(&mut self, broker: BrokerId, index: RaftIndex, hash: u64, release: &str) -> Finding {
+    pub(crate) fn report(&mut self, broker: BrokerId, index: RaftIndex, hash: u64, release: &str) -> Finding {
         if index == RaftIndex(0) {
             return Finding::Agrees;
         }
@@ -59,7 +59,7 @@ impl Agreement {
         }
     }
 
-    pub fn retain(&mut self, is_registered: impl Fn(BrokerId) -> bool) {
+    pub(crate) fn retain(&mut self, is_registered: impl Fn(BrokerId) -> bool) {
         self.reports.retain(|broker, _| is_registered(*broker));
     }
 }

@@ -25,12 +25,12 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(10);
 const PAGES_MAX: usize = 1_024;
 
 impl LocalReplicas {
-    pub fn answer_saved_configs(&self) -> proto::SavedConfigs {
+    pub(crate) fn answer_saved_configs(&self) -> proto::SavedConfigs {
         proto::SavedConfigs { values: SavedConfigs::clone(&self.saved_configs).into_iter().collect() }
     }
 
     /// Reads a page on a thread that may block, because the calling thread also runs Raft.
-    pub async fn answer_group_offsets(
+    pub(crate) async fn answer_group_offsets(
         &self,
         request: proto::GroupOffsetsRequest,
     ) -> Result<proto::GroupOffsetsAnswer, Status> {
@@ -46,7 +46,10 @@ impl LocalReplicas {
         reading.await.map_err(|_| Status::unavailable("the broker is stopping"))?
     }
 
-    pub async fn answer_find_mark(&self, request: proto::FindMarkRequest) -> Result<proto::FindMarkAnswer, Status> {
+    pub(crate) async fn answer_find_mark(
+        &self,
+        request: proto::FindMarkRequest,
+    ) -> Result<proto::FindMarkAnswer, Status> {
         let bucket = self.bucket.get().ok_or_else(|| Status::unavailable("the node is starting"))?;
         let Some(bucket) = bucket else { return Ok(proto::FindMarkAnswer { is_found: None }) };
         let found = probe::has_mark(bucket.store(), &request.mark).await;

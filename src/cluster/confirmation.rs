@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The kind of a change that every broker confirms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// Users, delegation tokens, ACLs or quotas. The image is enough for them.
     Access,
     /// Topics or configs. The broker's replicas must have followed the image too.
@@ -31,7 +31,7 @@ pub enum Change {
 }
 
 impl Change {
-    pub fn of(intent: &Intent) -> Option<Change> {
+    pub(crate) fn of(intent: &Intent) -> Option<Change> {
         match intent {
             Intent::ChangeAccess(_) => Some(Change::Access),
             Intent::CreateTopics { validate_only: false, .. }
@@ -48,7 +48,7 @@ impl Change {
 }
 
 /// One committed change, and the means to ask for it.
-pub struct Confirmation<'a> {
+pub(crate) struct Confirmation<'a> {
     pub node: &'a ClusterMember,
     pub replicas: &'a LocalReplicas,
     pub pool: &'a ChannelPool,
@@ -59,7 +59,7 @@ pub struct Confirmation<'a> {
 impl Confirmation<'_> {
     /// Resolves once every live broker has applied the change, or after `wait`. It never fails, because the change is
     /// committed.
-    pub async fn wait_for_brokers(&self, wait: Duration) {
+    pub(crate) async fn wait_for_brokers(&self, wait: Duration) {
         let image = self.node.quorum.image();
         let confirmations = image.brokers.keys().map(|broker| async move {
             if timeout(wait, self.confirm(*broker)).await.is_ok() {
@@ -129,7 +129,7 @@ impl Confirmation<'_> {
 }
 
 /// Waits until this node has applied `index`, and until `replicas` have followed. Returns false at the deadline.
-pub async fn has_applied(node: &ClusterMember, replicas: Option<&LocalReplicas>, index: RaftIndex) -> bool {
+pub(crate) async fn has_applied(node: &ClusterMember, replicas: Option<&LocalReplicas>, index: RaftIndex) -> bool {
     match replicas.and_then(LocalReplicas::local_partitions) {
         Some(partitions) => timeout(CONFIRMATION_WAIT, partitions.until_followed(index)).await.is_ok(),
         None => node.quorum.await_applied(index, CONFIRMATION_WAIT).await,

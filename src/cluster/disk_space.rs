@@ -10,7 +10,7 @@ use tonic::Status;
 const UNLIMITED_BYTES: u64 = 1 << 50;
 
 /// Returns the working folders of this node, as last measured.
-pub fn of_local(local_partitions: Option<LocalPartitions>) -> Result<Vec<proto::FolderSpace>, Status> {
+pub(crate) fn of_local(local_partitions: Option<LocalPartitions>) -> Result<Vec<proto::FolderSpace>, Status> {
     let local_partitions = local_partitions.ok_or_else(|| Status::unavailable("the logs are not open yet"))?;
     let encode = |FolderStatus { state, space, .. }| {
         let usable_bytes = match space.total_bytes {
@@ -24,6 +24,6 @@ pub fn of_local(local_partitions: Option<LocalPartitions>) -> Result<Vec<proto::
     Ok(local_partitions.folders().statuses().into_iter().filter_map(encode).collect())
 }
 
-pub fn decode(proto::FolderSpace { total_bytes, usable_bytes, is_full }: proto::FolderSpace) -> FolderSpace {
+pub(crate) fn decode(proto::FolderSpace { total_bytes, usable_bytes, is_full }: proto::FolderSpace) -> FolderSpace {
     FolderSpace { total_bytes, usable_bytes, is_full }
 }

@@ -11,7 +11,7 @@ const FORMS: [(Handicap, proto::Handicap); 4] = [
     (Handicap::RefusesWrites, proto::Handicap::RefusesWrites),
 ];
 
-pub fn encode(handicaps: &Handicaps) -> proto::Handicaps {
+pub(crate) fn encode(handicaps: &Handicaps) -> proto::Handicaps {
     let number = |handicap| FORMS.iter().find(|(own, _)| Some(*own) == handicap).map_or(0, |(_, sent)| *sent as i32);
     let of_replicas = (handicaps.of_replicas.iter()).map(|(id, handicap)| proto::ReplicaHandicap {
         partition: Some(id_of(*id)),
@@ -21,7 +21,7 @@ pub fn encode(handicaps: &Handicaps) -> proto::Handicaps {
 }
 
 /// Leaves out the handicaps that this release does not know.
-pub fn decode(message: &proto::Handicaps) -> Handicaps {
+pub(crate) fn decode(message: &proto::Handicaps) -> Handicaps {
     let known = |handicap| FORMS.iter().find(|(_, sent)| *sent == handicap).map(|(own, _)| *own);
     let of_replicas = (message.of_replicas.iter())
         .filter_map(|one| Some((partition_of(one.partition.as_ref()?).ok()?, known(one.handicap())?)));

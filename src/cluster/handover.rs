@@ -33,7 +33,7 @@ fn candidates(status: &QuorumStatus, me: RaftNodeId) -> Vec<&QuorumMember> {
 
 /// Asks the other voters to elect a leader, if this node is the controller and has lost its vote. Returns whether it
 /// did so. If that fails this node leads on, and tries again at the next look.
-pub async fn hand_over(node: &ClusterMember) -> bool {
+pub(crate) async fn hand_over(node: &ClusterMember) -> bool {
     let status = node.quorum.status();
     let candidates = candidates(&status, node.me);
     for candidate in &candidates {

@@ -49,7 +49,7 @@ pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: wa
 }
 
 /// Asks one member after another to join, and follows their hints to the controller.
-pub async fn join(node: &ClusterMember, config: &NodeConfig, via: Vec<String>) -> Result<LostFolder, String> {
+pub(crate) async fn join(node: &ClusterMember, config: &NodeConfig, via: Vec<String>) -> Result<LostFolder, String> {
     let request = JoinRequest {
         cluster_id: node.cluster.text(),
         node_id: node.me.node.0,

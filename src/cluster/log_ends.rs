@@ -29,7 +29,7 @@ impl LocalReplicas {
         looked.await.unwrap_or_default()
     }
 
-    pub async fn answer_log_ends(
+    pub(crate) async fn answer_log_ends(
         &self,
         node: &ClusterMember,
         request: &proto::LogEndsRequest,

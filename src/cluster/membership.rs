@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Looks in a row that must find a voter wiped before it is replaced.
 const LOOKS_IN_A_ROW: u32 = 3;
 /// Time after which the new folder of a wiped controller votes, once it has caught up.
-pub const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A_ROW);
+pub(crate) const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A_ROW);
 
 /// Maintains the membership while this node is the controller. Finishes a change that an earlier controller began,
 /// hands over if this node has lost its vote, and gives the vote of a wiped controller to its new folder once that has
@@ -34,7 +34,7 @@ pub const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A_ROW);
 /// - The new folder never voted before, so no vote is given twice.
 /// - The old folder counts as gone only while its node answers with the new one, and nothing answers with the old one.
 ///   If it comes back, it is a learner and has no vote.
-pub async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
     let mut seen = BTreeMap::<(RaftNodeId, RaftNodeId), u32>::new();
     let mut half_way = None;
     let mut tick = tokio::time::interval(LOOK_EVERY);

@@ -23,25 +23,25 @@ impl ClusterMember {
         ClusterMember { me, quorum, cluster }
     }
 
-    pub fn leadership(&self) -> Leadership {
+    pub(crate) fn leadership(&self) -> Leadership {
         *self.quorum.leadership().borrow()
     }
 
     /// The leader and its cluster address, as far as this node knows.
-    pub fn leader(&self) -> Option<(RaftNodeId, String)> {
+    pub(crate) fn leader(&self) -> Option<(RaftNodeId, String)> {
         let leader = self.leadership().leader?;
         let member = self.quorum.status().members.into_iter().find(|m| m.node == leader)?;
         Some((leader, member.address))
     }
 
     /// Returns the leader in the form that answers to other nodes carry.
-    pub fn controller_hint(&self) -> Option<proto::Controller> {
+    pub(crate) fn controller_hint(&self) -> Option<proto::Controller> {
         let leader = self.leadership().leader?;
         let address = self.leader().map(|(_, address)| address).unwrap_or_default();
         Some(proto::Controller { node_id: leader.node.0, directory_id: leader.directory.to_string(), address })
     }
 
-    pub fn not_controller(&self) -> proto::NotController {
+    pub(crate) fn not_controller(&self) -> proto::NotController {
         proto::NotController { controller: self.controller_hint() }
     }
 }
@@ -54,21 +54,21 @@ pub struct ClusterIdentity {
 }
 
 impl ClusterIdentity {
-    pub fn new(known: watch::Receiver<Option<ClusterId>>) -> Self {
+    fn new(known: watch::Receiver<Option<ClusterId>>) -> Self {
         Self { known }
     }
 
-    pub fn known(&self) -> Option<ClusterId> {
+    pub(crate) fn known(&self) -> Option<ClusterId> {
         *self.known.borrow()
     }
 
     /// Returns the id as messages carry it: empty while unknown.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.known().map(|id| id.to_string()).unwrap_or_default()
     }
 
     /// Checks the cluster id of a message that a node without a cluster may send, too.
-    pub fn check_if_given(&self, given: &str) -> Result<(), Status> {
+    pub(crate) fn check_if_given(&self, given: &str) -> Result<(), Status> {
         match (self.known(), given) {
             (None, _) | (Some(_), "") => Ok(()),
             (Some(mine), given) if mine.to_string() == given => Ok(()),
@@ -80,7 +80,7 @@ impl ClusterIdentity {
     }
 
     /// Checks the cluster id of a message between members of one cluster.
-    pub fn check(&self, given: &str) -> Result<(), Status> {
+    pub(crate) fn check(&self, given: &str) -> Result<(), Status> {
         if self.known().is_none() {
             return Err(Status::unavailable("this node has not joined a cluster yet"));
         }
@@ -92,12 +92,12 @@ impl ClusterIdentity {
 }
 
 /// Parses an id, which messages carry as text. A malformed one is the sender's mistake.
-pub fn parse_uuid(text: &str) -> Result<Uuid, Status> {
+pub(crate) fn parse_uuid(text: &str) -> Result<Uuid, Status> {
     Uuid::parse_str(text).map_err(|_| Status::invalid_argument("an id in the message is not a UUID"))
 }
 
 /// As [`parse_uuid`]; empty means none.
-pub fn parse_cluster(text: &str) -> Result<Option<ClusterId>, Status> {
+pub(crate) fn parse_cluster(text: &str) -> Result<Option<ClusterId>, Status> {
     if text.is_empty() { Ok(None) } else { parse_uuid(text).map(|id| Some(ClusterId(id))) }
 }
 

@@ -20,9 +20,9 @@ const REPORT_EVERY: Duration = Duration::from_secs(15);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostFolder {
     /// The folder that voted.
-    pub voter: Option<DirectoryId>,
+    pub(crate) voter: Option<DirectoryId>,
     /// The folder that hosted a broker.
-    pub broker: Option<DirectoryId>,
+    pub(crate) broker: Option<DirectoryId>,
 }
 
 /// Progress of the new folder in replacing the lost one.

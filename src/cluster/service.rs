@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// Answers to heartbeats that the broker has not read yet. When there are more, its stream waits.
 const ANSWERS_MAX: usize = 8;
 
-pub struct ClusterService {
+pub(crate) struct ClusterService {
     node: ClusterMember,
     controller: Arc<Controller>,
     sessions: Sessions,
@@ -36,7 +36,7 @@ pub struct ClusterService {
 }
 
 impl ClusterService {
-    pub fn new(
+    pub(crate) fn new(
         node: ClusterMember,
         controller: Arc<Controller>,
         sessions: Sessions,

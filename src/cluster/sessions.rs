@@ -28,13 +28,13 @@ enum Event {
 
 /// A handle of the task. Cheap to clone.
 #[derive(Clone)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     events: mpsc::Sender<Event>,
 }
 
 impl Sessions {
     /// Starts the task on the current runtime.
-    pub fn start(
+    pub(crate) fn start(
         node: ClusterMember,
         controller: Arc<Controller>,
         timing: Timing,
@@ -54,7 +54,7 @@ impl Sessions {
         Sessions { events: sender }
     }
 
-    pub async fn heartbeat(&self, beat: Heartbeat) -> Verdict {
+    pub(crate) async fn heartbeat(&self, beat: Heartbeat) -> Verdict {
         let (reply, verdict) = oneshot::channel();
         if self.events.send(Event::Beat { beat, reply }).await.is_err() {
             return Verdict::NotController;
@@ -62,19 +62,19 @@ impl Sessions {
         verdict.await.unwrap_or(Verdict::NotController)
     }
 
-    pub async fn lost(&self, broker: BrokerId, epoch: BrokerEpoch, connection: u64, peer: Option<SocketAddr>) {
+    pub(crate) async fn lost(&self, broker: BrokerId, epoch: BrokerEpoch, connection: u64, peer: Option<SocketAddr>) {
         // The task ends only when the node stops, and then this node fences no broker.
         let _ = self.events.send(Event::Lost { broker, epoch, connection, peer }).await;
     }
 
-    pub async fn may_register(&self, broker: BrokerId, incarnation: IncarnationId) -> bool {
+    pub(crate) async fn may_register(&self, broker: BrokerId, incarnation: IncarnationId) -> bool {
         let (reply, answer) = oneshot::channel();
         let sent = self.events.send(Event::MayRegister { broker, incarnation, reply }).await;
         sent.is_ok() && answer.await.unwrap_or(false)
     }
 
     /// Tells whether the registered process of this broker still answers. To be called on the controller.
-    pub async fn answers(&self, broker: BrokerId) -> bool {
+    pub(crate) async fn answers(&self, broker: BrokerId) -> bool {
         let (reply, answer) = oneshot::channel();
         let sent = self.events.send(Event::Answers { broker, reply }).await;
         sent.is_ok() && answer.await.unwrap_or(false)

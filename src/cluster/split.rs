@@ -15,7 +15,7 @@ const PART_ITEMS_MAX: usize = 5_000;
 
 /// Returns the parts, in order; most intents have one. An intent that asks for more partitions than allowed stays
 /// whole, so that the controller can refuse it by its total.
-pub fn parts(intent: Intent) -> Vec<Intent> {
+pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
     if asked_partitions(&intent) > PARTITIONS_PER_REQUEST_MAX {
         return vec![intent];
     }
@@ -101,7 +101,7 @@ fn in_parts<T: Serialize>(items: Vec<T>, intent: impl Fn(Vec<T>) -> Intent) -> V
 }
 
 /// Adds the answer to the next part to the joined answers so far.
-pub fn join(so_far: Option<IntentAnswer>, next: IntentAnswer) -> IntentAnswer {
+pub(crate) fn join(so_far: Option<IntentAnswer>, next: IntentAnswer) -> IntentAnswer {
     match (so_far, next) {
         (Some(IntentAnswer::Topics(mut all)), IntentAnswer::Topics(more)) => {
             all.extend(more);

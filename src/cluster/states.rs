@@ -71,7 +71,7 @@ impl LocalReplicas {
         looked.await.unwrap_or_default()
     }
 
-    pub async fn answer(
+    pub(crate) async fn answer(
         &self,
         node: &ClusterMember,
         request: &proto::PartitionStatesRequest,

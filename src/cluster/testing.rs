@@ -7,16 +7,16 @@ use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::raft::types::RaftNodeId;
 use uuid::Uuid;
 
-pub fn id(node: i32, directory: u128) -> RaftNodeId {
+pub(crate) fn id(node: i32, directory: u128) -> RaftNodeId {
     RaftNodeId { node: BrokerId(node), directory: DirectoryId(Uuid::from_u128(directory)) }
 }
 
-pub fn member(node: RaftNodeId, voter: bool, matched: u64) -> QuorumMember {
+pub(crate) fn member(node: RaftNodeId, voter: bool, matched: u64) -> QuorumMember {
     let address = format!("node-{}:9093", node.node);
     QuorumMember { node, address, voter, matched: Some(RaftIndex(matched)), ..Default::default() }
 }
 
-pub fn registered(id: RaftNodeId, fenced: bool) -> Broker {
+pub(crate) fn registered(id: RaftNodeId, fenced: bool) -> Broker {
     let listener = || Endpoint { listener: "x".into(), host: "x".into(), port: 1 };
     let registration = BrokerRegistration {
         broker: id.node,

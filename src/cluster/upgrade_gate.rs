@@ -40,7 +40,7 @@ fn turns_tiering_on(value: Option<&String>) -> bool {
 
 /// Refuses an intent whose commands would stop a node of an older release. The controller checks the brokers too, but
 /// one of an older release could not even decode the intent.
-pub async fn check(node: &ClusterMember, intent: &Intent) -> Result<(), SubmitError> {
+pub(crate) async fn check(node: &ClusterMember, intent: &Intent) -> Result<(), SubmitError> {
     let image = node.quorum.image();
     let Some(feature) = feature_of(intent).filter(|_| !image.needs_release_0_4()) else { return Ok(()) };
     releases::check_all_know_mirrors_and_tiers(&image, feature)

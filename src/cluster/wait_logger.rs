@@ -8,12 +8,12 @@ const REPORT_EVERY: Duration = Duration::from_secs(3);
 
 /// Logs the reason for waiting: at once when it changes, and again every few seconds.
 #[derive(Default)]
-pub struct WaitLogger {
+pub(crate) struct WaitLogger {
     last: Option<(String, Instant)>,
 }
 
 impl WaitLogger {
-    pub fn log_reason(&mut self, reason: &str) {
+    pub(crate) fn log_reason(&mut self, reason: &str) {
         let now = clock::now();
         let due = self
             .last

@@ -48,7 +48,7 @@ pub fn definitions() -> &'static [Definition] {
     &DEFINITIONS
 }
 
-pub fn find(name: &str) -> Option<&'static Definition> {
+pub(crate) fn find(name: &str) -> Option<&'static Definition> {
     definition::find_known(&DEFINITIONS, name)
 }
 
@@ -69,7 +69,7 @@ pub fn normalise(name: &str, value: &str) -> Result<String, ConfigError> {
 }
 
 /// Checks that the session timeout is several heartbeats long, so that a broker that is only late is not fenced.
-pub fn validate_session(broker: &BrokerConfigs) -> Result<(), ConfigError> {
+pub(crate) fn validate_session(broker: &BrokerConfigs) -> Result<(), ConfigError> {
     let [interval, timeout] =
         [BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT].map(|key| broker.get(key).as_millis());
     if interval <= timeout / 4 {
@@ -105,7 +105,7 @@ impl BrokerConfigs {
 
     /// Returns the given configs that have no effect, each with the reason. Values that equal Kafka's default are left
     /// out.
-    pub fn without_effect(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
+    pub(crate) fn without_effect(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
         self.given.iter().filter_map(|(name, value)| {
             let definition = definition::find(&DEFINITIONS, name).ok()?;
             let is_idle = definition.effect == Effect::None && *value != definition.default;

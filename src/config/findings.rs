@@ -20,11 +20,11 @@ impl Findings {
         self.add(Severity::Error, text.to_string());
     }
 
-    pub fn warn(&mut self, text: impl ToString) {
+    pub(crate) fn warn(&mut self, text: impl ToString) {
         self.add(Severity::Warning, text.to_string());
     }
 
-    pub fn note(&mut self, text: impl ToString) {
+    pub(crate) fn note(&mut self, text: impl ToString) {
         self.add(Severity::Note, text.to_string());
     }
 

@@ -57,7 +57,7 @@ pub fn validate_pair<'a>(
 }
 
 /// Checks the brokers' own values by the same rule as [`validate_pair`].
-pub fn validate_broker(broker: &BrokerConfigs) -> Result<(), ConfigError> {
+pub(crate) fn validate_broker(broker: &BrokerConfigs) -> Result<(), ConfigError> {
     let [(session_name, session), (interval_name, interval)] =
         consumer::SESSION_KEYS.map(|key| (key.definition().broker_name(), broker.inherited(key)));
     if interval < session {

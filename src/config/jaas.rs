@@ -23,7 +23,7 @@ pub struct JaasError(&'static str);
 
 impl LoginModule {
     /// Returns the class without its package, such as `PlainLoginModule`.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.class.rsplit('.').next().unwrap_or_default()
     }
 
@@ -32,7 +32,7 @@ impl LoginModule {
     }
 
     /// Returns the names and passwords of the options `user_NAME`, with which a broker checks PLAIN logins.
-    pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn users(&self) -> impl Iterator<Item = (&str, &str)> {
         self.options.iter().filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password.as_str())))
     }
 }
@@ -48,7 +48,7 @@ pub fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
 }
 
 /// Parses a JAAS file, and returns the login modules of each section, such as `KafkaServer`.
-pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, JaasError> {
+pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, JaasError> {
     let mut tokens = tokens(text)?.into_iter().peekable();
     let mut sections = BTreeMap::new();
     while tokens.peek().is_some() {

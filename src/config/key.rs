@@ -54,7 +54,7 @@ impl<T: Value, R> Key<T, R> {
         self.checked(self.definition.default)
     }
 
-    pub fn of(self, in_force: InForce<'_>) -> T {
+    pub(crate) fn of(self, in_force: InForce<'_>) -> T {
         self.checked(&in_force(self.definition))
     }
 

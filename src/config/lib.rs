@@ -25,7 +25,7 @@ pub mod console;
 pub mod consumer;
 pub mod coordinator;
 mod declare;
-pub mod declared_topics;
+mod declared_topics;
 pub mod definition;
 mod doubtful;
 pub mod dynamic;

@@ -34,7 +34,7 @@ pub fn expand_home(path: &str) -> Result<PathBuf, String> {
 /// names of directories.
 ///
 /// A path that exists as it is written stays unchanged, because releases up to 0.2 stored data there.
-pub fn expand(path: &str, home: Option<&str>) -> Result<String, String> {
+fn expand(path: &str, home: Option<&str>) -> Result<String, String> {
     if !path.starts_with(['~', '$']) {
         return Ok(path.to_string());
     }

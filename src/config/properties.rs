@@ -17,7 +17,7 @@ pub struct Property {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: \\u must be followed by four hexadecimal digits; write a backslash as \\\\")]
 pub struct MalformedEscape {
-    pub line: usize,
+    line: usize,
 }
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];

@@ -35,7 +35,7 @@ impl NodeConfig {
 }
 
 /// Reads the text of a TOML or properties file, environment variables, and `key=value` overrides.
-pub fn load(
+pub(crate) fn load(
     file: Option<(&Path, &str)>,
     environment: &BTreeMap<String, String>,
     overrides: &[(String, String)],
@@ -92,7 +92,7 @@ fn merge(
 }
 
 /// Tells whether a file has Kafka's format. A valid file of Highwater never counts as one, whatever its name.
-pub fn is_properties(path: &Path, text: &str) -> bool {
+pub(crate) fn is_properties(path: &Path, text: &str) -> bool {
     let is_kafkas = |key: &str| ["process.roles", "node.id", "broker.id", "zookeeper.connect"].contains(&key);
     let has_extension = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("properties"));
     match toml_file::read(path, text) {

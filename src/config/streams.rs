@@ -4,7 +4,7 @@ use super::bounded::{Bounded, MemberSessions, SessionKeys};
 use super::declare::*;
 use super::given::BrokerConfigs;
 
-pub const SESSION_KEYS: SessionKeys = [SESSION_TIMEOUT, HEARTBEAT_INTERVAL];
+pub(crate) const SESSION_KEYS: SessionKeys = [SESSION_TIMEOUT, HEARTBEAT_INTERVAL];
 
 configs! {
     GROUP_CONFIGS: Group;

@@ -90,7 +90,7 @@ pub struct TierConfig {
 
 impl TierConfig {
     /// Returns `None` for a node without a bucket.
-    pub fn of(given: &BrokerConfigs) -> Result<Option<TierConfig>, ConfigError> {
+    pub(crate) fn of(given: &BrokerConfigs) -> Result<Option<TierConfig>, ConfigError> {
         let (url, enable) = (given.text(URL), given.explicit(ENABLE));
         match (url.is_empty(), enable) {
             (true, Some(true)) => return Err(ConfigError(format!("{ENABLE}=true needs {URL}, the bucket"))),

@@ -13,7 +13,7 @@ pub(super) struct Family {
 }
 
 impl Family {
-    pub fn definitions(&self) -> impl Iterator<Item = Definition> {
+    pub(crate) fn definitions(&self) -> impl Iterator<Item = Definition> {
         self.configs.iter().map(|&(name, default, kind)| define(name, default, kind).text(self.doc))
     }
 }

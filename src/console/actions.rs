@@ -14,7 +14,7 @@ use highwater_text::quoting;
 const PROMOTION_TIMEOUT_MS: u32 = 10_000;
 
 /// Returns the call for an action's form. This may hash a password, so it must not run on a serving thread.
-pub fn call(action: &str, form: &Fields) -> Result<Call, String> {
+pub(crate) fn call(action: &str, form: &Fields) -> Result<Call, String> {
     Ok(match action {
         "create-topic" => {
             let request = CreateTopicRequest {
@@ -134,7 +134,7 @@ fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
 }
 
 /// Tells whether a change of this config of a topic or broker can delete records.
-pub fn deletes_records(config: &str) -> bool {
+pub(crate) fn deletes_records(config: &str) -> bool {
     let config = config.strip_prefix("log.").unwrap_or(config);
     config.starts_with("retention.") || config == CLEANUP_POLICY.name()
 }

@@ -6,7 +6,7 @@ use prost::Message;
 use tonic::Status;
 
 #[derive(Clone)]
-pub struct Call {
+pub(crate) struct Call {
     /// The name under which templates find the response.
     pub name: &'static str,
     /// The service and its method, such as `Topics/List`.
@@ -15,22 +15,22 @@ pub struct Call {
 }
 
 /// The encoded response to a call, or its refusal.
-pub struct Reply {
+pub(crate) struct Reply {
     pub name: &'static str,
     pub method: &'static str,
     pub response: Result<Bytes, Status>,
 }
 
 impl Call {
-    pub fn new(name: &'static str, method: &'static str, request: &impl Message) -> Call {
+    pub(crate) fn new(name: &'static str, method: &'static str, request: &impl Message) -> Call {
         Call { name, method, request: request.encode_to_vec().into() }
     }
 
-    pub async fn perform(&self, visitor: &Visitor, is_refresh: bool) -> Reply {
+    pub(crate) async fn perform(&self, visitor: &Visitor, is_refresh: bool) -> Reply {
         self.reply(visitor.call(self.method, self.request.clone(), is_refresh).await)
     }
 
-    pub fn reply(&self, response: Result<Bytes, Status>) -> Reply {
+    pub(crate) fn reply(&self, response: Result<Bytes, Status>) -> Reply {
         Reply { name: self.name, method: self.method, response }
     }
 }

@@ -17,19 +17,19 @@ const COMMANDS_MAX: usize = 4;
 /// The time for the browser to go to another node, before this one is killed or paused.
 const FAREWELL: Duration = Duration::from_millis(700);
 
-pub struct DevNodes {
+pub(crate) struct DevNodes {
     dir: PathBuf,
     this_node: i32,
     places: Arc<Semaphore>,
 }
 
 impl DevNodes {
-    pub fn new(dir: PathBuf, this_node: i32) -> DevNodes {
+    pub(crate) fn new(dir: PathBuf, this_node: i32) -> DevNodes {
         DevNodes { dir, this_node, places: Arc::new(Semaphore::new(COMMANDS_MAX)) }
     }
 
     /// Runs the form's verb on the form's node.
-    pub async fn run(&self, visitor: &Visitor, form: &Fields) -> Result<(), Status> {
+    pub(crate) async fn run(&self, visitor: &Visitor, form: &Fields) -> Result<(), Status> {
         let verb = VERBS.into_iter().find(|verb| form.get("verb") == Some(verb));
         let verb = verb.ok_or_else(|| Status::invalid_argument(format!("the verb must be one of {VERBS:?}")))?;
         let node: Option<u16> = form.number("node").map_err(Status::invalid_argument)?;

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 /// Downloads that one node holds in memory at a time.
-pub const DOWNLOADS_MAX: usize = 4;
+pub(crate) const DOWNLOADS_MAX: usize = 4;
 /// JSON can take six times the size of its record.
 const JSON_RECORD_MIB_MAX: usize = 16;
 
@@ -34,7 +34,7 @@ impl AsRef<[u8]> for File {
 }
 
 /// The query names a record and its `part`. With `inline`, the browser shows the bytes as plain text.
-pub async fn respond(view: &View, places: Arc<Semaphore>) -> Result<Response, Status> {
+pub(crate) async fn respond(view: &View, places: Arc<Semaphore>) -> Result<Response, Status> {
     let request = pages::one_record(&view.fields).map_err(Status::invalid_argument)?;
     let (extension, extract): (_, fn(Record) -> _) = match view.fields.get("part") {
         Some("key") => ("key", |record| whole_field(record.key, record.key_bytes)),

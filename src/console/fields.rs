@@ -9,40 +9,40 @@ use time::format_description::well_known::Iso8601;
 /// An empty field counts as absent, because browsers send all fields of a form. Errors are texts for the visitor.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(transparent)]
-pub struct Fields(BTreeMap<String, String>);
+pub(crate) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    pub fn text(&self, name: &str) -> String {
+    pub(crate) fn text(&self, name: &str) -> String {
         self.get(name).unwrap_or_default().to_string()
     }
 
-    pub fn optional(&self, name: &str) -> Option<String> {
+    pub(crate) fn optional(&self, name: &str) -> Option<String> {
         self.get(name).map(str::to_string)
     }
 
-    pub fn required(&self, name: &str) -> Result<String, String> {
+    pub(crate) fn required(&self, name: &str) -> Result<String, String> {
         self.optional(name).ok_or_else(|| missing(name))
     }
 
-    pub fn is_set(&self, name: &str) -> bool {
+    pub(crate) fn is_set(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let parse = |text: &str| text.trim().parse().map_err(|_| format!("'{text}' is not a valid number for {name}"));
         self.get(name).map(parse).transpose()
     }
 
-    pub fn required_number<T: FromStr>(&self, name: &str) -> Result<T, String> {
+    pub(crate) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, String> {
         self.number(name)?.ok_or_else(|| missing(name))
     }
 
     /// Reads a time in UTC, in the form that a browser's date field sends.
-    pub fn time_ms(&self, name: &str) -> Result<Option<i64>, String> {
+    pub(crate) fn time_ms(&self, name: &str) -> Result<Option<i64>, String> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let time = PrimitiveDateTime::parse(text.trim(), &Iso8601::DEFAULT)
             .map_err(|_| format!("'{text}' is not a time; give for example 2026-11-21T19:00:00"))?;
@@ -50,7 +50,7 @@ impl Fields {
     }
 
     /// Reads lines of the form `name=value`.
-    pub fn pairs(&self, name: &str) -> Result<Vec<(String, String)>, String> {
+    pub(crate) fn pairs(&self, name: &str) -> Result<Vec<(String, String)>, String> {
         let lines = self.get(name).unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
         let pair = |line: &str| match line.split_once('=') {
             Some((key, value)) => Ok((key.trim().to_string(), value.trim().to_string())),
@@ -66,7 +66,7 @@ fn missing(name: &str) -> String {
 
 #[cfg(test)]
 impl Fields {
-    pub fn of(pairs: &[(&str, &str)]) -> Fields {
+    pub(crate) fn of(pairs: &[(&str, &str)]) -> Fields {
         Fields(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
     }
 }

@@ -9,11 +9,11 @@ static TEMPLATES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates");
 static ASSETS: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/assets");
 
 /// Returns the directory in `CONSOLE_SOURCES`. A debug build reads the files from there, so that edits need no build.
-pub fn sources() -> Option<PathBuf> {
+pub(crate) fn sources() -> Option<PathBuf> {
     std::env::var_os("CONSOLE_SOURCES").filter(|_| cfg!(debug_assertions)).map(PathBuf::from)
 }
 
-pub fn template(name: &str) -> Option<String> {
+pub(crate) fn template(name: &str) -> Option<String> {
     let bytes = match sources() {
         Some(sources) => disk::read_file(&sources.join("templates").join(name)).ok()??,
         None => TEMPLATES.get_file(name)?.contents().to_vec(),
@@ -22,7 +22,7 @@ pub fn template(name: &str) -> Option<String> {
 }
 
 /// Returns the content type and the bytes of an asset.
-pub fn asset(name: &str) -> Option<(&'static str, Cow<'static, [u8]>)> {
+pub(crate) fn asset(name: &str) -> Option<(&'static str, Cow<'static, [u8]>)> {
     let (stem, extension) = name.split_once('.')?;
     let content_type = match extension {
         _ if !stem.bytes().all(|byte| byte.is_ascii_lowercase()) => return None,
@@ -39,7 +39,7 @@ pub fn asset(name: &str) -> Option<(&'static str, Cow<'static, [u8]>)> {
 }
 
 #[cfg(test)]
-pub fn template_names() -> Vec<&'static str> {
+pub(crate) fn template_names() -> Vec<&'static str> {
     let files = TEMPLATES.files().chain(TEMPLATES.dirs().flat_map(Dir::files));
     files.filter_map(|file| file.path().to_str()).collect()
 }

@@ -9,7 +9,7 @@ use minijinja::{Environment, HtmlEscape, Value};
 
 const NONE: &str = "–";
 
-pub fn register(environment: &mut Environment<'static>) {
+pub(crate) fn register(environment: &mut Environment<'static>) {
     let of_number = |show: fn(f64) -> String| move |value: Option<f64>| value.map_or(NONE.to_string(), show);
     environment.add_filter("size", of_number(amounts::bytes));
     environment.add_filter("short", of_number(amounts::short_count));

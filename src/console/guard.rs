@@ -24,13 +24,13 @@ const RESPONSE_HEADERS: [(&str, &str); 7] = [
     ("x-accel-buffering", "no"),
 ];
 
-pub struct Guard {
+pub(crate) struct Guard {
     /// The allowed host names. `None` on a port with TLS, where the browser checks the name against the certificate.
     names: Option<Vec<String>>,
 }
 
 impl Guard {
-    pub fn new(config: &NodeConfig) -> Guard {
+    pub(crate) fn new(config: &NodeConfig) -> Guard {
         let own = [&config.admin_listener, &config.cluster_listener, &config.replica_listener];
         let listeners = own.into_iter().chain(&config.kafka_listeners);
         let advertised = listeners.filter_map(|listener| Some(host_and_port(&listener.advertised).ok()?.0));
@@ -40,7 +40,7 @@ impl Guard {
     }
 
     /// Returns the reason if the request must be refused.
-    pub fn check<B>(&self, request: &Request<B>) -> Result<(), String> {
+    pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), String> {
         let header = |name| request.headers().get(name).map(|value| value.to_str().unwrap_or("?"));
         // HTTP/2 has the host in the URI.
         let authority = request.uri().authority().cloned().or_else(|| header("host")?.parse::<Authority>().ok());
@@ -75,7 +75,7 @@ impl Guard {
     }
 }
 
-pub fn protect_response(headers: &mut HeaderMap) {
+pub(crate) fn protect_response(headers: &mut HeaderMap) {
     for (name, value) in RESPONSE_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }

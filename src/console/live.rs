@@ -20,7 +20,7 @@ const PAUSE_PER_WORK: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the events for a page. The stream ends when the visitor loses its role.
-pub fn events(view: View, parts: Vec<&'static Part>) -> impl Stream<Item = Event> + Send + 'static {
+pub(crate) fn events(view: View, parts: Vec<&'static Part>) -> impl Stream<Item = Event> + Send + 'static {
     let view = Arc::new(view);
     let heartbeats = stream::unfold(Duration::ZERO, |pause| async move {
         sleep(pause).await;

@@ -9,10 +9,10 @@ use highwater_proto::admin::*;
 use std::time::Duration;
 
 /// The rows of a list on one page.
-pub const ROWS: u32 = 50;
+pub(crate) const ROWS: u32 = 50;
 const MAP_PARTITIONS: u32 = 240;
 
-pub struct Part {
+pub(crate) struct Part {
     pub name: &'static str,
     pub refresh: Duration,
     /// The part shows a failure of its first call, and does without the other responses.
@@ -20,7 +20,7 @@ pub struct Part {
 }
 
 /// Returns the parts of a page; `None` if there is no such page.
-pub fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
+pub(crate) fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
     let own: &[&'static Part] = match page {
         "cluster" => &[&MAP, &THROUGHPUT, &ELECTIONS, &FINDINGS],
         "topics" => &[&TOPICS],
@@ -119,7 +119,7 @@ static CONFIGS: Part = part("configs", 5_000, |query| {
 });
 
 /// Without `live` in the query this part is read once, so that the records stand still.
-pub static RECORDS: Part = part("records", 1_000, |query| {
+pub(crate) static RECORDS: Part = part("records", 1_000, |query| {
     let (offset, time_ms) = (query.number("offset")?, query.time_ms("time")?);
     let (older, newer) = (cursors(query, "older")?, cursors(query, "newer")?);
     let has_start = offset.is_some() || time_ms.is_some() || !newer.is_empty() || query.get("start") == Some("oldest");
@@ -138,11 +138,11 @@ pub static RECORDS: Part = part("records", 1_000, |query| {
 });
 
 /// This part is read once, because a record never changes.
-pub static RECORD: Part =
+pub(crate) static RECORD: Part =
     part("record", 1_000, |query| Ok(vec![Call::new("list", "Records/List", &one_record(query)?)]));
 
 /// Returns the request for the record that the query names. If that record is gone, the response has the next one.
-pub fn one_record(query: &Fields) -> Result<ListRecordsRequest, String> {
+pub(crate) fn one_record(query: &Fields) -> Result<ListRecordsRequest, String> {
     Ok(ListRecordsRequest {
         topic: query.required("topic")?,
         partition: Some(query.required_number("partition")?),

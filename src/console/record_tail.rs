@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::Status;
 
 #[derive(Default)]
-pub struct RecordTail {
+pub(crate) struct RecordTail {
     /// The records on the page, newest first, with the places from which to go on.
     shown: Option<ListRecordsResponse>,
 }
@@ -18,7 +18,7 @@ impl RecordTail {
     ///
     /// A search goes on from its last place, so it misses no match. Without a search, a tail that falls behind skips to
     /// the end, because nobody can read that fast.
-    pub async fn advance(&mut self, view: &View, newest: &Call) -> Reply {
+    pub(crate) async fn advance(&mut self, view: &View, newest: &Call) -> Reply {
         let advanced = self.read(view, newest).await;
         newest.reply(advanced.map(|shown| self.shown.insert(shown).encode_to_vec().into()))
     }
@@ -41,7 +41,7 @@ impl RecordTail {
     }
 }
 
-pub async fn list(view: &View, call: &Call, is_refresh: bool) -> Result<ListRecordsResponse, Status> {
+pub(crate) async fn list(view: &View, call: &Call, is_refresh: bool) -> Result<ListRecordsResponse, Status> {
     ListRecordsResponse::decode(view.read(call, is_refresh).await.response?).map_err(undecodable)
 }
 

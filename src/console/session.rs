@@ -9,18 +9,18 @@ const COOKIE: &str = "__Host-highwater";
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Lax";
 const LIFETIME_S: u32 = 12 * 60 * 60;
 
-pub fn token(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
     cookies.flat_map(|list| list.split(';')).find_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='))
 }
 
 /// Returns the `Set-Cookie` header that keeps the token; `None` if a cookie cannot hold it.
-pub fn begin(token: &str) -> Option<HeaderValue> {
+pub(crate) fn begin(token: &str) -> Option<HeaderValue> {
     let fits = token.bytes().all(|byte| byte.is_ascii_graphic() && !b"\",;\\".contains(&byte));
     fits.then(|| format!("{COOKIE}={token}; Max-Age={LIFETIME_S}; {ATTRIBUTES}").try_into().ok())?
 }
 
 /// Returns the `Set-Cookie` header that removes the token.
-pub fn end() -> Option<HeaderValue> {
+pub(crate) fn end() -> Option<HeaderValue> {
     format!("{COOKIE}=; Max-Age=0; {ATTRIBUTES}").try_into().ok()
 }

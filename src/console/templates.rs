@@ -17,22 +17,22 @@ const RENDERINGS_MAX: usize = 2;
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(environment);
 
 /// The names that a template can use.
-pub type Context = BTreeMap<&'static str, Value>;
+pub(crate) type Context = BTreeMap<&'static str, Value>;
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Templates {
+pub(crate) struct Templates {
     turns: Arc<Semaphore>,
 }
 
 impl Templates {
-    pub fn new() -> Templates {
+    pub(crate) fn new() -> Templates {
         Templates { turns: Arc::new(Semaphore::new(RENDERINGS_MAX)) }
     }
 
     /// Renders a template with the responses in its context. If the first call failed, the result shows that failure
     /// instead. The response to any other failed call is `none`.
-    pub async fn render(&self, name: String, context: Context, replies: Vec<Reply>) -> String {
+    pub(crate) async fn render(&self, name: String, context: Context, replies: Vec<Reply>) -> String {
         let turn = self.turns.clone().acquire_owned().await;
         let rendered = threads::spawn_blocking(move || {
             let _turn = turn;
@@ -57,7 +57,7 @@ fn render(name: &str, mut context: Context, replies: Vec<Reply>) -> String {
 }
 
 /// Returns the HTML that tells of a failure.
-pub fn failure(status: &Status) -> String {
+pub(crate) fn failure(status: &Status) -> String {
     let kind = match status.code() {
         Code::Unauthenticated | Code::PermissionDenied => "denied",
         Code::Internal => "bug",

@@ -5,7 +5,7 @@ use minijinja::Value;
 use minijinja::value::Serde;
 use prost_reflect::DynamicMessage;
 
-pub fn of_response(method_name: &str, bytes: &[u8]) -> Result<Value, String> {
+pub(crate) fn of_response(method_name: &str, bytes: &[u8]) -> Result<Value, String> {
     let method = method(method_name).ok_or_else(|| format!("the admin API has no method {method_name}"))?;
     let message = DynamicMessage::decode(method.output(), bytes).map_err(|error| format!("{method_name}: {error}"))?;
     Ok(Value::from(Serde(FieldMap(&message))))

@@ -17,7 +17,7 @@ use tonic::Status;
 const FIRST_PAINT: Duration = Duration::from_millis(400);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub struct View {
+pub(crate) struct View {
     pub templates: Templates,
     pub visitor: Visitor,
     pub page: String,
@@ -27,7 +27,7 @@ pub struct View {
 }
 
 impl View {
-    pub async fn render_page(&self, parts: &[&'static Part]) -> String {
+    pub(crate) async fn render_page(&self, parts: &[&'static Part]) -> String {
         let rendered = join_all(parts.iter().map(|part| async {
             let html = tokio::time::timeout(FIRST_PAINT, self.render_part(part, false)).await.ok();
             (part.name, Value::from(html.map(Value::from_safe_string)))
@@ -38,7 +38,7 @@ impl View {
         self.templates.render(format!("pages/{}.html", self.page), context, Vec::new()).await
     }
 
-    pub async fn render_part(&self, part: &Part, is_refresh: bool) -> String {
+    pub(crate) async fn render_part(&self, part: &Part, is_refresh: bool) -> String {
         // Templates page some lists themselves, and need a number for it.
         match self.fields.number::<u32>("skip").and_then(|_| (part.calls)(&self.fields)) {
             Ok(calls) => self.show(part, join_all(calls.iter().map(|call| self.read(call, is_refresh))).await).await,
@@ -46,12 +46,12 @@ impl View {
         }
     }
 
-    pub async fn show(&self, part: &Part, replies: Vec<Reply>) -> String {
+    pub(crate) async fn show(&self, part: &Part, replies: Vec<Reply>) -> String {
         self.templates.render(format!("parts/{}.html", part.name), self.context(), replies).await
     }
 
     /// Makes a call for a page. A refresh that would be denied is not made, because it would fill the audit log.
-    pub async fn read(&self, call: &Call, is_refresh: bool) -> Reply {
+    pub(crate) async fn read(&self, call: &Call, is_refresh: bool) -> Reply {
         if is_refresh && let Err(denied) = self.visitor.check(call.method) {
             return call.reply(Err(denied));
         }
@@ -60,7 +60,7 @@ impl View {
     }
 
     /// Returns the names that every template can use.
-    pub fn context(&self) -> Context {
+    pub(crate) fn context(&self) -> Context {
         let (caller, visitor) = (self.visitor.caller(), self.visitor.clone());
         let visitor_facts = context! {
             name => caller.name,

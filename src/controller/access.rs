@@ -11,7 +11,7 @@ const CHANGES_PER_COMMAND_MAX: usize = 1_000;
 const CHANGE_BYTES_MAX: u64 = 2_048;
 
 /// Plans one result for each change, and keeps their order.
-pub fn plan(changes: Vec<AccessChange>) -> Plan<()> {
+pub(crate) fn plan(changes: Vec<AccessChange>) -> Plan<()> {
     let mut packer = Packer::new(CHANGES_PER_COMMAND_MAX, CHANGES_PER_COMMAND_MAX);
     let refuse = |reason: String| Item::Decided(Err(IntentError::InvalidRequest(reason)));
     let plan_one = |change: AccessChange| {

@@ -12,11 +12,11 @@ use highwater_metadata::intent::{IntentError, PartitionsIntent, TopicIntent};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions that one request may create for one topic. Their assignments must fit into one command.
-pub const PARTITIONS_PER_TOPIC_MAX: i32 = 10_000;
+const PARTITIONS_PER_TOPIC_MAX: i32 = 10_000;
 
 /// Values for a topic whose request says −1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TopicDefaults {
+pub(crate) struct TopicDefaults {
     pub partitions: i32,
     /// `None` means min(3, registered brokers).
     pub replication_factor: Option<i16>,
@@ -25,7 +25,7 @@ pub struct TopicDefaults {
 
 impl TopicDefaults {
     /// Reads them from the configuration of this node.
-    pub fn of(config: &NodeConfig) -> TopicDefaults {
+    pub(crate) fn of(config: &NodeConfig) -> TopicDefaults {
         TopicDefaults {
             partitions: config.kafka.get(NUM_PARTITIONS),
             replication_factor: Some(config.kafka.get(DEFAULT_REPLICATION_FACTOR)).filter(|f| *f > 0),
@@ -35,7 +35,7 @@ impl TopicDefaults {
 }
 
 /// Returns the replicas of a new topic, by partition.
-pub fn of_new_topic(
+pub(crate) fn of_new_topic(
     image: &Image,
     defaults: TopicDefaults,
     loads: &BTreeMap<BrokerId, Load>,
@@ -70,7 +70,7 @@ pub fn of_new_topic(
 }
 
 /// Returns the partitions to add to an existing topic, and its replication factor.
-pub fn of_added_partitions(
+pub(crate) fn of_added_partitions(
     image: &Image,
     loads: &BTreeMap<BrokerId, Load>,
     seed: u64,
@@ -154,7 +154,7 @@ fn check_assignments(image: &Image, assignments: &[Vec<BrokerId>], factor: Optio
 }
 
 /// Returns the first broker that the list names twice.
-pub fn repeated_broker(replicas: &[BrokerId]) -> Option<BrokerId> {
+pub(crate) fn repeated_broker(replicas: &[BrokerId]) -> Option<BrokerId> {
     let mut seen = BTreeSet::new();
     replicas.iter().copied().find(|broker| !seen.insert(*broker))
 }
@@ -170,6 +170,6 @@ fn bounded_count(count: i32) -> Result<usize, IntentError> {
 }
 
 /// Returns the number of partitions.
-pub fn count_of(assignments: &[Vec<BrokerId>]) -> i32 {
+pub(crate) fn count_of(assignments: &[Vec<BrokerId>]) -> i32 {
     i32::try_from(assignments.len()).unwrap_or(i32::MAX)
 }

@@ -11,7 +11,7 @@ use highwater_telemetry::limits;
 const NAME_BYTES_MAX: usize = 255;
 
 /// Returns the change with its values in canonical form. `added` counts the subscriptions that the same intent creates.
-pub fn check_subscription(
+pub(crate) fn check_subscription(
     image: &Image,
     given: &BrokerConfigs,
     mut change: ConfigChange,

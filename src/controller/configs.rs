@@ -19,7 +19,7 @@ use highwater_security::tls::algorithms;
 use highwater_telemetry::limits;
 
 /// Returns the cluster-wide configs of this node's file for which the cluster has no value yet.
-pub fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
+pub(crate) fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
     let known = image.configs.of(&ConfigResource::BrokerDefault);
     let is_missing = |name: &str| dynamic::change_of(name) == Change::ClusterWide && !known.contains_key(name);
     let missing = given.given.iter().filter(|(name, _)| is_missing(name));
@@ -29,7 +29,7 @@ pub fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
 
 /// Plans config changes, with one result for each resource. `given` holds the controller's own configs, whose limits
 /// apply.
-pub fn plan(image: &Image, given: &BrokerConfigs, changes: Vec<ConfigChange>, validate_only: bool) -> Plan<()> {
+pub(crate) fn plan(image: &Image, given: &BrokerConfigs, changes: Vec<ConfigChange>, validate_only: bool) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let mut new_subscriptions = 0;
     let items = changes

@@ -16,26 +16,26 @@ use std::time::{Duration, Instant};
 
 /// Time for which the preferred replica must have been in sync. Without it a broker that flaps would take its leaders
 /// along each time.
-pub const STABLE: Duration = Duration::from_secs(5);
+const STABLE: Duration = Duration::from_secs(5);
 /// The same for a partition of the offsets topic. A new coordinator makes some clients rejoin their groups, and moving
 /// it gains little. Kafka checks for leaders to hand back at the same interval.
-pub const STABLE_COORDINATOR: Duration = Duration::from_secs(300);
+const STABLE_COORDINATOR: Duration = Duration::from_secs(300);
 /// Time before a leader with a handicap hands over. Its followers catch up meanwhile, and report their own handicaps.
 const HANDICAP_LASTS: Duration = Duration::from_secs(1);
 /// Elections in one tick, so that only the clients of a few partitions look for their new leader at a time.
-pub const ELECTIONS_PER_TICK: usize = 10;
+const ELECTIONS_PER_TICK: usize = 10;
 /// If many partitions wait, one in so many moves in a tick. Each tick makes followers open their fetch sessions anew,
 /// so thousands of leaders must not take minutes.
 const WAITING_PER_ELECTION: usize = 10;
 const ELECTIONS_PER_TICK_MAX: usize = 500;
 /// Interval at which [`PreferredElections::due`] is called.
-pub const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 
 /// The partitions that another replica should lead, and since when. Bound: the partitions of the image.
 ///
 /// Follows the image by its changes, so a tick costs nothing while no partition waits.
 #[derive(Default)]
-pub struct PreferredElections {
+pub(crate) struct PreferredElections {
     waiting: BTreeMap<TopicPartition, Instant>,
     rules: Rules,
 }
@@ -48,12 +48,12 @@ struct Rules {
 }
 
 impl PreferredElections {
-    pub fn new(hands_back: bool) -> PreferredElections {
+    pub(crate) fn new(hands_back: bool) -> PreferredElections {
         let rules = Rules { ignores_preference: !hands_back, ..Rules::default() };
         PreferredElections { waiting: BTreeMap::new(), rules }
     }
 
-    pub fn set_handicaps(&mut self, handicaps: ClusterHandicaps, image: &Image, now: Instant) {
+    pub(crate) fn set_handicaps(&mut self, handicaps: ClusterHandicaps, image: &Image, now: Instant) {
         if handicaps != self.rules.handicaps {
             self.rules.handicaps = handicaps;
             self.rebuild(image, now);
@@ -61,7 +61,7 @@ impl PreferredElections {
     }
 
     /// Checks every partition: after this node became the controller, and after a snapshot.
-    pub fn rebuild(&mut self, image: &Image, now: Instant) {
+    pub(crate) fn rebuild(&mut self, image: &Image, now: Instant) {
         let before = std::mem::take(&mut self.waiting);
         for (topic, value) in &image.topics {
             for (number, partition) in value.partitions.iter().enumerate() {
@@ -74,7 +74,7 @@ impl PreferredElections {
     }
 
     /// Checks the partitions that changed.
-    pub fn observe(&mut self, image: &Image, changed: impl IntoIterator<Item = TopicPartition>, now: Instant) {
+    pub(crate) fn observe(&mut self, image: &Image, changed: impl IntoIterator<Item = TopicPartition>, now: Instant) {
         for id in changed {
             if image.partition(id).is_some_and(|p| better_leader(image, &self.rules, id, p).is_some()) {
                 self.waiting.entry(id).or_insert(now);
@@ -85,7 +85,7 @@ impl PreferredElections {
     }
 
     /// Returns the elections to propose now. A partition whose election is refused waits for the full time again.
-    pub fn due(&mut self, image: &Image, now: Instant) -> Vec<Election> {
+    pub(crate) fn due(&mut self, image: &Image, now: Instant) -> Vec<Election> {
         let mut elections = Vec::new();
         let most = (self.waiting.len() / WAITING_PER_ELECTION).clamp(ELECTIONS_PER_TICK, ELECTIONS_PER_TICK_MAX);
         self.waiting.retain(|id, since| {
@@ -151,7 +151,7 @@ fn may_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
 
 /// Refuses to drain a broker if one of its partitions would get a leader that refuses records. That could not be
 /// corrected later, because `apply` elects no drained broker in place of a live one.
-pub fn check_drain(image: &Image, handicaps: &ClusterHandicaps, broker: BrokerId) -> Result<(), IntentError> {
+pub(crate) fn check_drain(image: &Image, handicaps: &ClusterHandicaps, broker: BrokerId) -> Result<(), IntentError> {
     for id in image.partitions_on(broker).filter(|_| !image.is_draining(broker)) {
         let Some((topic, partition)) = image.topic(id.topic).zip(image.partition(id)) else { continue };
         let refuses = |replica: &BrokerId| handicaps.of(*replica, id) == Some(Handicap::RefusesWrites);
@@ -171,7 +171,11 @@ pub fn check_drain(image: &Image, handicaps: &ClusterHandicaps, broker: BrokerId
 }
 
 /// Refuses an operator's election that the controller would undo a second later.
-pub fn unless_unfit(image: &Image, handicaps: &ClusterHandicaps, election: Election) -> Result<Election, IntentError> {
+pub(crate) fn unless_unfit(
+    image: &Image,
+    handicaps: &ClusterHandicaps,
+    election: Election,
+) -> Result<Election, IntentError> {
     let (id, new) = (election.partition, election.leader);
     let Some(old) = image.partition(id).and_then(|partition| partition.leader) else { return Ok(election) };
     match handicaps.of(new, id).filter(|own| Some(*own) > handicaps.of(old, id).max(Some(Handicap::Recovering))) {
@@ -183,11 +187,11 @@ pub fn unless_unfit(image: &Image, handicaps: &ClusterHandicaps, election: Elect
 /// Bytes that the preferred replica may lack when it is elected (rule 16). An in-sync replica may still be behind, and
 /// producers would wait while the new leader fetches the rest. This is about one flush of a busy partition, and is
 /// fetched in a tenth of a second.
-pub const LAG_BYTES_MAX: u64 = 8 << 20;
+pub(crate) const LAG_BYTES_MAX: u64 = 8 << 20;
 
 /// Tells whether the preferred replica lacks few enough bytes, as reported by the current leader. False if the leader
 /// did not answer, or answered in another epoch.
-pub fn is_caught_up(image: &Image, election: &Election, leaders: &[ReplicaState]) -> bool {
+pub(crate) fn is_caught_up(image: &Image, election: &Election, leaders: &[ReplicaState]) -> bool {
     let Some(partition) = image.partition(election.partition) else { return false };
     let Some(state) = leaders.iter().find(|state| state.partition == election.partition && state.is_leader) else {
         return false;
@@ -197,7 +201,7 @@ pub fn is_caught_up(image: &Image, election: &Election, leaders: &[ReplicaState]
 }
 
 /// Plans the election that an operator asked for, or returns the reason why it is not possible.
-pub fn plan_preferred(image: &Image, id: TopicPartition) -> Result<Election, IntentError> {
+pub(crate) fn plan_preferred(image: &Image, id: TopicPartition) -> Result<Election, IntentError> {
     let partition = image.partition(id).ok_or(MetadataError::UnknownPartition)?;
     let preferred = *partition.replicas.first().ok_or(MetadataError::UnknownPartition)?;
     if partition.leader == Some(preferred) {

@@ -20,10 +20,10 @@ struct BrokerFitness {
 
 /// The handicaps of all brokers at one moment. A broker of an older release has none.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct ClusterHandicaps(pub BTreeMap<BrokerId, Arc<Handicaps>>);
+pub(crate) struct ClusterHandicaps(pub BTreeMap<BrokerId, Arc<Handicaps>>);
 
 impl ClusterHandicaps {
-    pub fn of(&self, broker: BrokerId, replica: TopicPartition) -> Option<Handicap> {
+    pub(crate) fn of(&self, broker: BrokerId, replica: TopicPartition) -> Option<Handicap> {
         self.0.get(&broker)?.of(replica)
     }
 }
@@ -51,7 +51,7 @@ impl Fitness {
         times.get(times.len() / 2).copied()
     }
 
-    pub fn handicaps(&self) -> ClusterHandicaps {
+    pub(crate) fn handicaps(&self) -> ClusterHandicaps {
         let brokers = self.0.lock();
         let unfit = brokers.iter().filter(|(_, broker)| *broker.handicaps != Handicaps::default());
         ClusterHandicaps(unfit.map(|(id, broker)| (*id, broker.handicaps.clone())).collect())

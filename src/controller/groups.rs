@@ -7,7 +7,7 @@ use highwater_metadata::intent::IntentError;
 
 /// Plans one result for each change. Keeps their order, so that the parts of a write that needs several commands follow
 /// each other.
-pub fn plan(changes: Vec<GroupChange>) -> Plan<()> {
+pub(crate) fn plan(changes: Vec<GroupChange>) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let items = changes
         .into_iter()

@@ -9,7 +9,12 @@ use highwater_metadata::intent::IntentError;
 
 /// Packs the proposals of many partitions into commands. A broker with a stale epoch is refused without a commit: the
 /// controller's image always includes the registration that replaced that epoch.
-pub fn plan(image: &Image, broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal>) -> Plan<PartitionEpoch> {
+pub(crate) fn plan(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    proposals: Vec<IsrProposal>,
+) -> Plan<PartitionEpoch> {
     let refusal = match image.brokers.get(&broker) {
         None => Some(MetadataError::UnknownBroker(broker)),
         Some(known) if known.epoch != epoch => {
@@ -32,7 +37,7 @@ pub fn plan(image: &Image, broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<
 }
 
 /// Packs reports of damaged or lost replicas into commands. `apply` checks each report.
-pub fn plan_damage(reports: Vec<DamageReport>, command: impl Fn(Vec<DamageReport>) -> Command) -> Plan<()> {
+pub(crate) fn plan_damage(reports: Vec<DamageReport>, command: impl Fn(Vec<DamageReport>) -> Command) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let items = reports
         .into_iter()

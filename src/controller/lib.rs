@@ -41,15 +41,15 @@ mod assignments;
 pub mod balance;
 pub mod bucket;
 mod client_metrics;
-pub mod configs;
+mod configs;
 #[allow(clippy::module_inception, reason = "the room's main noun")]
 pub mod controller;
-pub mod election;
+mod election;
 mod elector;
 pub mod error;
-pub mod fitness;
+mod fitness;
 mod groups;
-pub mod isr_change;
+mod isr_change;
 pub mod liveness;
 mod mirrors;
 pub mod moves;
@@ -61,7 +61,7 @@ pub mod replica_count;
 pub mod replica_states;
 mod tiers;
 pub mod topics;
-pub mod unclean;
+mod unclean;
 mod voters;
 
 #[cfg(test)]

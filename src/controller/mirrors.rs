@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 128;
 const ADDRESSES_MAX: usize = 64;
 const SETTINGS_BYTES_MAX: u64 = 32 * 1024;
 
-pub fn plan(image: &Image, changes: Vec<MirrorChange>) -> Plan<()> {
+pub(crate) fn plan(image: &Image, changes: Vec<MirrorChange>) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let mut has_own_ids = producer_ids::has_own_base(image);
     // Releases before 0.4 cannot read even a refused command, so the first link is tried on a copy of the image.
@@ -50,7 +50,7 @@ pub fn plan(image: &Image, changes: Vec<MirrorChange>) -> Plan<()> {
 }
 
 /// Plans new mirror topics. `create` places them like any other topics.
-pub fn create_topics(
+pub(crate) fn create_topics(
     link: &str,
     topics: Vec<(TopicIntent, TopicOrigin)>,
     at_ms: i64,
@@ -75,7 +75,7 @@ pub fn create_topics(
 }
 
 /// Turns a plan for more partitions into one that a mirror topic accepts.
-pub fn grow_topics(plan: Plan<TopicOutcome>) -> Plan<TopicOutcome> {
+pub(crate) fn grow_topics(plan: Plan<TopicOutcome>) -> Plan<TopicOutcome> {
     let for_mirrors = |command| match command {
         Command::CreatePartitions { topics } => Command::GrowMirrorTopics { topics },
         other => other,

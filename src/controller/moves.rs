@@ -149,7 +149,7 @@ fn replacement(
 
 /// Plans to forget `broker`, if that is safe. It must be fenced and host no partition. With `force` it may host some,
 /// if another replica of each holds all acknowledged records.
-pub fn unregister(image: &Image, broker: BrokerId, force: bool) -> Result<Command, IntentError> {
+pub(crate) fn unregister(image: &Image, broker: BrokerId, force: bool) -> Result<Command, IntentError> {
     let state = image.brokers.get(&broker).ok_or(MetadataError::UnknownBroker(broker))?;
     if !state.fenced {
         return Err(IntentError::NotRemovable(format!("broker {broker} is alive; stop its process first")));

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 /// A registered broker that may get replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
-    pub broker: BrokerId,
-    pub rack: Option<String>,
+pub(crate) struct Candidate {
+    broker: BrokerId,
+    rack: Option<String>,
     /// Unfenced and not shutting down. Other brokers are used only if there are too few active ones, and never as the
     /// preferred leader.
-    pub active: bool,
-    pub load: Load,
+    active: bool,
+    load: Load,
 }
 
 /// The load of a broker.
@@ -37,7 +37,7 @@ pub enum PlacementError {
 
 /// Returns the registered brokers that may get new replicas, with their loads. Brokers that are being drained are left
 /// out.
-pub fn candidates(image: &Image, loads: &BTreeMap<BrokerId, Load>) -> Vec<Candidate> {
+pub(crate) fn candidates(image: &Image, loads: &BTreeMap<BrokerId, Load>) -> Vec<Candidate> {
     image
         .brokers
         .iter()
@@ -74,7 +74,7 @@ pub fn add_replicas(loads: &mut BTreeMap<BrokerId, Load>, replicas: &[BrokerId])
 /// Places the replicas of `partitions` partitions, the preferred leader first. Guarantees: no partition has a broker
 /// twice. A partition uses as many racks as there are (up to its replication factor) while enough brokers are active.
 /// The active brokers' numbers of leaders differ by one at most.
-pub fn place(
+pub(crate) fn place(
     candidates: &[Candidate],
     partitions: usize,
     replication_factor: usize,

@@ -7,11 +7,11 @@ use highwater_metadata::raft::types::{COMMAND_BYTES_MAX, encoded_size};
 use serde::Serialize;
 
 /// Bytes of all parts in one command. The remaining 16 KiB are for the command's other fields.
-pub const PARTS_BYTES_MAX: usize = COMMAND_BYTES_MAX - 16 * 1024;
+pub(crate) const PARTS_BYTES_MAX: usize = COMMAND_BYTES_MAX - 16 * 1024;
 /// Topics in one command.
-pub const TOPICS_PER_COMMAND_MAX: usize = 512;
+pub(crate) const TOPICS_PER_COMMAND_MAX: usize = 512;
 /// Partitions in one command, unless a single topic has more.
-pub const PARTITIONS_PER_COMMAND_MAX: usize = 1_000;
+pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = 1_000;
 
 /// The commands of an intent, and its items.
 ///
@@ -34,7 +34,7 @@ pub enum Item<T> {
 impl<T> Plan<T> {
     /// Returns one answer for each item, taken from the answers of all commands. `finish` completes the item's outcome
     /// with the new partition epoch, if the command's answer has one.
-    pub fn resolve(
+    pub(crate) fn resolve(
         self,
         answers: &[Answer],
         finish: impl Fn(T, Option<PartitionEpoch>) -> T,
@@ -74,7 +74,7 @@ fn answer_of(answer: Option<&Answer>, position: usize) -> Result<Option<Partitio
 }
 
 /// Distributes parts over commands, in order, and begins a new command when a bound is reached.
-pub struct Packer<P> {
+pub(crate) struct Packer<P> {
     batches: Vec<Vec<P>>,
     count_max: usize,
     weight_max: usize,
@@ -84,18 +84,18 @@ pub struct Packer<P> {
 
 /// The error for a single part that is larger than a command may be.
 #[derive(Debug, PartialEq, Eq)]
-pub struct TooLarge {
+pub(crate) struct TooLarge {
     pub bytes: usize,
 }
 
 impl<P: Serialize> Packer<P> {
     /// Limits a command to `count_max` parts and to a total weight of `weight_max`.
-    pub fn new(count_max: usize, weight_max: usize) -> Self {
+    pub(crate) fn new(count_max: usize, weight_max: usize) -> Self {
         Self { batches: Vec::new(), count_max, weight_max, weight: 0, bytes: 0 }
     }
 
     /// Adds a part. Returns the number of its command and its position in that command.
-    pub fn add(&mut self, part: P, weight: usize) -> Result<(usize, usize), TooLarge> {
+    pub(crate) fn add(&mut self, part: P, weight: usize) -> Result<(usize, usize), TooLarge> {
         let bytes = encoded_size(&part).ok().and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX);
         if bytes > PARTS_BYTES_MAX {
             return Err(TooLarge { bytes });
@@ -118,7 +118,7 @@ impl<P: Serialize> Packer<P> {
         Ok((command, batch.len() - 1))
     }
 
-    pub fn into_commands(self, command: impl Fn(Vec<P>) -> Command) -> Vec<Command> {
+    pub(crate) fn into_commands(self, command: impl Fn(Vec<P>) -> Command) -> Vec<Command> {
         self.batches.into_iter().map(command).collect()
     }
 }

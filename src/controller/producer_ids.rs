@@ -12,21 +12,21 @@ use highwater_platform::random;
 
 /// Ids in one block, as in Kafka. The unused rest of a block is lost when its broker restarts, and is never handed out
 /// again.
-pub const BLOCK: i64 = 1_000;
+const BLOCK: i64 = 1_000;
 /// Marks a cluster whose base is derived from its id. A note needs no new command, so older releases can still join.
 const DERIVED_BASE: &str = "producer.ids.derived";
 
-pub fn allocate(broker: BrokerId, epoch: BrokerEpoch) -> Command {
+pub(crate) fn allocate(broker: BrokerId, epoch: BrokerEpoch) -> Command {
     Command::AllocateProducerIds { broker, epoch, count: BLOCK }
 }
 
 /// Returns the note that gives a new cluster its base.
-pub fn new_cluster_note() -> ConfigChange {
+pub(crate) fn new_cluster_note() -> ConfigChange {
     ConfigChange { resource: CONTROLLER_NOTES, set: [(DERIVED_BASE.to_string(), Some("on".to_string()))].into() }
 }
 
 /// Whether the cluster's new ids differ from those of every other cluster.
-pub fn has_own_base(image: &Image) -> bool {
+pub(crate) fn has_own_base(image: &Image) -> bool {
     image.mirrors.producer_id_base != 0 || has_derived_base(image)
 }
 
@@ -35,7 +35,7 @@ fn has_derived_base(image: &Image) -> bool {
 }
 
 /// Returns the id that brokers hand out for one that the image has counted.
-pub fn with_base(image: &Image, counted: ProducerId) -> ProducerId {
+pub(crate) fn with_base(image: &Image, counted: ProducerId) -> ProducerId {
     if counted.0 >= PRODUCER_ID_BASE_MIN || !has_derived_base(image) {
         return counted;
     }

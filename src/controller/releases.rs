@@ -6,7 +6,7 @@ use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::image::Image;
 
 /// Refuses a broker that would show aborted records to `read_committed` consumers, or would ignore ACLs.
-pub fn check(image: &Image, new: &BrokerRegistration) -> Result<(), ControllerError> {
+pub(crate) fn check(image: &Image, new: &BrokerRegistration) -> Result<(), ControllerError> {
     let has_transactions = image.serves_transactions() && image.topic_by_name(TRANSACTIONS_TOPIC).is_some();
     if has_transactions && !new.knows_transactions() {
         return Err(ControllerError::Refused(format!(

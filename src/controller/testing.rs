@@ -9,7 +9,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// A registered, unfenced broker: epoch 10 + id, incarnation and directory from its id, cluster port 9093.
-pub fn broker(id: i32) -> Broker {
+pub(crate) fn broker(id: i32) -> Broker {
     let endpoint = |port| Endpoint { listener: "X".into(), host: format!("node-{id}"), port };
     let number = Uuid::from_u128(u128::from(id.unsigned_abs()));
     Broker {
@@ -34,7 +34,7 @@ pub fn broker(id: i32) -> Broker {
     }
 }
 
-pub fn image_with(brokers: &[i32]) -> Image {
+pub(crate) fn image_with(brokers: &[i32]) -> Image {
     let mut image = Image::default();
     for id in brokers {
         image.brokers.insert(BrokerId(*id), broker(*id));
@@ -43,7 +43,7 @@ pub fn image_with(brokers: &[i32]) -> Image {
 }
 
 /// Adds a topic whose partitions are led by their first replica, all in sync.
-pub fn topic(image: &mut Image, name: &str, id: u128, partitions: &[&[i32]]) -> TopicId {
+pub(crate) fn topic(image: &mut Image, name: &str, id: u128, partitions: &[&[i32]]) -> TopicId {
     let id = TopicId(Uuid::from_u128(id));
     for (number, replicas) in (0..).zip(partitions) {
         for broker in *replicas {
@@ -72,7 +72,7 @@ pub fn topic(image: &mut Image, name: &str, id: u128, partitions: &[&[i32]]) -> 
 }
 
 /// Changes one partition in place.
-pub fn edit(image: &mut Image, id: TopicPartition, change: impl FnOnce(&mut Partition)) {
+pub(crate) fn edit(image: &mut Image, id: TopicPartition, change: impl FnOnce(&mut Partition)) {
     let topic = Arc::make_mut(image.topics.get_mut(&id.topic).unwrap());
     change(topic.partitions.get_mut(usize::try_from(id.partition).unwrap()).unwrap());
 }

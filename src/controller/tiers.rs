@@ -15,11 +15,11 @@ use highwater_metadata::intent::IntentError;
 use highwater_metadata::tier_change::TierChange;
 use highwater_tier::bucket::BucketError;
 
-pub const FEATURE: &str = "tiered storage";
+pub(crate) const FEATURE: &str = "tiered storage";
 
 /// The settings of the controller's own node that the checks need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TierDefaults {
+pub(crate) struct TierDefaults {
     has_bucket: bool,
     retention_ms: i64,
     retention_bytes: i64,
@@ -27,9 +27,10 @@ pub struct TierDefaults {
 
 impl TierDefaults {
     #[cfg(test)]
-    pub const WITHOUT_BUCKET: TierDefaults = TierDefaults { has_bucket: false, retention_ms: -1, retention_bytes: -1 };
+    pub(crate) const WITHOUT_BUCKET: TierDefaults =
+        TierDefaults { has_bucket: false, retention_ms: -1, retention_bytes: -1 };
 
-    pub fn of(given: &BrokerConfigs) -> TierDefaults {
+    pub(crate) fn of(given: &BrokerConfigs) -> TierDefaults {
         TierDefaults {
             has_bucket: !given.text(tier::URL).is_empty(),
             retention_ms: given.inherited(topic::RETENTION_MS),
@@ -39,7 +40,7 @@ impl TierDefaults {
 }
 
 /// Checks the configs that a new or changed topic would have. `own` returns a value that the topic sets itself.
-pub fn check_configs<'a>(
+pub(crate) fn check_configs<'a>(
     image: &Image,
     defaults: TierDefaults,
     name: &str,
@@ -101,7 +102,7 @@ fn stored_offsets(image: &Image, name: &str) -> String {
 }
 
 /// Plans one result for each change. `apply` checks their epochs and revisions.
-pub fn plan(broker: BrokerId, changes: Vec<TierChange>) -> Plan<()> {
+pub(crate) fn plan(broker: BrokerId, changes: Vec<TierChange>) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let items = changes
         .into_iter()

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 50_000;
 
 /// Plans new topics. Adds the new replicas to `loads`, and calls `fresh_id` for the id of each topic.
-pub fn create(
+pub(crate) fn create(
     image: &Image,
     defaults: TopicDefaults,
     loads: &mut BTreeMap<BrokerId, Load>,
@@ -70,7 +70,7 @@ pub fn create(
 }
 
 /// Plans additional partitions for existing topics.
-pub fn grow(
+pub(crate) fn grow(
     image: &Image,
     loads: &mut BTreeMap<BrokerId, Load>,
     seed: u64,
@@ -110,7 +110,7 @@ pub fn grow(
 }
 
 /// Plans deletions. A topic that this node does not know is refused without a commit.
-pub fn delete(image: &Image, topics: Vec<TopicId>) -> Plan<()> {
+pub(crate) fn delete(image: &Image, topics: Vec<TopicId>) -> Plan<()> {
     let mut packer = Packer::new(TOPICS_PER_COMMAND_MAX, 10 * PARTITIONS_PER_COMMAND_MAX);
     let mut seen = BTreeSet::new();
     let items = topics

@@ -20,16 +20,16 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Time that the brokers of a partition have to come back. Most leaderless partitions recover by themselves.
 const RETURN_WAIT: Duration = Duration::from_secs(1);
 /// Partitions checked in one tick.
-pub const PARTITIONS_PER_TICK: usize = 100;
+const PARTITIONS_PER_TICK: usize = 100;
 
 /// The partitions without a leader, and when to check each again. Follows the image by its changes.
 #[derive(Default)]
-pub struct Leaderless {
+pub(crate) struct Leaderless {
     waiting: BTreeMap<TopicPartition, Instant>,
 }
 
 impl Leaderless {
-    pub fn rebuild(&mut self, image: &Image, now: Instant) {
+    pub(crate) fn rebuild(&mut self, image: &Image, now: Instant) {
         self.waiting.clear();
         for (topic, state) in &image.topics {
             for (number, partition) in (0..).zip(state.partitions.iter()) {
@@ -40,7 +40,7 @@ impl Leaderless {
         }
     }
 
-    pub fn observe(&mut self, image: &Image, changed: impl IntoIterator<Item = TopicPartition>, now: Instant) {
+    pub(crate) fn observe(&mut self, image: &Image, changed: impl IntoIterator<Item = TopicPartition>, now: Instant) {
         for id in changed {
             if image.partition(id).is_some_and(|p| p.leader.is_none()) {
                 self.waiting.entry(id).or_insert(now + RETURN_WAIT);
@@ -51,7 +51,7 @@ impl Leaderless {
     }
 
     /// Returns the partitions that need an unclean election now: their topic allows it, and a replica is alive.
-    pub fn due(&mut self, image: &Image, now: Instant) -> Vec<TopicPartition> {
+    pub(crate) fn due(&mut self, image: &Image, now: Instant) -> Vec<TopicPartition> {
         let mut due = Vec::new();
         self.waiting.retain(|id, at| {
             let Some(partition) = image.partition(*id).filter(|p| p.leader.is_none()) else { return false };
@@ -78,7 +78,7 @@ fn live(image: &Image, partition: &Partition) -> Vec<BrokerId> {
 }
 
 /// Returns the replicas to ask, or an error if the partition needs no unclean election or has no live replica.
-pub fn replicas_to_ask(image: &Image, id: TopicPartition) -> Result<Vec<BrokerId>, IntentError> {
+pub(crate) fn replicas_to_ask(image: &Image, id: TopicPartition) -> Result<Vec<BrokerId>, IntentError> {
     let partition = image.partition(id).ok_or(MetadataError::UnknownPartition)?;
     if partition.leader.is_some() {
         return Err(IntentError::ElectionNotNeeded);
@@ -92,7 +92,7 @@ pub fn replicas_to_ask(image: &Image, id: TopicPartition) -> Result<Vec<BrokerId
 
 /// Chooses the leader by the answers of the replicas in `asked`. All of them must have answered, because a missing one
 /// may hold the longest log.
-pub fn choose(
+pub(crate) fn choose(
     image: &Image,
     id: TopicPartition,
     asked: &[BrokerId],

@@ -24,7 +24,7 @@ pub(super) struct VoterChanges {
 impl VoterChanges {
     /// Carries out a change. The inner error is the answer to the request; the outer one means that this node cannot
     /// answer it.
-    pub async fn make(
+    pub(crate) async fn make(
         &self,
         quorum: &Quorum,
         change: VoterChange,

@@ -12,7 +12,7 @@ use std::path::Path;
 const NODES_MAX: u16 = 50;
 
 /// Starts the next node, as a broker without a vote. Returns once it is ready.
-pub async fn add(dir: &Path) -> anyhow::Result<()> {
+pub(crate) async fn add(dir: &Path) -> anyhow::Result<()> {
     let (folder, mut file) = Folder::open(dir)?;
     let hint = dir_option(dir);
     let runs = file.ids().any(|node| process::find(&folder, node).is_ok_and(|found| found.is_some()));

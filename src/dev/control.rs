@@ -39,7 +39,7 @@ fn running(folder: &Folder, node: u16, dir: &Path) -> anyhow::Result<NodeProcess
         .with_context(|| format!("node {node} does not run; start it: highwater dev start {node}{}", dir_option(dir)))
 }
 
-pub async fn kill(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn kill(dir: &Path, node: u16) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::KILL)?;
@@ -51,7 +51,7 @@ pub async fn kill(dir: &Path, node: u16) -> anyhow::Result<()> {
     ))
 }
 
-pub async fn pause(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn pause(dir: &Path, node: u16) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::STOP)?;
@@ -67,14 +67,14 @@ pub async fn pause(dir: &Path, node: u16) -> anyhow::Result<()> {
     ))
 }
 
-pub fn resume(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) fn resume(dir: &Path, node: u16) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::CONT)?;
     output::line(format!("resumed node {node} (pid {})", found.pid.as_raw_nonzero()))
 }
 
-pub async fn start(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn start(dir: &Path, node: u16) -> anyhow::Result<()> {
     let (folder, file) = open(dir, node)?;
     if let Some(found) = process::find(&folder, node)? {
         let hint = match found.state() {
@@ -129,7 +129,7 @@ async fn await_gone(note: &Path, otherwise: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub async fn stop(dir: &Path) -> anyhow::Result<()> {
+pub(crate) async fn stop(dir: &Path) -> anyhow::Result<()> {
     let (folder, file) = Folder::open(dir)?;
     if has_foreground_dev(&folder)? {
         // The foreground `dev` ends when it sees the note. The nodes are stopped here, even if it does not react.
@@ -159,7 +159,7 @@ struct Line {
     is_controller: bool,
 }
 
-pub async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
     let (folder, file) = Folder::open(dir)?;
     let found: Vec<Option<NodeProcess>> =
         file.ids().map(|node| process::find(&folder, node)).collect::<anyhow::Result<_>>()?;

@@ -184,7 +184,7 @@ async fn generate(queue: mpsc::Sender<Queued>, run: u64, per_second: u64) {
 }
 
 /// Loads the cluster until it is dropped. Returns only errors that no retry would cure.
-pub async fn run(access: ClusterAccess) -> anyhow::Result<()> {
+pub(crate) async fn run(access: ClusterAccess) -> anyhow::Result<()> {
     create_topic(&access).await?;
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), TOPIC);
     let partitions = metadata.partitions(DEADLINE).await?;

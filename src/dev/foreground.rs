@@ -14,12 +14,12 @@ const SUPERVISE_EVERY: Duration = Duration::from_millis(100);
 
 /// The child processes of the foreground. They must be waited for, or they stay as zombies.
 #[derive(Default)]
-pub struct Children {
+pub(crate) struct Children {
     by_node: BTreeMap<u16, Child>,
 }
 
 impl Children {
-    pub fn add(&mut self, node: u16, child: Child) {
+    pub(crate) fn add(&mut self, node: u16, child: Child) {
         // If a child is replaced here, it has ended: it was found not to run.
         self.by_node.insert(node, child);
     }
@@ -39,7 +39,12 @@ impl Children {
 }
 
 /// Reports nodes that end, and starts those that notes ask for. Returns when a note asks to stop.
-pub async fn supervise(folder: &Folder, file: &ClusterFile, children: &mut Children, dir: &str) -> anyhow::Result<()> {
+pub(crate) async fn supervise(
+    folder: &Folder,
+    file: &ClusterFile,
+    children: &mut Children,
+    dir: &str,
+) -> anyhow::Result<()> {
     let mut ticks = interval(SUPERVISE_EVERY);
     loop {
         ticks.tick().await;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 const PORTS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Checks that the nodes' ports are free. The error names the first port that is taken, and the node that needs it.
-pub async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u16>) -> anyhow::Result<()> {
+pub(crate) async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u16>) -> anyhow::Result<()> {
     for node in nodes {
         let ports = file.ports(node);
         let ssl = file.secure.then_some(("client certificates", ports.kafka.saturating_add(Port::Ssl as u16)));
@@ -27,7 +27,7 @@ pub async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u16>) -> 
 
 /// Waits until a killed node's ports are free. They are released when its last thread has ended, a moment after the
 /// process is found dead.
-pub async fn wait(file: &ClusterFile, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn wait(file: &ClusterFile, node: u16) -> anyhow::Result<()> {
     let until = Instant::now() + PORTS_DEADLINE;
     loop {
         match check(file, [node]).await {

@@ -24,21 +24,21 @@ const LOG_VARIABLES: [&str; 2] = ["HIGHWATER_LOG", "HIGHWATER_LOG_FORMAT"];
 const COMMAND_LINE_LOOKS: u32 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RunState {
+pub(crate) enum RunState {
     Running,
     Paused,
 }
 
 /// A node's process, which was checked to be this node's when it was found.
 #[derive(Debug)]
-pub struct NodeProcess {
+pub(crate) struct NodeProcess {
     pub pid: Pid,
     handle: OwnedFd,
 }
 
 /// Returns the process of `node`, if it runs. A pid file is ignored if its process is gone, or if the pid now belongs
 /// to another process.
-pub fn find(folder: &Folder, node: u16) -> anyhow::Result<Option<NodeProcess>> {
+pub(crate) fn find(folder: &Folder, node: u16) -> anyhow::Result<Option<NodeProcess>> {
     let path = folder.pid(node);
     let text = disk::read_file(&path).with_context(|| path.display().to_string())?.unwrap_or_default();
     let Some(pid) = parse_pid(&text) else { return Ok(None) };
@@ -85,7 +85,7 @@ fn is_node(command: &[u8], config: &Path) -> bool {
 }
 
 impl NodeProcess {
-    pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         match pidfd_send_signal(&self.handle, signal) {
             // The process ended meanwhile.
             Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
@@ -93,7 +93,7 @@ impl NodeProcess {
         }
     }
 
-    pub fn state(&self) -> RunState {
+    pub(crate) fn state(&self) -> RunState {
         state_of(&proc_file(self.pid, "stat"))
     }
 
@@ -102,7 +102,7 @@ impl NodeProcess {
     }
 
     /// Waits until the process has ended. Returns false at the deadline.
-    pub async fn gone(&self, deadline: Duration) -> bool {
+    pub(crate) async fn gone(&self, deadline: Duration) -> bool {
         let until = Instant::now() + deadline;
         while !self.is_gone() {
             if Instant::now() >= until {
@@ -129,7 +129,7 @@ fn state_of(stat: &[u8]) -> RunState {
 
 /// Starts a node, with its output in its log. It gets a process group of its own, because Ctrl-C is for the caller,
 /// which stops nodes in its own way. With `parent`, the node dies with that process.
-pub fn spawn(folder: &Folder, node: u16, parent: Option<u32>) -> anyhow::Result<Child> {
+pub(crate) fn spawn(folder: &Folder, node: u16, parent: Option<u32>) -> anyhow::Result<Child> {
     let program = std::env::current_exe().context("cannot find this executable")?;
     let path = folder.log(node);
     let log = disk::append_to(&path).with_context(|| path.display().to_string())?;

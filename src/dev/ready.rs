@@ -11,14 +11,14 @@ const LOG_LINES: usize = 40;
 const POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     Ready,
     /// These nodes run, but do not serve yet.
     NotYet(BTreeSet<u16>),
 }
 
 /// Waits until all of `nodes` serve, and reports each. Fails if one of them ends.
-pub async fn wait(
+pub(crate) async fn wait(
     folder: &Folder,
     file: &ClusterFile,
     nodes: impl IntoIterator<Item = u16>,

@@ -12,7 +12,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Sends SIGTERM to all running nodes, and SIGKILL to those that still run at the deadline or when `hurry` resolves.
 /// Returns the number of nodes that ran.
-pub async fn stop_nodes(
+pub(crate) async fn stop_nodes(
     folder: &Folder,
     file: &ClusterFile,
     tell: impl Fn(&str),

@@ -28,7 +28,7 @@ const DEFAULT_PORT: u16 = 9092;
 const LOCK_CHECKS_LAST: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
-pub struct StartOptions {
+pub(crate) struct StartOptions {
     /// Number of nodes [default: 3, or the number in an existing folder]
     #[arg(long, short = 'n', value_parser = clap::value_parser!(u16).range(1..=50))]
     nodes: Option<u16>,
@@ -67,7 +67,7 @@ pub struct StartOptions {
 }
 
 #[derive(Debug, Args)]
-pub struct FolderArgs {
+pub(crate) struct FolderArgs {
     /// Folder of the cluster
     #[arg(long, short = 'd', value_name = "D", default_value = DEFAULT_FOLDER, value_parser = highwater_cli::options::path)]
     pub dir: PathBuf,
@@ -81,7 +81,7 @@ fn checked_pair(text: &str) -> Result<(String, String), String> {
 
 /// Starts the cluster. In the background it returns when all nodes are ready. In the foreground it stops them at the
 /// end.
-pub async fn run(wanted: StartOptions) -> anyhow::Result<()> {
+pub(crate) async fn run(wanted: StartOptions) -> anyhow::Result<()> {
     let folder = Folder::create(&wanted.folder.dir)?;
     let dir = wanted.folder.dir.display();
     let lock = lock(&folder).await.map_err(|error| match error.kind() {

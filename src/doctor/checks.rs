@@ -55,7 +55,7 @@ const CHECKS: [(&str, Needs, Check); 19] = [
 /// The most findings of one check. A last one counts the others.
 const FINDINGS_MAX: usize = 10;
 
-pub fn examine(facts: &Facts) -> FindProblemsResponse {
+pub(crate) fn examine(facts: &Facts) -> FindProblemsResponse {
     let silent = facts.nodes.iter().filter(|(_, state)| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
     let refuses = |one: &DirectoryFacts| one.refuses_records() || one.may_hang();
     let refusing = || {

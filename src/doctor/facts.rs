@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Default)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The node that examines, and its clock.
     pub me: i32,
     pub now_ms: i64,
@@ -28,7 +28,7 @@ pub struct Facts {
     pub failures: Vec<IndexedEvent>,
 }
 
-pub enum NodeState {
+pub(crate) enum NodeState {
     Examined(Box<Examined>),
     /// The broker was fenced when the examination began, so it was not asked.
     Fenced,
@@ -42,7 +42,7 @@ pub enum NodeState {
 }
 
 #[derive(Default)]
-pub struct Examined {
+pub(crate) struct Examined {
     pub facts: NodeFacts,
     /// How far the node's clock is ahead of the examining node's, and the most by which that may be wrong.
     pub clock_offset_ms: i64,
@@ -52,23 +52,23 @@ pub struct Examined {
 }
 
 impl Facts {
-    pub fn examined(&self) -> impl Iterator<Item = &Examined> {
+    pub(crate) fn examined(&self) -> impl Iterator<Item = &Examined> {
         self.nodes.values().filter_map(|state| match state {
             NodeState::Examined(examined) => Some(&**examined),
             _ => None,
         })
     }
 
-    pub fn of_nodes(&self) -> impl Iterator<Item = &NodeFacts> {
+    pub(crate) fn of_nodes(&self) -> impl Iterator<Item = &NodeFacts> {
         self.examined().map(|examined| &examined.facts)
     }
 
-    pub fn responds(&self, node: BrokerId) -> bool {
+    pub(crate) fn responds(&self, node: BrokerId) -> bool {
         matches!(self.nodes.get(&node), Some(NodeState::Examined(_) | NodeState::Older))
     }
 
     /// Tells whether other copies may be stopped or dropped in favour of this broker's.
-    pub fn is_sound(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_sound(&self, broker: BrokerId) -> bool {
         match self.nodes.get(&broker) {
             Some(NodeState::Examined(examined)) => !examined.facts.directories.iter().any(DirectoryFacts::is_failing),
             // An older release tells nothing over its cluster port, and must not hold up its own upgrade.
@@ -79,17 +79,17 @@ impl Facts {
         }
     }
 
-    pub fn leads(&self, node: BrokerId) -> bool {
+    pub(crate) fn leads(&self, node: BrokerId) -> bool {
         self.image.partitions_on(node).any(|id| self.image.partition(id).is_some_and(|one| one.leader == Some(node)))
     }
 
     /// Tells whether all nodes reach each other over loopback, as those of `highwater dev` do.
-    pub fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         self.members.iter().all(|member| is_loopback(&member.address))
     }
 
     /// Returns the severity of a problem that matters in production, and not in a cluster for trying things out.
-    pub fn warning_unless_local(&self) -> Severity {
+    pub(crate) fn warning_unless_local(&self) -> Severity {
         if self.is_local() { Severity::Note } else { Severity::Warning }
     }
 }

@@ -41,7 +41,7 @@ pub struct Gatherer {
 }
 
 impl Gatherer {
-    pub async fn facts(&self, thorough: bool) -> Facts {
+    pub(crate) async fn facts(&self, thorough: bool) -> Facts {
         let wait = if thorough { THOROUGH_WAIT } else { BRIEF_WAIT };
         let unsettled = self.unsettled();
         let states =

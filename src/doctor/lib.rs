@@ -11,9 +11,9 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod checks;
+mod checks;
 pub mod examiner;
-pub mod facts;
-pub mod gather;
-pub mod local;
-pub mod stalls;
+mod facts;
+mod gather;
+mod local;
+mod stalls;

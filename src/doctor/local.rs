@@ -53,7 +53,7 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    pub fn new(parts: &AdminParts, stalls: StallWatch) -> LocalNode {
+    pub(crate) fn new(parts: &AdminParts, stalls: StallWatch) -> LocalNode {
         LocalNode {
             config: parts.config.clone(),
             local_partitions: parts.local_partitions.clone(),
@@ -69,7 +69,7 @@ impl LocalNode {
     }
 
     /// Lets the cluster port tell the facts too. They are gathered on this runtime, because that port's thread runs Raft.
-    pub fn offer_to(self: Arc<Self>, source: &HealthFactsSource) {
+    pub(crate) fn offer_to(self: Arc<Self>, source: &HealthFactsSource) {
         let runtime = Handle::current();
         // A node starts only once.
         let _ = source.set(Box::new(move |thorough| {

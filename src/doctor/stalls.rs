@@ -25,15 +25,15 @@ const REPORTED_MAX: usize = 100;
 
 /// The groups that were stalled at the last look. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct StallWatch(Arc<ArcSwap<Vec<StalledGroup>>>);
+pub(crate) struct StallWatch(Arc<ArcSwap<Vec<StalledGroup>>>);
 
 impl StallWatch {
-    pub fn stalled(&self) -> Vec<StalledGroup> {
+    pub(crate) fn stalled(&self) -> Vec<StalledGroup> {
         self.0.load().to_vec()
     }
 
     /// Looks at the groups at every interval. Never ends by itself.
-    pub async fn run(self, groups: LocalGroups, quorum: Quorum) {
+    pub(crate) async fn run(self, groups: LocalGroups, quorum: Quorum) {
         let mut history = History::default();
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;

@@ -10,7 +10,7 @@ use highwater_wire::embedded::{self, CONSUMER};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GroupActivity {
+pub(crate) enum GroupActivity {
     /// The group was deleted or has moved to another broker.
     Dead,
     /// The group never had members: its consumers assign partitions to themselves.
@@ -31,7 +31,7 @@ pub enum GroupActivity {
 }
 
 impl GroupActivity {
-    pub fn of(group: &str, state: &GroupState, image: &Image) -> GroupActivity {
+    pub(crate) fn of(group: &str, state: &GroupState, image: &Image) -> GroupActivity {
         let machine = &state.machine;
         let stored = image.groups.groups.get(group);
         if machine.is_dead() {

@@ -5,7 +5,7 @@ use highwater_metadata::group_change::{Rebalance, RebalanceReason};
 
 /// The reasons for the coming generation or epoch. The first one is kept, and the others are only counted.
 #[derive(Clone, Debug)]
-pub struct Causes {
+pub(crate) struct Causes {
     pub first: RebalanceReason,
     pub others: i32,
     /// The explanation that the client gave for the first reason (KIP-800).
@@ -16,7 +16,7 @@ pub struct Causes {
 
 impl Causes {
     /// Adds a reason to `causes`, which is `None` while there is none.
-    pub fn add(causes: &mut Option<Causes>, reason: RebalanceReason, client_reason: Option<&String>) {
+    pub(crate) fn add(causes: &mut Option<Causes>, reason: RebalanceReason, client_reason: Option<&String>) {
         use RebalanceReason::{MemberJoined, MemberLeft, MemberTimedOut};
         let is_urgent = !matches!(reason, MemberJoined(_) | MemberLeft(_) | MemberTimedOut(_));
         match causes {
@@ -33,7 +33,7 @@ impl Causes {
     }
 
     /// Returns the entry of the group's history for a rebalance with these reasons.
-    pub fn rebalance(&self, epoch: i32, members: usize) -> Rebalance {
+    pub(crate) fn rebalance(&self, epoch: i32, members: usize) -> Rebalance {
         Rebalance {
             // The runtime fills in the time, because the state machine has no wall clock.
             at_ms: 0,

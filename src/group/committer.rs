@@ -85,7 +85,7 @@ enum Outcome {
 type Answered = (Vec<PendingWrite>, Result<IntentAnswer, SubmitError>);
 type Paused = Pin<Box<dyn Future<Output = PendingWrite> + Send>>;
 
-pub struct Committer {
+pub(crate) struct Committer {
     runtime: Weak<GroupRuntime>,
     /// Writes for the next command. The first one has waited since `since`.
     waiting: VecDeque<PendingWrite>,
@@ -98,7 +98,7 @@ pub struct Committer {
 
 impl Committer {
     /// Commits the queued writes until the runtime is gone.
-    pub async fn run(runtime: Weak<GroupRuntime>, mut queue: mpsc::UnboundedReceiver<LedGroup>) {
+    pub(crate) async fn run(runtime: Weak<GroupRuntime>, mut queue: mpsc::UnboundedReceiver<LedGroup>) {
         let mut committer = Committer {
             runtime,
             waiting: VecDeque::new(),

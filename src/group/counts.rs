@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counters since the process started.
 #[derive(Default)]
-pub struct GroupCounters {
+pub(crate) struct GroupCounters {
     commits: AtomicU64,
     commands: AtomicU64,
     /// Number of rebalances, by the name of their first reason.
@@ -16,7 +16,7 @@ pub struct GroupCounters {
 
 impl GroupCounters {
     /// Counts a committed write of a group.
-    pub fn count_write(&self, rebalance: Option<&Rebalance>) {
+    pub(crate) fn count_write(&self, rebalance: Option<&Rebalance>) {
         self.commits.fetch_add(1, Ordering::Relaxed);
         if let Some(rebalance) = rebalance {
             *self.rebalances.lock().entry(rebalance.reason.name()).or_default() += 1;
@@ -24,12 +24,12 @@ impl GroupCounters {
     }
 
     /// Counts a submission to the controller, which holds writes of one or many groups.
-    pub fn count_command(&self) {
+    pub(crate) fn count_command(&self) {
         self.commands.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns gauges with the values of these counters. The other fields are zero.
-    pub fn gauges(&self) -> Gauges {
+    pub(crate) fn gauges(&self) -> Gauges {
         Gauges {
             commits: self.commits.load(Ordering::Relaxed),
             commands: self.commands.load(Ordering::Relaxed),

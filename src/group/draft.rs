@@ -11,7 +11,7 @@ use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, HashMap};
 
 #[derive(Clone, Debug, Default)]
-pub struct Draft {
+pub(crate) struct Draft {
     attempts: u64,
     /// Members that changed, with the first attempt that can hold the change.
     changed: BTreeMap<String, Attempt>,
@@ -32,7 +32,7 @@ struct Blob {
 
 impl Draft {
     /// Starts from the bytes that the image holds. Call [`Draft::adopt`] for each reference of its members.
-    pub fn restore(group: &groups::Group) -> Draft {
+    pub(crate) fn restore(group: &groups::Group) -> Draft {
         let mut draft = Draft::default();
         for (id, blob) in &group.blobs {
             let held = Blob { bytes: blob.bytes.clone(), uses: 0, was_sent: true, idle_since: Attempt(0) };
@@ -43,22 +43,22 @@ impl Draft {
     }
 
     /// Counts one more reference to bytes that [`Draft::restore`] found. Returns false if they were not there.
-    pub fn adopt(&mut self, id: BlobId) -> bool {
+    pub(crate) fn adopt(&mut self, id: BlobId) -> bool {
         self.blobs.get_mut(&id).map(|blob| blob.uses += 1).is_some()
     }
 
     /// Notes that the members are as the image holds them.
-    pub fn forget_changes(&mut self) {
+    pub(crate) fn forget_changes(&mut self) {
         self.changed.clear();
     }
 
     /// Tells whether nothing has changed since the last write known to be committed.
-    pub fn is_unchanged(&self) -> bool {
+    pub(crate) fn is_unchanged(&self) -> bool {
         self.changed.is_empty()
     }
 
     /// Counts one more reference to these bytes, and returns their id.
-    pub fn acquire(&mut self, bytes: &Bytes) -> BlobId {
+    pub(crate) fn acquire(&mut self, bytes: &Bytes) -> BlobId {
         let id = match self.ids.get(bytes) {
             Some(id) => *id,
             None => {
@@ -77,7 +77,7 @@ impl Draft {
     }
 
     /// Counts one reference fewer.
-    pub fn release(&mut self, id: BlobId) {
+    pub(crate) fn release(&mut self, id: BlobId) {
         let next = self.next();
         let Some(blob) = self.blobs.get_mut(&id) else { return };
         blob.uses = blob.uses.saturating_sub(1);
@@ -92,12 +92,12 @@ impl Draft {
         }
     }
 
-    pub fn bytes(&self, id: BlobId) -> Bytes {
+    pub(crate) fn bytes(&self, id: BlobId) -> Bytes {
         self.blobs.get(&id).map(|blob| blob.bytes.clone()).unwrap_or_default()
     }
 
     /// Notes that the member is new, changed or gone.
-    pub fn mark_changed(&mut self, member: &str) {
+    pub(crate) fn mark_changed(&mut self, member: &str) {
         let next = self.next();
         match self.changed.get_mut(member) {
             Some(since) => *since = next,
@@ -108,17 +108,17 @@ impl Draft {
     }
 
     /// Returns the members that the next write stores or removes.
-    pub fn changed(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn changed(&self) -> impl Iterator<Item = &String> {
         self.changed.keys()
     }
 
     /// Returns the number of the next write.
-    pub fn next(&self) -> Attempt {
+    pub(crate) fn next(&self) -> Attempt {
         Attempt(self.attempts + 1)
     }
 
     /// Builds the next write. `member` returns a member's present state, or `None` if it is gone.
-    pub fn write(
+    pub(crate) fn write(
         &mut self,
         header: GroupHeader,
         rebalance: Option<Rebalance>,
@@ -146,7 +146,7 @@ impl Draft {
     }
 
     /// Forgets the changes that this attempt carried, because the image holds them now.
-    pub fn committed(&mut self, attempt: Attempt) {
+    pub(crate) fn committed(&mut self, attempt: Attempt) {
         self.changed.retain(|_, since| *since > attempt);
         let ids = &mut self.ids;
         self.blobs.retain(|_, blob| {

@@ -9,7 +9,7 @@ use highwater_metadata::group_change::GroupWrite;
 
 /// An action that the runtime must perform after an event.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Effect {
+pub(crate) enum Effect {
     Joined(Ticket, Result<Joined, GroupError>),
     Synced(Ticket, Result<Synced, GroupError>),
     /// The answer to a heartbeat of the consumer protocol.
@@ -28,8 +28,8 @@ pub enum Effect {
 
 /// Identifies a parked request; the runtime keeps the channel for its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
+pub(crate) struct Ticket(pub u64);
 
 /// The number of a group's write, counted from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Attempt(pub u64);
+pub(crate) struct Attempt(pub u64);

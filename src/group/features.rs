@@ -15,7 +15,7 @@ static REFUSALS: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
 impl GroupRuntime {
     /// Fails until every node runs release 0.4. While a broker is older, the error is [`GroupError::NotEnabled`], which
     /// ends a client.
-    pub async fn enable(&self, feature: GroupFeature) -> Result<(), GroupError> {
+    pub(crate) async fn enable(&self, feature: GroupFeature) -> Result<(), GroupError> {
         if self.image().features.contains_key(feature.name()) {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use highwater_platform::disk;
 use std::path::Path;
 
 /// The state that one script acts on.
-pub trait ScriptWorld {
+pub(crate) trait ScriptWorld {
     fn new() -> Self;
     /// Plays the event of one line, and returns its outcomes.
     fn act(&mut self, words: &[&str]) -> Vec<String>;
@@ -16,7 +16,7 @@ pub trait ScriptWorld {
 }
 
 /// Plays a script, and returns its text with the present outcomes. The outcomes in `script` are ignored.
-pub fn play<W: ScriptWorld>(script: &str) -> String {
+pub(crate) fn play<W: ScriptWorld>(script: &str) -> String {
     let mut world = W::new();
     let mut text = String::new();
     for line in script.lines() {
@@ -41,7 +41,7 @@ pub fn play<W: ScriptWorld>(script: &str) -> String {
 }
 
 /// Checks every script of `directory`, which is relative to the repository.
-pub fn assert_all_play_as_written<W: ScriptWorld>(directory: &str) {
+pub(crate) fn assert_all_play_as_written<W: ScriptWorld>(directory: &str) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let names = disk::list(&directory).unwrap().into_iter().map(|entry| entry.name);
     let scripts: Vec<String> = names.filter(|name| name.ends_with(".script")).collect();

@@ -23,7 +23,7 @@ const LATE_DEADLINE_MS: Millis = 1_000;
 const RESTART_INTERVAL_MS_MIN: Millis = 120_000;
 
 /// The channel for the answer to a parked request.
-pub enum AnswerSender {
+pub(crate) enum AnswerSender {
     Join(oneshot::Sender<Result<Joined, GroupError>>),
     Sync(oneshot::Sender<Result<Synced, GroupError>>),
     Streams(oneshot::Sender<Result<HeartbeatResponse, GroupError>>),
@@ -33,7 +33,7 @@ pub enum AnswerSender {
 
 /// A change of one group that is to be committed through Raft.
 #[allow(clippy::large_enum_variant, reason = "nearly all are writes")]
-pub enum Proposal {
+pub(crate) enum Proposal {
     Write {
         attempt: Attempt,
         write: GroupWrite,
@@ -43,7 +43,7 @@ pub enum Proposal {
 }
 
 /// Bytes that all groups of this broker take.
-pub type TotalBytes = Arc<AtomicUsize>;
+pub(crate) type TotalBytes = Arc<AtomicUsize>;
 
 /// One group's share of [`TotalBytes`].
 struct ByteShare {
@@ -69,13 +69,13 @@ impl Drop for ByteShare {
 }
 
 /// A group that this broker coordinates.
-pub struct GroupHandle {
+pub(crate) struct GroupHandle {
     pub group: String,
     state: Mutex<GroupState>,
 }
 
 /// The state of one group that its lock guards.
-pub struct GroupState {
+pub(crate) struct GroupState {
     pub machine: Machine,
     pub offsets: Offsets,
     parked: BTreeMap<Ticket, AnswerSender>,
@@ -95,7 +95,7 @@ pub struct GroupState {
 
 /// Work that the caller of [`GroupState::perform`] does once it has released the lock.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct FollowUp {
+pub(crate) struct FollowUp {
     /// The committer does not have this group in its queue yet, and must be told.
     pub starts_commit: bool,
     /// The group has been empty for long. It is removed if it has no offsets.
@@ -103,7 +103,7 @@ pub struct FollowUp {
 }
 
 impl GroupHandle {
-    pub fn new(group: String, machine: Machine, offsets: Offsets, total_bytes: TotalBytes) -> GroupHandle {
+    pub(crate) fn new(group: String, machine: Machine, offsets: Offsets, total_bytes: TotalBytes) -> GroupHandle {
         let mut share = ByteShare { total_bytes, bytes: 0 };
         share.set(machine.bytes());
         let state = GroupState {
@@ -123,7 +123,7 @@ impl GroupHandle {
     }
 
     /// Locks the group. The lock is never held over an await.
-    pub fn lock(&self) -> MutexGuard<'_, GroupState> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, GroupState> {
         self.state.lock()
     }
 }
@@ -131,7 +131,7 @@ impl GroupHandle {
 impl GroupState {
     /// Parks a request until an effect answers it. Bound: a member has at most one parked request of each kind, and the
     /// number of members is bounded.
-    pub fn park(&mut self, answer: AnswerSender) -> Ticket {
+    pub(crate) fn park(&mut self, answer: AnswerSender) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         self.parked.insert(ticket, answer);
@@ -141,7 +141,7 @@ impl GroupState {
     /// Decides whether sessions start anew, because a deadline was checked `late` milliseconds after it was due. A long
     /// delay means that this process did not run. Restarts are rare, because on a host that is always late, sessions
     /// would otherwise never end.
-    pub fn should_restart_sessions(&mut self, late: Millis, now: Millis) -> bool {
+    pub(crate) fn should_restart_sessions(&mut self, late: Millis, now: Millis) -> bool {
         let was_late = std::mem::replace(&mut self.is_late, late > LATE_DEADLINE_MS);
         let is_rested = self.sessions_restarted_at.is_none_or(|at| now.saturating_sub(at) >= RESTART_INTERVAL_MS_MIN);
         let renews = self.is_late && !was_late && is_rested;
@@ -151,12 +151,12 @@ impl GroupState {
         renews
     }
 
-    pub fn parked_joins(&self) -> usize {
+    pub(crate) fn parked_joins(&self) -> usize {
         self.parked.values().filter(|sender| matches!(sender, AnswerSender::Join(_))).count()
     }
 
     /// Answers parked requests and notes writes to commit. An answer to a client that went away is dropped.
-    pub fn perform(&mut self, effects: Vec<Effect>) -> FollowUp {
+    pub(crate) fn perform(&mut self, effects: Vec<Effect>) -> FollowUp {
         let mut follow_up = FollowUp::default();
         for effect in effects {
             match effect {
@@ -194,25 +194,25 @@ impl GroupState {
     }
 
     /// Replaces the change that is waiting for the committer. Returns true if the committer must be told.
-    pub fn propose(&mut self, proposal: Proposal) -> bool {
+    pub(crate) fn propose(&mut self, proposal: Proposal) -> bool {
         self.proposed = Some(proposal);
         !std::mem::replace(&mut self.is_committing, true)
     }
 
     /// Continues from the state that another coordinator wrote. The caller answers the parked requests.
-    pub fn restart(&mut self, machine: Machine, revision: u64) {
+    pub(crate) fn restart(&mut self, machine: Machine, revision: u64) {
         self.machine = machine;
         self.revisions = Revisions::at(revision);
         self.proposed = None;
     }
 
     /// Takes the waiting change. The committer calls this once each time that it is told of the group.
-    pub fn take_proposal(&mut self) -> Option<Proposal> {
+    pub(crate) fn take_proposal(&mut self) -> Option<Proposal> {
         self.proposed.take()
     }
 
     /// Ends the commit that is under way. Returns true if another change is waiting.
-    pub fn finish_commit(&mut self) -> bool {
+    pub(crate) fn finish_commit(&mut self) -> bool {
         self.is_committing = self.proposed.is_some();
         self.is_committing
     }

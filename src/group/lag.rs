@@ -22,7 +22,7 @@ pub const NOT_COMMITTED: Offset = Offset(-1);
 
 /// A committed offset, with the id of its topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommittedPosition {
+pub(crate) struct CommittedPosition {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub partition: TopicPartition,
@@ -58,7 +58,7 @@ enum OldestRecord {
 
 /// Counts the records of `log` from `committed` on, without the `finished` ones. A commit beyond the log's end gives
 /// `None`: the consumer will reset its position, and only it knows whereto.
-pub fn unconsumed(committed: Offset, finished: &[Range<Offset>], log: &Range<Offset>) -> Option<u64> {
+pub(crate) fn unconsumed(committed: Offset, finished: &[Range<Offset>], log: &Range<Offset>) -> Option<u64> {
     let next = committed.max(log.start);
     let count = |range: &Range<Offset>| {
         u64::try_from(range.end.min(log.end).0.saturating_sub(range.start.max(next).0)).unwrap_or(0)
@@ -147,7 +147,7 @@ impl Lags {
 
     /// Returns the questions to the leaders of `positions`. At most `times_max` of them ask for a timestamp, starting
     /// with the position at `turn`. So all positions have their turn, even if there are more than that.
-    pub fn questions(&self, positions: &[CommittedPosition], times_max: usize, turn: usize) -> Vec<Question> {
+    pub(crate) fn questions(&self, positions: &[CommittedPosition], times_max: usize, turn: usize) -> Vec<Question> {
         let mut questions: BTreeMap<TopicPartition, Question> = BTreeMap::new();
         let begin = if positions.is_empty() { 0 } else { turn % positions.len() };
         let mut times = 0;
@@ -178,7 +178,7 @@ impl Lags {
     }
 
     /// Computes the next lags. Where a leader did not answer, the lag is unknown.
-    pub fn updated(
+    pub(crate) fn updated(
         &self,
         positions: &[CommittedPosition],
         ends: &BTreeMap<TopicPartition, LogEnds>,

@@ -18,19 +18,19 @@ use std::time::Duration;
 
 /// The last measured lags, and the source of new ones. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct LagWatch {
+pub(crate) struct LagWatch {
     pub newest: Arc<ArcSwap<Lags>>,
     /// `None` in tests, where no lag is measured.
     pub source: Option<Arc<dyn LogEndsSource>>,
 }
 
 impl LagWatch {
-    pub fn new(source: Arc<dyn LogEndsSource>) -> LagWatch {
+    pub(crate) fn new(source: Arc<dyn LogEndsSource>) -> LagWatch {
         LagWatch { newest: Arc::default(), source: Some(source) }
     }
 
     /// Measures at every interval until the coordinator is gone.
-    pub async fn run(self, runtime: Weak<GroupRuntime>, interval: Duration) {
+    pub(crate) async fn run(self, runtime: Weak<GroupRuntime>, interval: Duration) {
         let mut turn = 0usize;
         loop {
             tokio::time::sleep(interval).await;
@@ -84,7 +84,7 @@ fn positions(runtime: &GroupRuntime, image: &Image) -> (Vec<CommittedPosition>, 
 /// Members subscribe to whole topics. So each partition of a topic counts once the group owns a partition or has an
 /// offset there, also after a stuck member has left. A group that never had members counts only its offsets, because
 /// its consumers choose their partitions.
-pub fn group_positions(
+pub(crate) fn group_positions(
     group: &Arc<str>,
     handle: &GroupHandle,
     image: &Image,

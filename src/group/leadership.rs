@@ -121,11 +121,11 @@ impl GroupRuntime {
 
 #[cfg(test)]
 impl GroupRuntime {
-    pub fn lead_for_tests(&self, id: TopicPartition, epoch: LeaderEpoch, log: Arc<dyn OffsetsLog>) {
+    pub(crate) fn lead_for_tests(&self, id: TopicPartition, epoch: LeaderEpoch, log: Arc<dyn OffsetsLog>) {
         self.start_leading(id, epoch, log);
     }
 
-    pub fn resign_for_tests(&self, id: TopicPartition) {
+    pub(crate) fn resign_for_tests(&self, id: TopicPartition) {
         self.stop_leading(id);
     }
 }

@@ -6,7 +6,7 @@ use highwater_telemetry::limits::{self, Limit};
 
 /// The highest allowed values. `config/coordinator.rs` describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     pub group_id_bytes: usize,
     pub lag_offsets: usize,
     pub group_bytes: usize,
@@ -20,7 +20,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub fn of(config: &BrokerConfigs) -> Limits {
+    pub(crate) fn of(config: &BrokerConfigs) -> Limits {
         Limits {
             group_id_bytes: config.get(coordinator::GROUP_ID_MAX_BYTES),
             lag_offsets: config.get(coordinator::LAG_OFFSETS_MAX),
@@ -37,7 +37,7 @@ impl Limits {
 }
 
 /// Tells whether `wanted` is above `max`. If so, it counts and logs that `group` was refused `object`.
-pub fn refuses(limit: &Limit, group: &str, object: &str, wanted: usize, max: usize) -> bool {
+pub(crate) fn refuses(limit: &Limit, group: &str, object: &str, wanted: usize, max: usize) -> bool {
     if wanted > max {
         limit.note_refusal(format_args!("group '{group:.255}': refused {object}, because {wanted} is more than {max}"));
     }
@@ -46,7 +46,7 @@ pub fn refuses(limit: &Limit, group: &str, object: &str, wanted: usize, max: usi
 
 /// The largest values among the members of one group.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MemberPeaks {
+pub(crate) struct MemberPeaks {
     pub bytes: usize,
     pub protocols: usize,
     pub name_bytes: usize,
@@ -55,14 +55,14 @@ pub struct MemberPeaks {
 
 impl MemberPeaks {
     /// Counts one member with its protocols' names.
-    pub fn add<'a>(&mut self, bytes: usize, id: &str, protocols: impl ExactSizeIterator<Item = &'a String>) {
+    pub(crate) fn add<'a>(&mut self, bytes: usize, id: &str, protocols: impl ExactSizeIterator<Item = &'a String>) {
         self.bytes = self.bytes.max(bytes);
         self.protocols = self.protocols.max(protocols.len());
         self.name_bytes = protocols.map(String::len).fold(self.name_bytes.max(id.len()), usize::max);
     }
 
     /// Reports the fill levels for metrics.
-    pub fn note_usage(&self, max: &Limits) {
+    pub(crate) fn note_usage(&self, max: &Limits) {
         limits::GROUP_MEMBER_BYTES.note_usage(self.bytes, max.member_bytes);
         limits::GROUP_MEMBER_PROTOCOLS.note_usage(self.protocols, max.protocols);
         limits::GROUP_NAME_BYTES.note_usage(self.name_bytes, max.name_bytes);

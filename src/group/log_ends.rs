@@ -69,7 +69,7 @@ pub fn answer(local_partitions: &LocalPartitions, question: &Question) -> Option
 
 /// Asks all leaders at the same time. Partitions without a leader, or whose leader does not answer, are missing from
 /// the result.
-pub async fn ask_leaders(
+pub(crate) async fn ask_leaders(
     source: &dyn LogEndsSource,
     image: &Image,
     questions: Vec<Question>,

@@ -18,7 +18,7 @@ use highwater_metadata::image::{Image, groups};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub enum Machine {
+pub(crate) enum Machine {
     Classic(classic::Group),
     Consumer(consumer::Group),
     Share(ShareGroup),
@@ -42,13 +42,13 @@ macro_rules! any_kind {
 
 impl Machine {
     /// Creates a group without members.
-    pub fn new(rules: Rules, now: Millis) -> Machine {
+    pub(crate) fn new(rules: Rules, now: Millis) -> Machine {
         Machine::Classic(classic::Group::new(rules, now))
     }
 
     /// Creates a group that the image does not have. A reset may have written share states before the group was
     /// committed.
-    pub fn of_offsets(name: &str, rules: Rules, offsets: &Offsets, image: &Arc<Image>, now: Millis) -> Machine {
+    pub(crate) fn of_offsets(name: &str, rules: Rules, offsets: &Offsets, image: &Arc<Image>, now: Millis) -> Machine {
         match offsets.shares.all().is_empty() {
             true => Machine::new(rules, now),
             false => Machine::Share(ShareGroup::new(name, rules, image)),
@@ -56,7 +56,7 @@ impl Machine {
     }
 
     /// Continues from the committed state: members and generation stay, and sessions start anew.
-    pub fn restore(name: &str, rules: Rules, group: &groups::Group, image: &Arc<Image>, now: Millis) -> Machine {
+    pub(crate) fn restore(name: &str, rules: Rules, group: &groups::Group, image: &Arc<Image>, now: Millis) -> Machine {
         let group = &*pieces::joined(group);
         match &group.header {
             GroupHeader::Streams { .. } => Machine::Streams(streams::Group::restore(name, rules, group, image, now)),
@@ -72,7 +72,7 @@ impl Machine {
     }
 
     /// Gives the group the metadata image. Its next event reads topics and configs from there.
-    pub fn use_image(&mut self, image: impl FnOnce() -> Arc<Image>) {
+    pub(crate) fn use_image(&mut self, image: impl FnOnce() -> Arc<Image>) {
         match self {
             Machine::Classic(_) => {}
             Machine::Consumer(group) => group.set_image(&image()),
@@ -82,12 +82,12 @@ impl Machine {
     }
 
     /// Tells whether the group needs calls of [`Machine::topics_changed`].
-    pub fn follows_topics(&self) -> bool {
+    pub(crate) fn follows_topics(&self) -> bool {
         !matches!(self, Machine::Classic(_))
     }
 
     /// Handles topics that were created, deleted or given more partitions.
-    pub fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         match self {
             Machine::Classic(_) => Vec::new(),
             Machine::Consumer(group) => group.topics_changed(now),
@@ -96,7 +96,7 @@ impl Machine {
         }
     }
 
-    pub fn sync(&mut self, ticket: Ticket, sync: SyncGroup, now: Millis) -> Vec<Effect> {
+    pub(crate) fn sync(&mut self, ticket: Ticket, sync: SyncGroup, now: Millis) -> Vec<Effect> {
         match self {
             Machine::Classic(group) => group.sync(ticket, sync, now),
             Machine::Consumer(group) => group.sync(ticket, &sync, now),
@@ -105,7 +105,7 @@ impl Machine {
     }
 
     /// Handles a heartbeat of the classic protocol, which is answered at once.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         member: &str,
         instance: Option<&str>,
@@ -120,7 +120,7 @@ impl Machine {
     }
 
     /// Removes the members that a LeaveGroup request names. Returns one result for each, in the order given.
-    pub fn leave(&mut self, members: &[Leaver], now: Millis) -> (Vec<Result<(), GroupError>>, Vec<Effect>) {
+    pub(crate) fn leave(&mut self, members: &[Leaver], now: Millis) -> (Vec<Result<(), GroupError>>, Vec<Effect>) {
         match self {
             Machine::Classic(group) => group.leave(members, now),
             Machine::Consumer(group) => {
@@ -135,21 +135,21 @@ impl Machine {
     }
 
     /// Describes the group for DescribeGroups, which covers classic groups only.
-    pub fn describe(&self) -> Option<classic::Description> {
+    pub(crate) fn describe(&self) -> Option<classic::Description> {
         match self {
             Machine::Classic(group) => Some(group.describe()),
             _ => None,
         }
     }
 
-    pub fn describe_consumer(&self) -> Option<consumer::Description> {
+    pub(crate) fn describe_consumer(&self) -> Option<consumer::Description> {
         match self {
             Machine::Consumer(group) if group.phase() != consumer::Phase::Dead => Some(group.describe()),
             _ => None,
         }
     }
 
-    pub fn describe_streams(&self) -> Option<streams::Description> {
+    pub(crate) fn describe_streams(&self) -> Option<streams::Description> {
         match self {
             Machine::Streams(group) if !self.is_dead() => Some(group.describe()),
             _ => None,
@@ -157,40 +157,40 @@ impl Machine {
     }
 
     /// Handles the outcome of a commit.
-    pub fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
+    pub(crate) fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
         any_kind!(self, group => group.committed(attempt, outcome, now))
     }
 
     /// Handles the deadlines that have passed.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
         any_kind!(self, group => group.tick(now))
     }
 
     /// Returns the time of the next [`Machine::tick`], if no other event comes first. It may be too early, never too
     /// late.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         any_kind!(self, group => group.next_deadline())
     }
 
     /// Starts all sessions anew after the coordinator itself did not run, because it cannot know which members were
     /// silent.
-    pub fn restart_sessions(&mut self, now: Millis) {
+    pub(crate) fn restart_sessions(&mut self, now: Millis) {
         any_kind!(self, group => group.restart_sessions(now))
     }
 
     /// Ends the group, because the coordinator moved or the group is deleted. Parked and later requests fail with
     /// `why`.
-    pub fn end(&mut self, why: GroupError) -> Vec<Effect> {
+    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
         any_kind!(self, group => group.end(why))
     }
 
     /// Restores the group as an empty one after its deletion failed.
-    pub fn revive_empty(&mut self, now: Millis) {
+    pub(crate) fn revive_empty(&mut self, now: Millis) {
         any_kind!(self, group => group.revive_empty(now))
     }
 
     /// Tells whether the group is alive without members; only such a group may be deleted.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match self {
             Machine::Classic(group) => group.phase() == classic::Phase::Empty,
             Machine::Consumer(group) => group.phase() == consumer::Phase::Empty,
@@ -200,12 +200,12 @@ impl Machine {
     }
 
     /// Tells whether the group has never had a member. If it has no offsets either, it may become a group of any type.
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         matches!(self, Machine::Classic(_)) && self.is_empty() && self.protocol_type().is_empty()
     }
 
     /// Tells whether the group was deleted or has moved to another broker.
-    pub fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         match self {
             Machine::Classic(group) => group.phase() == classic::Phase::Dead,
             Machine::Consumer(group) => group.phase() == consumer::Phase::Dead,
@@ -215,27 +215,27 @@ impl Machine {
     }
 
     /// Returns the group's state by Kafka's name.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         any_kind!(self, group => group.phase().name())
     }
 
     /// Returns the state as a metric label.
-    pub fn state_label(&self) -> &'static str {
+    pub(crate) fn state_label(&self) -> &'static str {
         any_kind!(self, group => group.phase().label())
     }
 
     /// Returns the bytes that the members take, without their assignments, and those of member ids that were given out.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         any_kind!(self, group => group.bytes())
     }
 
     /// Reports how near the group is to its limits, for metrics. Visits every member.
-    pub fn note_usage(&self) {
+    pub(crate) fn note_usage(&self) {
         any_kind!(self, group => group.note_usage())
     }
 
     /// Returns the group's type by Kafka's name.
-    pub fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Machine::Classic(_) => "classic",
             Machine::Consumer(_) => "consumer",
@@ -244,7 +244,7 @@ impl Machine {
         }
     }
 
-    pub fn protocol_type(&self) -> &str {
+    pub(crate) fn protocol_type(&self) -> &str {
         match self {
             Machine::Classic(group) => group.protocol_type(),
             Machine::Consumer(_) => "consumer",
@@ -253,7 +253,7 @@ impl Machine {
         }
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         any_kind!(self, group => group.member_count())
     }
 }

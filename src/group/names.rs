@@ -9,7 +9,7 @@ const KEPT_MIN: usize = 1_024;
 
 /// The shared names. Bound: about twice the names in use, which their users bound.
 #[derive(Default)]
-pub struct Names {
+pub(crate) struct Names {
     kept: Mutex<Kept>,
 }
 
@@ -22,7 +22,7 @@ struct Kept {
 
 impl Names {
     /// Returns the shared copy of `name`.
-    pub fn share(&self, name: &str) -> Arc<str> {
+    pub(crate) fn share(&self, name: &str) -> Arc<str> {
         let mut kept = self.kept.lock();
         if let Some(shared) = kept.names.get(name) {
             return shared.clone();

@@ -23,11 +23,11 @@ use tokio::sync::watch;
 type GroupHandles = BTreeMap<String, Arc<GroupHandle>>;
 
 /// A group that this broker coordinates, and the offsets partition to which it belongs.
-pub type LedGroup = (Arc<OffsetsPartition>, Arc<GroupHandle>);
+pub(crate) type LedGroup = (Arc<OffsetsPartition>, Arc<GroupHandle>);
 
 /// An offsets partition in one leader epoch, with its groups. Invariant: once `gone` is set, it stays set, and every
 /// request fails from then on.
-pub struct OffsetsPartition {
+pub(crate) struct OffsetsPartition {
     pub id: TopicPartition,
     pub epoch: LeaderEpoch,
     pub log: Arc<dyn OffsetsLog>,
@@ -50,7 +50,7 @@ pub struct OffsetsPartition {
 }
 
 impl OffsetsPartition {
-    pub fn loading(
+    pub(crate) fn loading(
         id: TopicPartition,
         epoch: LeaderEpoch,
         log: Arc<dyn OffsetsLog>,
@@ -72,17 +72,17 @@ impl OffsetsPartition {
         }
     }
 
-    pub fn is_gone(&self) -> bool {
+    pub(crate) fn is_gone(&self) -> bool {
         self.gone.load(Ordering::SeqCst)
     }
 
     /// Stops acknowledging requests. [`OffsetsPartition::end_groups`] then answers the parked ones.
-    pub fn retire(&self) {
+    pub(crate) fn retire(&self) {
         self.gone.store(true, Ordering::SeqCst);
     }
 
     /// Restores the groups as the last coordinator left them: offsets from the partition, membership from the image.
-    pub fn restore_groups<'a>(
+    pub(crate) fn restore_groups<'a>(
         &self,
         rules: Rules,
         mut offsets: BTreeMap<String, Offsets>,
@@ -113,22 +113,22 @@ impl OffsetsPartition {
     }
 
     /// Notes that the image holds this revision of one of the groups.
-    pub fn note_revision(&self, revision: u64) {
+    pub(crate) fn note_revision(&self, revision: u64) {
         self.revision.fetch_max(revision, Ordering::SeqCst);
     }
 
     /// Returns a revision that no write in this leader epoch has carried before.
-    pub fn next_revision(&self) -> u64 {
+    pub(crate) fn next_revision(&self) -> u64 {
         self.revision.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    pub fn group(&self, group: &str) -> Result<Option<Arc<GroupHandle>>, GroupError> {
+    pub(crate) fn group(&self, group: &str) -> Result<Option<Arc<GroupHandle>>, GroupError> {
         self.check()?;
         let handles = self.handles.lock();
         Ok(handles.as_ref().ok_or(GroupError::Loading)?.get(group).cloned())
     }
 
-    pub fn group_or_new(&self, group: &str, rules: Rules, now: Millis) -> Result<Arc<GroupHandle>, GroupError> {
+    pub(crate) fn group_or_new(&self, group: &str, rules: Rules, now: Millis) -> Result<Arc<GroupHandle>, GroupError> {
         self.check()?;
         let mut handles = self.handles.lock();
         let handles = handles.as_mut().ok_or(GroupError::Loading)?;
@@ -149,7 +149,7 @@ impl OffsetsPartition {
     }
 
     /// Removes an ended group from the map, unless a new group has its name by now.
-    pub fn remove_group(&self, handle: &Arc<GroupHandle>) {
+    pub(crate) fn remove_group(&self, handle: &Arc<GroupHandle>) {
         if let Some(handles) = self.handles.lock().as_mut()
             && handles.get(&handle.group).is_some_and(|current| Arc::ptr_eq(current, handle))
         {
@@ -158,12 +158,12 @@ impl OffsetsPartition {
     }
 
     /// Returns all groups; `None` while they are being loaded.
-    pub fn groups(&self) -> Option<Vec<Arc<GroupHandle>>> {
+    pub(crate) fn groups(&self) -> Option<Vec<Arc<GroupHandle>>> {
         Some(self.handles.lock().as_ref()?.values().cloned().collect())
     }
 
     /// Ends all groups and sends the clients of parked requests to the new coordinator.
-    pub fn end_groups(&self) {
+    pub(crate) fn end_groups(&self) {
         let handles = self.handles.lock().take().unwrap_or_default();
         for handle in handles.values() {
             let mut state = handle.lock();

@@ -9,7 +9,6 @@ use super::log_ends::{self, LogEnds, Question};
 use super::offsets::requests::Committed;
 use super::{classic, consumer};
 use highwater_ids::*;
-use highwater_metadata::group_change::Rebalance;
 use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +106,8 @@ impl Coordinator {
     }
 
     /// Returns the group's last rebalances, the newest last, including those under former coordinators.
-    pub fn history(&self, group: &str) -> Vec<Rebalance> {
+    #[cfg(test)]
+    pub(crate) fn history(&self, group: &str) -> Vec<highwater_metadata::group_change::Rebalance> {
         let image = self.runtime.image();
         image.groups.groups.get(group).map(|group| group.history.iter().cloned().collect()).unwrap_or_default()
     }

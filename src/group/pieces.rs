@@ -28,7 +28,7 @@ const MEMBER: &str = "member";
 
 /// Returns the placeholder for a member, and adds its pieces to `blobs`, which holds the bytes that the member names.
 /// Returns `None` if the member cannot be encoded.
-pub fn cut(member: &GroupMember, blobs: &mut BTreeMap<BlobId, Bytes>) -> Option<GroupMember> {
+pub(crate) fn cut(member: &GroupMember, blobs: &mut BTreeMap<BlobId, Bytes>) -> Option<GroupMember> {
     let mut wholes = BTreeMap::from([(MEMBER.to_string(), Bytes::from(encode(member, usize::MAX).ok()?))]);
     for id in member.blobs() {
         wholes.insert(id.0.to_string(), blobs.get(&id)?.clone());

@@ -5,7 +5,7 @@
 
 /// Invariant: sent revisions are higher than the committed one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Revisions {
+pub(crate) struct Revisions {
     /// The revision of the last write known to be committed, or of the loaded state; 0 if the group is not in the
     /// image.
     committed: u64,
@@ -17,12 +17,12 @@ pub struct Revisions {
 
 impl Revisions {
     /// The image holds the group at this revision; 0 if it does not hold the group.
-    pub fn at(committed: u64) -> Revisions {
+    pub(crate) fn at(committed: u64) -> Revisions {
         Revisions { committed, sent: None, may_be_gone: false }
     }
 
     /// Notes that a change with this revision is being sent.
-    pub fn note_sent(&mut self, revision: u64, removes: bool) {
+    pub(crate) fn note_sent(&mut self, revision: u64, removes: bool) {
         let first = self.sent.map_or(revision, |(first, _)| first);
         self.sent = Some((first, revision));
         self.may_be_gone |= removes;
@@ -30,17 +30,17 @@ impl Revisions {
 
     /// Tells whether a group that is missing from the image may be deleted, or never have been written. It is neither
     /// if its first write was sent, because that may still land.
-    pub fn may_be_gone(&self) -> bool {
+    pub(crate) fn may_be_gone(&self) -> bool {
         (self.committed == 0 && self.sent.is_none()) || self.may_be_gone
     }
 
     /// Tells whether this coordinator wrote or loaded the revision that the image holds.
-    pub fn is_own(&self, stored: u64) -> bool {
+    pub(crate) fn is_own(&self, stored: u64) -> bool {
         stored <= self.committed || self.sent.is_some_and(|(first, last)| (first..=last).contains(&stored))
     }
 
     /// Returns the revision that the next change follows. The image holds `stored`, and may be behind.
-    pub fn expected(&self, stored: u64) -> u64 {
+    pub(crate) fn expected(&self, stored: u64) -> u64 {
         let is_later = stored > self.committed && self.is_own(stored);
         let is_gone = stored == 0 && self.may_be_gone;
         if is_later || is_gone { stored } else { self.committed }

@@ -27,13 +27,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 
 /// Returns the newest applied metadata image.
-pub type ImageSource = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
+pub(crate) type ImageSource = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
 
 /// The answer to one submission by the committer.
-pub type ChangesFuture = BoxFuture<'static, Result<IntentAnswer, SubmitError>>;
+pub(crate) type ChangesFuture = BoxFuture<'static, Result<IntentAnswer, SubmitError>>;
 
 /// The groups that this broker coordinates, and everything that they need. Shared by all requests and tasks.
-pub struct GroupRuntime {
+pub(crate) struct GroupRuntime {
     pub broker: BrokerId,
     pub settings: Settings,
     image: ImageSource,
@@ -56,7 +56,7 @@ pub struct GroupRuntime {
 
 impl GroupRuntime {
     /// Starts the timers on the current Tokio runtime. `commits` is the committer's queue.
-    pub fn start(
+    pub(crate) fn start(
         broker: BrokerId,
         settings: Settings,
         image: ImageSource,
@@ -88,7 +88,7 @@ impl GroupRuntime {
         runtime
     }
 
-    pub fn image(&self) -> Arc<Image> {
+    pub(crate) fn image(&self) -> Arc<Image> {
         (self.image)()
     }
 
@@ -101,7 +101,7 @@ impl GroupRuntime {
     }
 
     /// Returns the offsets partition of a group, if this broker leads it.
-    pub fn partition_of(&self, group: &str) -> Result<Arc<OffsetsPartition>, GroupError> {
+    pub(crate) fn partition_of(&self, group: &str) -> Result<Arc<OffsetsPartition>, GroupError> {
         let image = self.image();
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(GroupError::NotCoordinator)?;
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
@@ -114,13 +114,13 @@ impl GroupRuntime {
         Err(if leads { GroupError::Loading } else { GroupError::NotCoordinator })
     }
 
-    pub fn partitions(&self) -> Vec<Arc<OffsetsPartition>> {
+    pub(crate) fn partitions(&self) -> Vec<Arc<OffsetsPartition>> {
         self.partitions.read().values().cloned().collect()
     }
 
     /// Handles one event of one group: runs `act` under the group's lock, performs the effects, and updates the group's
     /// deadline.
-    pub fn with_group<T>(
+    pub(crate) fn with_group<T>(
         &self,
         partition: &Arc<OffsetsPartition>,
         handle: &Arc<GroupHandle>,
@@ -186,7 +186,7 @@ impl GroupRuntime {
 
     /// Replaces the known state of a group by the one that another coordinator wrote. Clients of parked requests are
     /// told to ask again.
-    pub fn reload(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>) {
+    pub(crate) fn reload(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>) {
         logging::warn!(group = handle.group, "another coordinator changed the group; loading its state again");
         let (image, rules) = (self.image(), self.settings.rules);
         let stored = image.groups.groups.get(&handle.group);
@@ -208,12 +208,12 @@ impl GroupRuntime {
         let _stopped = self.commits.send((partition.clone(), handle.clone()));
     }
 
-    pub fn assignment_timeout_ms(&self) -> Millis {
+    pub(crate) fn assignment_timeout_ms(&self) -> Millis {
         u64::try_from(self.settings.assignment_timeout.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Sends changes of groups to the controller, as one command.
-    pub fn submit_changes(&self, changes: Vec<GroupChange>) -> ChangesFuture {
+    pub(crate) fn submit_changes(&self, changes: Vec<GroupChange>) -> ChangesFuture {
         self.counts.count_command();
         let (runtime, timeout) = (self.to_arc(), self.settings.assignment_timeout);
         Box::pin(async move { runtime.controller.submit(Intent::ChangeGroups(changes), timeout).await })

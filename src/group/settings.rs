@@ -10,49 +10,49 @@ use highwater_ids::BrokerId;
 use std::time::Duration;
 
 /// Bytes of the client's name that a new member id begins with.
-pub const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
+pub(crate) const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
 /// Depth of nested parentheses in a pattern. The compiler needs stack for each level.
-pub const REGEX_NESTING_MAX: u32 = 64;
+pub(crate) const REGEX_NESTING_MAX: u32 = 64;
 /// The heartbeat interval for a member that waits for partitions that others must release first. It is no shorter
 /// because librdkafka also uses the interval as the timeout of its heartbeats, which may be queued behind an offset
 /// commit.
-pub const WAITING_MEMBER_INTERVAL_MS: i32 = 2_000;
+pub(crate) const WAITING_MEMBER_INTERVAL_MS: i32 = 2_000;
 /// The heartbeat interval for a member of a streams group that waits for tasks.
-pub const STREAMS_WAITING_INTERVAL_MS: i32 = 500;
+pub(crate) const STREAMS_WAITING_INTERVAL_MS: i32 = 500;
 /// Subtopologies of one streams group. A task names its subtopology with 16 bits.
-pub const STREAMS_SUBTOPOLOGIES_MAX: usize = 10_000;
+pub(crate) const STREAMS_SUBTOPOLOGIES_MAX: usize = 10_000;
 /// Length of any text that a streams group stores. Java's client refuses a response with a longer one.
-pub const STREAMS_TEXT_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
+pub(crate) const STREAMS_TEXT_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
 /// Length of the reason that a client gives, as kept in the history (KIP-800).
-pub const REASON_BYTES_MAX: usize = 255;
+pub(crate) const REASON_BYTES_MAX: usize = 255;
 /// How long a new member's join stays parked, in milliseconds. Its client may be gone. A client that is still there
 /// must join again. This is Kafka's value.
-pub const NEW_MEMBER_JOIN_MS_MAX: u64 = 300_000;
+pub(crate) const NEW_MEMBER_JOIN_MS_MAX: u64 = 300_000;
 /// One part of a large write, with the group's id. The controller packs commands of 240 KiB.
-pub const PART_BYTES_MAX: usize = 234 * 1024;
+pub(crate) const PART_BYTES_MAX: usize = 234 * 1024;
 /// Size of one submission by the committer. A message between nodes holds at most 4 MiB.
-pub const INTENT_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const INTENT_BYTES_MAX: usize = 1024 * 1024;
 /// Submissions of the committer that may be under way at once.
-pub const COMMITS_IN_FLIGHT_MAX: usize = 8;
+pub(crate) const COMMITS_IN_FLIGHT_MAX: usize = 8;
 /// A write that was not submitted yet may wait this many times as long as one that was.
-pub const UNSENT_WRITE_TIMEOUT_FACTOR: u64 = 6;
+pub(crate) const UNSENT_WRITE_TIMEOUT_FACTOR: u64 = 6;
 /// Length of one offset's metadata in UTF-8, even if the configuration allows more: the record format has a 2-byte
 /// length.
-pub const OFFSET_METADATA_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
+pub(crate) const OFFSET_METADATA_BYTES_MAX: usize = i16::MAX.unsigned_abs() as usize;
 /// Size of one appended batch of offsets. A larger commit becomes several batches.
-pub const BATCH_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The pause before a write that the quorum did not take is tried again.
-pub const COMMIT_RETRY_MS: u64 = 500;
+pub(crate) const COMMIT_RETRY_MS: u64 = 500;
 
 /// Records whose timestamps are looked up in each round of the lag measurement.
-pub const LAG_TIMES_MAX: usize = 2_000;
+pub(crate) const LAG_TIMES_MAX: usize = 2_000;
 /// Expired offsets that one pass deletes, of all groups and of one group. The next pass deletes the rest.
-pub const EXPIRED_PER_PASS_MAX: usize = 50_000;
-pub const EXPIRED_PER_GROUP_MAX: usize = 5_000;
+pub(crate) const EXPIRED_PER_PASS_MAX: usize = 50_000;
+pub(crate) const EXPIRED_PER_GROUP_MAX: usize = 5_000;
 
 /// The part of the configuration that the state machines need. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules {
+pub(crate) struct Rules {
     pub initial_delay_ms: u64,
     pub session_min_ms: u64,
     pub session_max_ms: u64,
@@ -68,14 +68,14 @@ pub struct Rules {
 
 /// Rules of share groups (KIP-932).
 #[derive(Clone, Copy, Debug)]
-pub struct ShareRules {
+pub(crate) struct ShareRules {
     pub sessions: MemberSessions,
     pub size_max: usize,
 }
 
 /// Rules of the consumer protocol (KIP-848).
 #[derive(Clone, Copy, Debug)]
-pub struct ConsumerRules {
+pub(crate) struct ConsumerRules {
     pub sessions: MemberSessions,
     pub size_max: usize,
     /// A classic group with members may be converted to the consumer protocol.
@@ -86,7 +86,7 @@ pub struct ConsumerRules {
 
 impl ConsumerRules {
     /// Tells whether groups with members may change from one protocol to the other, in either direction.
-    pub fn migrates(&self) -> bool {
+    pub(crate) fn migrates(&self) -> bool {
         self.upgrades || self.downgrades
     }
 
@@ -103,7 +103,7 @@ impl ConsumerRules {
 }
 
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub rules: Rules,
     /// Length of one offset's metadata, counted as Kafka does: in UTF-16 units.
     pub metadata_units_max: usize,
@@ -121,7 +121,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of(config: &BrokerConfigs, broker: BrokerId) -> Settings {
+    pub(crate) fn of(config: &BrokerConfigs, broker: BrokerId) -> Settings {
         Settings {
             rules: Rules {
                 initial_delay_ms: config.get(coordinator::INITIAL_DELAY_MS),
@@ -153,7 +153,7 @@ impl Settings {
 #[cfg(test)]
 impl Settings {
     /// The defaults, but without initial delays, and with smaller groups and shorter sessions.
-    pub fn for_tests() -> Settings {
+    pub(crate) fn for_tests() -> Settings {
         let config = BrokerConfigs::default().with_overrides([
             ("group.initial.rebalance.delay.ms", "0"),
             ("group.max.size", "100"),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Returns the parts of a write, in order. Bytes come before the first member that refers to them. Only the last part
 /// is marked whole and carries the rebalance. `is_held` tells whether the group has these bytes already.
-pub fn split(group: &str, write: &GroupWrite, is_held: impl Fn(BlobId, &Bytes) -> bool) -> VecDeque<GroupWrite> {
+pub(crate) fn split(group: &str, write: &GroupWrite, is_held: impl Fn(BlobId, &Bytes) -> bool) -> VecDeque<GroupWrite> {
     let bytes_max = PART_BYTES_MAX.saturating_sub(encoded_bytes(&(group, &write.header, &write.rebalance)));
     let mut blobs: BTreeMap<BlobId, Bytes> = write.blobs.iter().cloned().collect();
     let mut seen = BTreeSet::new();
@@ -68,7 +68,7 @@ fn part(write: &GroupWrite) -> GroupWrite {
 
 /// Returns the size of a value in a Raft command. A value that cannot be encoded counts as too large, and several of
 /// them can still be added up.
-pub fn encoded_bytes(value: &impl Serialize) -> usize {
+pub(crate) fn encoded_bytes(value: &impl Serialize) -> usize {
     encoded_size(value).ok().and_then(|size| usize::try_from(size).ok()).unwrap_or(usize::MAX / 8)
 }
 

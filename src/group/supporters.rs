@@ -5,7 +5,7 @@ use highwater_metadata::group_change::BlobId;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Supporters {
+pub(crate) struct Supporters {
     members: usize,
     /// The number of members that support each protocol.
     each: BTreeMap<String, usize>,
@@ -13,7 +13,7 @@ pub struct Supporters {
 
 impl Supporters {
     /// Counts a member with these protocols.
-    pub fn add(&mut self, protocols: &[(String, BlobId)]) {
+    pub(crate) fn add(&mut self, protocols: &[(String, BlobId)]) {
         self.members += 1;
         for name in names(protocols) {
             *self.each.entry(name.to_string()).or_default() += 1;
@@ -21,7 +21,7 @@ impl Supporters {
     }
 
     /// Removes a member with these protocols from the counts.
-    pub fn remove(&mut self, protocols: &[(String, BlobId)]) {
+    pub(crate) fn remove(&mut self, protocols: &[(String, BlobId)]) {
         self.members -= 1;
         for name in names(protocols) {
             let count = self.each.get_mut(name).expect("each member's protocols are counted");
@@ -33,13 +33,13 @@ impl Supporters {
     }
 
     /// Tells whether all members support the protocol `name`.
-    pub fn all_support(&self, name: &str) -> bool {
+    pub(crate) fn all_support(&self, name: &str) -> bool {
         self.each.get(name).copied().unwrap_or(0) == self.members
     }
 
     /// Tells whether all members support the protocol `name`, without the member that is being replaced. `replaced`
     /// holds that member's protocols; `None` if no member is being replaced.
-    pub fn all_others_support(&self, replaced: Option<&[(String, BlobId)]>, name: &str) -> bool {
+    pub(crate) fn all_others_support(&self, replaced: Option<&[(String, BlobId)]>, name: &str) -> bool {
         let own = replaced.is_some_and(|protocols| protocols.iter().any(|(own, _)| own == name));
         let count = self.each.get(name).copied().unwrap_or(0);
         count - usize::from(own) == self.members - usize::from(replaced.is_some())

@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// Milliseconds on the coordinator's own clock.
-pub type Millis = u64;
+pub(crate) type Millis = u64;
 
 /// Converts a timeout that a client gave. A negative one counts as 0.
-pub fn to_millis(given_ms: i32) -> Millis {
+pub(crate) fn to_millis(given_ms: i32) -> Millis {
     Millis::try_from(given_ms).unwrap_or(0)
 }
 
 /// A group that is due: its offsets partition and its name.
-pub type DueGroup = (i32, String);
+pub(crate) type DueGroup = (i32, String);
 
 #[derive(Default)]
 struct State {
@@ -27,7 +27,7 @@ struct State {
     closed: bool,
 }
 
-pub struct Timers {
+pub(crate) struct Timers {
     state: Mutex<State>,
     earlier: Notify,
     /// The start of the clock: deadlines are milliseconds since then.
@@ -35,15 +35,15 @@ pub struct Timers {
 }
 
 impl Timers {
-    pub fn new() -> Arc<Timers> {
+    pub(crate) fn new() -> Arc<Timers> {
         Arc::new(Timers { state: Mutex::default(), earlier: Notify::new(), started: highwater_platform::clock::now() })
     }
 
-    pub fn now(&self) -> Millis {
+    pub(crate) fn now(&self) -> Millis {
         u64::try_from(highwater_platform::clock::now().duration_since(self.started).as_millis()).unwrap_or(u64::MAX)
     }
 
-    pub fn schedule(&self, at: Millis, partition: i32, group: &str) {
+    pub(crate) fn schedule(&self, at: Millis, partition: i32, group: &str) {
         let mut state = self.state.lock();
         let is_first = state.deadlines.first().is_none_or(|(first, ..)| at < *first);
         state.deadlines.insert((at, partition, group.to_string()));
@@ -53,17 +53,17 @@ impl Timers {
         }
     }
 
-    pub fn cancel(&self, at: Millis, partition: i32, group: &str) {
+    pub(crate) fn cancel(&self, at: Millis, partition: i32, group: &str) {
         self.state.lock().deadlines.remove(&(at, partition, group.to_string()));
     }
 
     #[cfg(test)]
-    pub fn holds(&self, at: Millis, partition: i32, group: &str) -> bool {
+    pub(crate) fn holds(&self, at: Millis, partition: i32, group: &str) -> bool {
         self.state.lock().deadlines.contains(&(at, partition, group.to_string()))
     }
 
     /// Ends the task.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.earlier.notify_one();
     }
@@ -81,7 +81,7 @@ impl Timers {
     }
 
     /// Calls `check_group` for each group that is due, until closed.
-    pub async fn run(self: Arc<Self>, check_group: impl Fn(DueGroup) + Send) {
+    pub(crate) async fn run(self: Arc<Self>, check_group: impl Fn(DueGroup) + Send) {
         loop {
             let (due, next) = self.take_due(self.now());
             if self.state.lock().closed {

@@ -8,7 +8,7 @@ use highwater_metadata::internal_topic::InternalTopic;
 pub use highwater_metadata::group_partition::is_internal;
 
 impl GroupRuntime {
-    pub async fn create_offsets_topic(&self) {
+    pub(crate) async fn create_offsets_topic(&self) {
         let topic = InternalTopic {
             name: OFFSETS_TOPIC,
             partitions: self.settings.topic_partitions,

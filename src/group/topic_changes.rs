@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 impl GroupRuntime {
     /// Follows changes of topics until the metadata stops.
-    pub async fn follow_topics(weak: Weak<GroupRuntime>, mut updates: broadcast::Receiver<Update>) {
+    pub(crate) async fn follow_topics(weak: Weak<GroupRuntime>, mut updates: broadcast::Receiver<Update>) {
         loop {
             let update = updates.recv().await;
             let Some(runtime) = weak.upgrade() else { return };

@@ -99,11 +99,6 @@ identity!(
 
 impl Offset {
     pub const ZERO: Offset = Offset(0);
-
-    /// The offset `count` records further on.
-    pub fn plus(self, count: i64) -> Offset {
-        Offset(self.0 + count)
-    }
 }
 
 impl Add<i64> for Offset {

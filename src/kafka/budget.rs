@@ -13,15 +13,15 @@ pub struct Budget {
 }
 
 impl Budget {
-    pub fn new(limit: usize) -> Arc<Budget> {
+    pub(crate) fn new(limit: usize) -> Arc<Budget> {
         Arc::new(Budget { limit, used: AtomicUsize::new(0) })
     }
 
-    pub fn available(&self) -> usize {
+    pub(crate) fn available(&self) -> usize {
         self.limit.saturating_sub(self.used.load(Ordering::Relaxed))
     }
 
-    pub fn lease(self: &Arc<Self>, bytes: usize) -> Lease {
+    pub(crate) fn lease(self: &Arc<Self>, bytes: usize) -> Lease {
         self.used.fetch_add(bytes, Ordering::Relaxed);
         Lease { budget: self.clone(), bytes }
     }
@@ -29,23 +29,23 @@ impl Budget {
 
 /// Bytes that count against the budget until this is dropped.
 #[derive(Debug)]
-pub struct Lease {
+pub(crate) struct Lease {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
 impl Lease {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn grow(&mut self, bytes: usize) {
+    pub(crate) fn grow(&mut self, bytes: usize) {
         self.budget.used.fetch_add(bytes, Ordering::Relaxed);
         self.bytes += bytes;
     }
 
     /// Changes the number of bytes held to `bytes`.
-    pub fn resize(&mut self, bytes: usize) {
+    pub(crate) fn resize(&mut self, bytes: usize) {
         if bytes > self.bytes {
             self.grow(bytes - self.bytes);
         } else {
@@ -54,7 +54,7 @@ impl Lease {
     }
 
     /// Moves at most `bytes` of this lease into a lease of their own.
-    pub fn split(&mut self, bytes: usize) -> Lease {
+    pub(crate) fn split(&mut self, bytes: usize) -> Lease {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         Lease { budget: self.budget.clone(), bytes }

@@ -47,19 +47,19 @@ struct Window {
 }
 
 impl CatchUpPace {
-    pub fn new(bytes_per_second_min: i64, now: Instant) -> CatchUpPace {
+    pub(crate) fn new(bytes_per_second_min: i64, now: Instant) -> CatchUpPace {
         let state =
             State { window: Window::at(now), usual_wait: None, produce_rate: 0.0, speedup: 1.0, disk_read_at: None };
         CatchUpPace { rate_min: bytes_per_second_min.max(1) as f64, state: Mutex::new(state) }
     }
 
     /// Notes a consumer's read from the disk.
-    pub fn note_disk_read(&self, now: Instant) {
+    pub(crate) fn note_disk_read(&self, now: Instant) {
         self.state.lock().disk_read_at = Some(now);
     }
 
     /// Notes the end of a produce request that has waited for its replicas.
-    pub fn note_ack(&self, bytes: usize, waited: Duration, now: Instant) {
+    pub(crate) fn note_ack(&self, bytes: usize, waited: Duration, now: Instant) {
         let mut state = self.state.lock();
         let window = &mut state.window;
         window.acks += 1;
@@ -71,7 +71,7 @@ impl CatchUpPace {
     }
 
     /// Returns how long an answer of `bytes` to a consumer that is behind must wait.
-    pub fn pause(&self, bytes: usize, now: Instant) -> Option<Duration> {
+    pub(crate) fn pause(&self, bytes: usize, now: Instant) -> Option<Duration> {
         let state = self.state.lock();
         let has_producers = state.usual_wait.is_some() && now - state.window.begun < PRODUCERS_IDLE;
         // A consumer is always faster than the producers, or it would never catch up.

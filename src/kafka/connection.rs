@@ -52,7 +52,7 @@ const SLICES_MAX: usize = 64;
 const UNREAD_BYTES_FREE: usize = 1 << 20;
 
 /// Serves one connection until the peer closes it, something is wrong, or `stop` is true.
-pub async fn run<R, W>(
+pub(crate) async fn run<R, W>(
     mut reader: R,
     mut writer: W,
     mut context: RequestContext,

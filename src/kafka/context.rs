@@ -40,7 +40,7 @@ pub struct Services {
 /// The context of one request. Handlers are `async fn name(&RequestContext, Authorized<XRequest>) -> XResponse` with
 /// kafka-protocol's structs. They set fields by `version`, because encoding fails if the version lacks a field.
 #[derive(Clone)]
-pub struct RequestContext {
+pub(crate) struct RequestContext {
     pub services: Arc<Services>,
     /// Name of the listener that the request came in on. Answers name brokers by their endpoints on it.
     pub listener: Arc<str>,
@@ -62,7 +62,7 @@ pub struct RequestContext {
 
 impl RequestContext {
     /// Returns the API under which the metrics count this request.
-    pub fn api(&self) -> Api {
+    pub(crate) fn api(&self) -> Api {
         Api { key: self.api_key, is_from_broker: self.is_replica_listener }
     }
 }

@@ -24,7 +24,7 @@ const SEARCHES_MAX: usize = 2;
 const RESULT_KEPT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReaderKind {
+pub(crate) enum ReaderKind {
     Consumer,
     Follower,
     Search,
@@ -49,7 +49,7 @@ impl Default for DiskReads {
 
 impl DiskReads {
     /// Runs `read` on a thread that may block, once it is its turn.
-    pub fn begin<T: Send + 'static>(
+    pub(crate) fn begin<T: Send + 'static>(
         &self,
         reader: ReaderKind,
         read: impl FnOnce() -> T + Send + 'static,
@@ -86,7 +86,7 @@ impl DiskReads {
 
 /// The reason why a read has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoResult {
+pub(crate) enum NoResult {
     /// Nobody took the result within `RESULT_KEPT`.
     Expired,
     /// The node is stopping.
@@ -96,7 +96,7 @@ pub enum NoResult {
 /// A read that was asked for. Dropping it before its turn removes it from the queue. Dropping it later lets the read
 /// finish, which leaves its bytes in the page cache.
 #[derive(Debug)]
-pub struct DiskRead<T> {
+pub(crate) struct DiskRead<T> {
     done: oneshot::Receiver<()>,
     outcome: Arc<Mutex<Option<T>>>,
     task: JoinHandle<()>,

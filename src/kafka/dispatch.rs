@@ -19,7 +19,7 @@ use highwater_wire::codec::{Header, decode_request as decode, encode_reply};
 use std::sync::atomic::Ordering;
 
 /// Decodes one request, and returns its handler's future.
-pub fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<Started, CloseReason> {
+pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> Result<Started, CloseReason> {
     let (key, version) = (header.api_key, header.version);
     let api = apis::find(key, context.is_replica_listener).ok_or(CloseReason::UnknownApi(key))?;
     if !api.serves(version) {

@@ -8,23 +8,23 @@ use highwater_metadata::image::brokers::Broker;
 use highwater_replica::error::LeaderHint;
 
 /// The types of endpoints that DescribeCluster asks for.
-pub const BROKERS: i8 = 1;
-pub const CONTROLLERS: i8 = 2;
+pub(crate) const BROKERS: i8 = 1;
+pub(crate) const CONTROLLERS: i8 = 2;
 
 /// The listener that a request came in on.
 #[derive(Clone, Copy, Debug)]
-pub struct ListenerRef<'a> {
+pub(crate) struct ListenerRef<'a> {
     pub listener: &'a str,
     pub is_replica_listener: bool,
 }
 
 impl<'a> ListenerRef<'a> {
-    pub fn of(context: &'a RequestContext) -> ListenerRef<'a> {
+    pub(crate) fn of(context: &'a RequestContext) -> ListenerRef<'a> {
         ListenerRef { listener: &context.listener, is_replica_listener: context.is_replica_listener }
     }
 
     /// Returns the address at which clients of this listener reach `broker`, or `None` if it has no such listener.
-    pub fn endpoint<'b>(&self, broker: &'b Broker) -> Option<&'b Endpoint> {
+    pub(crate) fn endpoint<'b>(&self, broker: &'b Broker) -> Option<&'b Endpoint> {
         if self.is_replica_listener {
             return Some(&broker.registration.replica_endpoint);
         }
@@ -34,7 +34,7 @@ impl<'a> ListenerRef<'a> {
 
 /// A broker's id and address, as answers give them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BrokerAddress {
+pub(crate) struct BrokerAddress {
     pub id: BrokerId,
     pub host: String,
     pub port: i32,
@@ -43,7 +43,7 @@ pub struct BrokerAddress {
 
 impl BrokerAddress {
     /// Returns the address of a broker on this listener. Fenced brokers have none.
-    pub fn of(image: &Image, id: BrokerId, listener: ListenerRef<'_>) -> Option<BrokerAddress> {
+    fn of(image: &Image, id: BrokerId, listener: ListenerRef<'_>) -> Option<BrokerAddress> {
         let broker = image.brokers.get(&id).filter(|broker| !broker.fenced)?;
         let endpoint = listener.endpoint(broker)?;
         Some(BrokerAddress {
@@ -57,13 +57,13 @@ impl BrokerAddress {
 
 /// Chooses the broker that clients are told is the controller. Any live broker can stand for it, since each passes
 /// the controller's requests on. This broker is preferred.
-pub fn controller_for_clients(image: &Image, me: BrokerId) -> Option<BrokerId> {
+pub(crate) fn controller_for_clients(image: &Image, me: BrokerId) -> Option<BrokerId> {
     let live = |id: &BrokerId| image.brokers.get(id).is_some_and(|broker| !broker.fenced);
     Some(me).filter(live).or_else(|| image.brokers.keys().copied().find(live))
 }
 
 /// Returns the current leader, from the hint or from the image, whichever has the newer epoch.
-pub fn newest_leader(image: &Image, partition: TopicPartition, hint: Option<LeaderHint>) -> Option<LeaderHint> {
+pub(crate) fn newest_leader(image: &Image, partition: TopicPartition, hint: Option<LeaderHint>) -> Option<LeaderHint> {
     let known = image.partition(partition).map(|p| LeaderHint { leader: p.leader, epoch: p.leader_epoch });
     match (hint, known) {
         (Some(hint), Some(known)) if hint.epoch > known.epoch => Some(hint),
@@ -74,13 +74,13 @@ pub fn newest_leader(image: &Image, partition: TopicPartition, hint: Option<Lead
 
 /// The leaders that one response names, each once.
 #[derive(Debug, Default)]
-pub struct NamedLeaders {
+pub(crate) struct NamedLeaders {
     nodes: Vec<BrokerAddress>,
 }
 
 impl NamedLeaders {
     /// Adds the leader's address to the response. Returns whether the client can reach the leader.
-    pub fn name(&mut self, image: &Image, leader: BrokerId, listener: ListenerRef<'_>) -> bool {
+    pub(crate) fn name(&mut self, image: &Image, leader: BrokerId, listener: ListenerRef<'_>) -> bool {
         if self.nodes.iter().any(|node| node.id == leader) {
             return true;
         }
@@ -90,7 +90,7 @@ impl NamedLeaders {
         found
     }
 
-    pub fn into_nodes(self) -> Vec<BrokerAddress> {
+    pub(crate) fn into_nodes(self) -> Vec<BrokerAddress> {
         self.nodes
     }
 }

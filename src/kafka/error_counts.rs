@@ -4,13 +4,13 @@ use super::errors::Code;
 use highwater_telemetry::traffic::requests::{Api, ResponseErrors};
 use highwater_wire::apis::HasErrorCodes;
 
-pub fn count_errors(api: Api, response: &dyn HasErrorCodes) {
+pub(crate) fn count_errors(api: Api, response: &dyn HasErrorCodes) {
     let mut errors = ResponseErrors::of(api);
     response.error_codes(&mut |code| errors.add(code));
 }
 
 /// Counts a response that has only this code.
-pub fn count_code(api: Api, code: Code) {
+pub(crate) fn count_code(api: Api, code: Code) {
     ResponseErrors::of(api).add(code.code());
 }
 

@@ -10,17 +10,17 @@ use highwater_metadata::intent::{IntentError, SubmitError};
 use highwater_metadata::voters::request::VoterError;
 use highwater_records::error::RecordError;
 use highwater_replica::error::{LeaderHint, MirrorRefusal, PartitionError};
-pub use kafka_protocol::ResponseError as Code;
+pub(crate) use kafka_protocol::ResponseError as Code;
 
 /// An error code, and the message for the client's user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ErrorReply {
+pub(crate) struct ErrorReply {
     pub code: Code,
     pub message: String,
 }
 
 impl ErrorReply {
-    pub fn new(code: Code, message: impl Into<String>) -> ErrorReply {
+    pub(crate) fn new(code: Code, message: impl Into<String>) -> ErrorReply {
         ErrorReply { code, message: message.into() }
     }
 }
@@ -37,7 +37,7 @@ impl From<&SubmitError> for ErrorReply {
     }
 }
 
-pub fn partition(error: &PartitionError) -> Code {
+pub(crate) fn partition(error: &PartitionError) -> Code {
     match error {
         PartitionError::NotLeader(_) | PartitionError::NotHosted => Code::NotLeaderOrFollower,
         PartitionError::FencedEpoch(_) => Code::FencedLeaderEpoch,
@@ -58,7 +58,7 @@ pub fn partition(error: &PartitionError) -> Code {
 }
 
 /// Returns the leader that an error names, if it names one.
-pub fn leader_hint(error: &PartitionError) -> Option<LeaderHint> {
+pub(crate) fn leader_hint(error: &PartitionError) -> Option<LeaderHint> {
     match error {
         PartitionError::NotLeader(hint) | PartitionError::FencedEpoch(hint) => Some(*hint),
         _ => None,
@@ -66,11 +66,11 @@ pub fn leader_hint(error: &PartitionError) -> Option<LeaderHint> {
 }
 
 /// Whether an answer with this code names the current leader (KIP-951).
-pub fn wants_leader(code: Code) -> bool {
+pub(crate) fn wants_leader(code: Code) -> bool {
     matches!(code, Code::NotLeaderOrFollower | Code::FencedLeaderEpoch)
 }
 
-pub fn append(error: &AppendError) -> Code {
+fn append(error: &AppendError) -> Code {
     match error {
         AppendError::Invalid(error) => record(error),
         AppendError::TooLarge { .. } => Code::MessageTooLarge,
@@ -87,7 +87,7 @@ pub fn append(error: &AppendError) -> Code {
     }
 }
 
-pub fn record(error: &RecordError) -> Code {
+pub(crate) fn record(error: &RecordError) -> Code {
     match error {
         // The batch may have been damaged on its way, so sending it again may help.
         RecordError::TooShort(_) | RecordError::BadLength { .. } | RecordError::BadCrc { .. } => Code::CorruptMessage,
@@ -100,7 +100,7 @@ pub fn record(error: &RecordError) -> Code {
     }
 }
 
-pub fn group(error: &GroupError) -> i16 {
+pub(crate) fn group(error: &GroupError) -> i16 {
     let code = match error {
         GroupError::NotCoordinator => Code::NotCoordinator,
         GroupError::Loading => Code::CoordinatorLoadInProgress,
@@ -145,7 +145,7 @@ pub fn group(error: &GroupError) -> i16 {
 
 /// Translates errors about changes of the quorum's voters. Conditions that pass by themselves become a timeout, as in
 /// Kafka, because the controller has already waited for them as long as the caller allowed.
-pub fn voter(error: &VoterError) -> Code {
+pub(crate) fn voter(error: &VoterError) -> Code {
     match error {
         VoterError::AlreadyVotes(_) | VoterError::VotesWithOtherFolder { .. } => Code::DuplicateVoter,
         VoterError::NotAVoter(_) | VoterError::NotAMember(_) => Code::VoterNotFound,
@@ -163,7 +163,7 @@ pub fn voter(error: &VoterError) -> Code {
     }
 }
 
-pub fn intent(error: &IntentError) -> Code {
+pub(crate) fn intent(error: &IntentError) -> Code {
     match error {
         IntentError::Metadata(error) => metadata(error),
         IntentError::InvalidTopicName(_) => Code::InvalidTopicException,
@@ -179,7 +179,7 @@ pub fn intent(error: &IntentError) -> Code {
     }
 }
 
-pub fn metadata(error: &MetadataError) -> Code {
+fn metadata(error: &MetadataError) -> Code {
     match error {
         MetadataError::TopicExists(_) => Code::TopicAlreadyExists,
         MetadataError::UnknownTopic | MetadataError::UnknownPartition => Code::UnknownTopicOrPartition,
@@ -203,7 +203,7 @@ pub fn metadata(error: &MetadataError) -> Code {
 }
 
 /// All errors but a refusal are retriable: admin clients then look for another broker or ask again.
-pub fn submit(error: &SubmitError) -> Code {
+pub(crate) fn submit(error: &SubmitError) -> Code {
     match error {
         SubmitError::NoController | SubmitError::Stopping => Code::NotController,
         SubmitError::Timeout(_) | SubmitError::Unreachable(_) => Code::RequestTimedOut,

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 /// The handshake of one listener. Cheap to clone.
 #[derive(Clone)]
-pub struct Handshake {
+pub(crate) struct Handshake {
     tls: Arc<NodeTls>,
     acceptor: Acceptor,
     thread: Option<Arc<HandshakeThread>>,
@@ -27,7 +27,7 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    pub fn new(
+    pub(crate) fn new(
         tls: Arc<NodeTls>,
         services: &Services,
         listener: &ListenerConfig,
@@ -41,17 +41,17 @@ impl Handshake {
     }
 
     /// Returns how many connections can be in their handshake at once.
-    pub fn pending_max(&self) -> usize {
+    pub(crate) fn pending_max(&self) -> usize {
         if self.acceptor.is_tls() { HANDSHAKES_MAX } else { 0 }
     }
 
     /// Tells whether the listener has TLS or SASL.
-    pub fn is_secured(&self) -> bool {
+    pub(crate) fn is_secured(&self) -> bool {
         self.protocol != SecurityProtocol::Plaintext
     }
 
     /// Sets the identity in `context`. Returns `None` if the client is refused or the node stops.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         socket: TcpStream,
         context: &mut RequestContext,

@@ -39,7 +39,7 @@ mod outcome;
 mod producer_owners;
 mod repeated;
 mod reply;
-pub mod slow_log;
+mod slow_log;
 pub mod state;
 mod throttle;
 mod throttle_state;

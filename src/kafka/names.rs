@@ -5,18 +5,18 @@ use kafka_protocol::protocol::StrBytes;
 
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// Kafka's name for the log of the metadata quorum.
-pub const QUORUM_TOPIC: &str = "__cluster_metadata";
+pub(crate) const QUORUM_TOPIC: &str = "__cluster_metadata";
 
-pub fn text(value: &str) -> StrBytes {
+pub(crate) fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_string())
 }
 
-pub fn topic_name(name: &str) -> TopicName {
+pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
 /// Whether Kafka allows a topic of this name.
-pub fn is_valid_topic(name: &str) -> bool {
+pub(crate) fn is_valid_topic(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= TOPIC_NAME_BYTES_MAX
         && name != "."

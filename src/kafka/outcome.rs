@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The result of a request.
 #[derive(Debug)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     Reply(Reply),
     /// The connection closes once this reply is written.
     LastReply(Reply, CloseReason),
@@ -23,7 +23,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub fn reply(header: &Header, response: &impl Declared) -> Outcome {
+    pub(crate) fn reply(header: &Header, response: &impl Declared) -> Outcome {
         Outcome::encoded(codec::encode_reply(header.correlation_id, header.version, response))
     }
 
@@ -35,7 +35,7 @@ impl Outcome {
         }
     }
 
-    pub fn with_timing(mut self, timing: HandlerTiming) -> Outcome {
+    pub(crate) fn with_timing(mut self, timing: HandlerTiming) -> Outcome {
         if let Outcome::Reply(reply) = &mut self {
             reply.timing = timing;
         }
@@ -44,7 +44,7 @@ impl Outcome {
 }
 
 /// A request that has begun.
-pub enum Started {
+pub(crate) enum Started {
     Ready(Outcome),
     Later(BoxFuture<'static, Outcome>),
     /// A produce before its appends. No later request of the connection begins until this resolves.
@@ -53,7 +53,7 @@ pub enum Started {
 
 /// The reason why this broker closes a connection.
 #[derive(Debug, thiserror::Error)]
-pub enum CloseReason {
+pub(crate) enum CloseReason {
     #[error("cannot read a request: {0}")]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -78,7 +78,7 @@ pub enum CloseReason {
 
 impl CloseReason {
     /// Whether an operator can ignore this: the peer went away, or the protocol asks for the connection to be closed.
-    pub fn is_ordinary(&self) -> bool {
+    pub(crate) fn is_ordinary(&self) -> bool {
         let gone = |error: &io::Error| {
             use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut, UnexpectedEof};
             matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | TimedOut | UnexpectedEof)

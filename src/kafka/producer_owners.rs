@@ -20,13 +20,13 @@ pub struct ProducerOwners {
 }
 
 impl ProducerOwners {
-    pub fn is_confirmed(&self, transactional_id: &str, producer: ProducerId) -> bool {
+    pub(crate) fn is_confirmed(&self, transactional_id: &str, producer: ProducerId) -> bool {
         let hash = self.hasher.hash_one(transactional_id);
         self.owners.lock().get(&producer) == Some(&hash)
     }
 
     /// Notes a coordinator's confirmation. It stays true, because no producer id is given out twice.
-    pub fn confirm(&self, transactional_id: &str, producer: ProducerId) {
+    pub(crate) fn confirm(&self, transactional_id: &str, producer: ProducerId) {
         let hash = self.hasher.hash_one(transactional_id);
         let mut owners = self.owners.lock();
         if owners.len() >= PRODUCERS_MAX {

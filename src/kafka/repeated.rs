@@ -4,14 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 
 /// Keeps the first item of each key, in the order given.
-pub fn first_of_each<T, K: Hash + Eq>(items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
+pub(crate) fn first_of_each<T, K: Hash + Eq>(items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = HashSet::with_capacity(items.len());
     items.into_iter().filter(|item| seen.insert(key(item))).collect()
 }
 
 /// Keeps the first mention of each partition, over all topics. A topic keeps its place even if no partition of it is
 /// left.
-pub fn each_partition_once<T, K: Hash + Eq>(
+pub(crate) fn each_partition_once<T, K: Hash + Eq>(
     topics: &mut [T],
     key: impl Fn(&T) -> K,
     partitions: impl Fn(&mut T) -> &mut Vec<i32>,

@@ -15,7 +15,7 @@ const REPLY_BYTES_FREE: usize = 1 << 20;
 /// One whole response frame, length first. It stays in the pieces that it was made of, so that records are not
 /// copied.
 #[derive(Debug, Default)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub segments: VecDeque<Bytes>,
     held: Option<Lease>,
     pub timing: HandlerTiming,
@@ -23,7 +23,7 @@ pub struct Reply {
 
 /// The facts about a request's time that only its handler knows.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct HandlerTiming {
+pub(crate) struct HandlerTiming {
     /// The partition that a produce waited for longest, or that gave a fetch the most bytes.
     pub partition: Option<TopicPartition>,
     /// When a produce stopped waiting for the leader's disk.
@@ -33,21 +33,21 @@ pub struct HandlerTiming {
 }
 
 impl Reply {
-    pub fn of(frame: Bytes) -> Reply {
+    pub(crate) fn of(frame: Bytes) -> Reply {
         Reply::of_segments(VecDeque::from([frame]))
     }
 
-    pub fn of_segments(segments: VecDeque<Bytes>) -> Reply {
+    pub(crate) fn of_segments(segments: VecDeque<Bytes>) -> Reply {
         Reply { segments, ..Reply::default() }
     }
 
     /// Returns a reply whose bytes count in the node's budget until the kernel has taken the last one.
-    pub fn counted(segments: VecDeque<Bytes>, lease: Lease) -> Reply {
+    pub(crate) fn counted(segments: VecDeque<Bytes>, lease: Lease) -> Reply {
         Reply { segments, held: Some(lease), ..Reply::default() }
     }
 
     /// Counts a large reply in `budget`. Returns false if the budget has no room for it.
-    pub fn reserve(&mut self, budget: &Arc<Budget>) -> bool {
+    pub(crate) fn reserve(&mut self, budget: &Arc<Budget>) -> bool {
         let uncounted = self.len().saturating_sub(self.held.as_ref().map_or(0, Lease::bytes));
         if uncounted <= REPLY_BYTES_FREE {
             return true;
@@ -60,7 +60,7 @@ impl Reply {
     }
 
     /// Overwrites the throttle time, if this version of the response has one.
-    pub fn set_throttle_time(&mut self, key: i16, version: i16, time_ms: i32) {
+    pub(crate) fn set_throttle_time(&mut self, key: i16, version: i16, time_ms: i32) {
         // The length may be a piece of its own. The second piece then holds the field.
         let front: Vec<Bytes> = self.segments.drain(..self.segments.len().min(2)).collect();
         let mut front = Bytes::from(front.concat());
@@ -68,7 +68,7 @@ impl Reply {
         self.segments.push_front(front);
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.segments.iter().map(Bytes::len).sum()
     }
 }
@@ -77,13 +77,13 @@ impl Reply {
 ///
 /// Invariants: `replies` holds no empty segment and no reply without a segment; `bytes` is the sum of all segments.
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     replies: VecDeque<Reply>,
     bytes: usize,
 }
 
 impl Outbox {
-    pub fn push(&mut self, mut reply: Reply) {
+    pub(crate) fn push(&mut self, mut reply: Reply) {
         reply.segments.retain(|segment| !segment.is_empty());
         if !reply.segments.is_empty() {
             self.bytes += reply.len();
@@ -91,27 +91,27 @@ impl Outbox {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.replies.is_empty()
     }
 
     /// Counts the replies that are not yet completely written.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.replies.len()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Fills `slices` with the next bytes to write. Returns how many slices were filled.
-    pub fn fill<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
+    pub(crate) fn fill<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
         let pieces = self.replies.iter().flat_map(|reply| &reply.segments);
         slices.iter_mut().zip(pieces).map(|(slice, piece)| *slice = IoSlice::new(piece)).count()
     }
 
     /// Removes `count` bytes that were written.
-    pub fn advance(&mut self, mut count: usize) {
+    pub(crate) fn advance(&mut self, mut count: usize) {
         assert!(count <= self.bytes, "the socket took more bytes than the outbox holds");
         self.bytes -= count;
         while count > 0 {

@@ -30,7 +30,7 @@ impl Default for SlowLog {
     }
 }
 
-pub struct SlowRequest<'a> {
+pub(crate) struct SlowRequest<'a> {
     pub api: Api,
     pub client: ClientKey,
     pub peer: SocketAddr,
@@ -60,12 +60,12 @@ impl SlowLog {
         }
     }
 
-    pub fn is_slow(&self, latency: Duration) -> bool {
+    pub(crate) fn is_slow(&self, latency: Duration) -> bool {
         latency >= Duration::from_millis(self.threshold_ms.load(Relaxed))
     }
 
     /// Counts a slow request, and logs it unless there were too many in this second.
-    pub fn report(&self, request: &SlowRequest<'_>) {
+    pub(crate) fn report(&self, request: &SlowRequest<'_>) {
         let stage = request.times.involuntary().max_by_key(|(_, time)| *time).map_or(Stage::Handle, |(stage, _)| stage);
         requests::add_slow(stage);
         let Some(left_out) = self.limit.admit() else { return };

@@ -23,7 +23,7 @@ use std::thread;
 use tokio::sync::Semaphore;
 
 /// Bytes of requests being read, over all connections.
-pub const REQUEST_BYTES_MAX: usize = 512 << 20;
+pub(crate) const REQUEST_BYTES_MAX: usize = 512 << 20;
 /// Bytes of replies waiting to be written, over all connections. Fetches read less as this fills up.
 const REPLY_BYTES_MAX: usize = 512 << 20;
 /// Fetch sessions of followers: one for each follower's fetcher, and those that a restart left behind.

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Starts a request of `bytes` bytes with `start`, and charges it if its client has quotas.
-pub fn metered(
+pub(crate) fn metered(
     context: &RequestContext,
     header: &Header,
     bytes: usize,
@@ -38,7 +38,7 @@ pub fn metered(
 }
 
 /// Runs blocking work for a request, and charges its time if the client has quotas.
-pub fn charged<T>(meter: Option<&Meter>, work: impl FnOnce() -> T) -> T {
+pub(crate) fn charged<T>(meter: Option<&Meter>, work: impl FnOnce() -> T) -> T {
     let Some(meter) = meter else { return work() };
     let mut busy = Duration::ZERO;
     let result = timed(&mut busy, work);
@@ -55,7 +55,7 @@ fn timed<T>(busy: &mut Duration, work: impl FnOnce() -> T) -> T {
 }
 
 /// Charges usage to the quotas of one client.
-pub struct Meter {
+pub(crate) struct Meter {
     services: Arc<Services>,
     limits: Arc<ClientLimits>,
     state: Arc<ThrottleState>,
@@ -63,7 +63,7 @@ pub struct Meter {
 
 impl Meter {
     /// Returns `None` if the request's client has no quotas. Other brokers never have any.
-    pub fn of(context: &RequestContext) -> Option<Meter> {
+    pub(crate) fn of(context: &RequestContext) -> Option<Meter> {
         Meter::of_client(context, &context.client_id)
     }
 
@@ -121,7 +121,7 @@ impl Meter {
     }
 
     /// Returns the most bytes that a fetch may read. The error is the throttle time of a fetch that must stay empty.
-    pub fn admit_fetch(&self) -> Result<usize, i32> {
+    pub(crate) fn admit_fetch(&self) -> Result<usize, i32> {
         let Some(limit) = self.limits.get(QuotaKind::FetchedBytes) else { return Ok(usize::MAX) };
         let debt = self.charge(QuotaKind::FetchedBytes, 0.0);
         limit.fetchable_bytes(debt, self.state.has_waited_to_fetch.load(Relaxed)).ok_or(throttle_time_ms(debt))
@@ -129,7 +129,7 @@ impl Meter {
 
     /// Charges created or deleted partitions, and returns the charge. Returns `None` if the client is in debt and
     /// `is_refusable`.
-    pub fn try_mutate(&self, partitions: usize, is_refusable: bool) -> Option<f64> {
+    pub(crate) fn try_mutate(&self, partitions: usize, is_refusable: bool) -> Option<f64> {
         let Some(limit) = self.limits.get(QuotaKind::Mutations) else { return Some(0.0) };
         // The count may be a typing error, and a client that has gone gets no refund.
         let units = (partitions as f64).min(limit.level_of_longest_wait());
@@ -141,7 +141,7 @@ impl Meter {
     }
 
     /// Adds usage, and returns the client's wait.
-    pub fn charge(&self, kind: QuotaKind, units: f64) -> Duration {
+    pub(crate) fn charge(&self, kind: QuotaKind, units: f64) -> Duration {
         let charge = |limit| self.services.state.quotas.charge(limit, units, clock::now());
         self.limits.get(kind).map_or(Duration::ZERO, charge)
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 #[derive(Debug, Default)]
-pub struct ThrottleState {
+pub(crate) struct ThrottleState {
     /// Requests set it, and the connection then begins no request for this long.
     pub mute: PendingWait,
     /// A handler sets it, and the wait begins with the handler's answer.
@@ -26,7 +26,7 @@ struct CachedLimits {
 
 impl ThrottleState {
     /// Returns the connection's quotas. Calls `look_up` only if the metadata's revision or the client id has changed.
-    pub fn limits(
+    pub(crate) fn limits(
         &self,
         revision: u64,
         client_id: &str,
@@ -41,19 +41,19 @@ impl ThrottleState {
 
 /// A wait that has not begun yet, in milliseconds.
 #[derive(Debug, Default)]
-pub struct PendingWait(AtomicU32);
+pub(crate) struct PendingWait(AtomicU32);
 
 impl PendingWait {
-    pub fn raise_to(&self, wait: Duration) {
+    pub(crate) fn raise_to(&self, wait: Duration) {
         self.0.fetch_max(throttle_time_ms(wait).unsigned_abs(), Relaxed);
     }
 
-    pub fn take(&self) -> Option<Duration> {
+    pub(crate) fn take(&self) -> Option<Duration> {
         (self.0.load(Relaxed) > 0).then(|| Duration::from_millis(self.0.swap(0, Relaxed).into()))
     }
 }
 
 /// Returns a wait as answers carry it. It is rounded up, so that a client which has waited is out of debt.
-pub fn throttle_time_ms(wait: Duration) -> i32 {
+pub(crate) fn throttle_time_ms(wait: Duration) -> i32 {
     i32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Bound: the requests that the connection admits at a time.
-pub struct RequestTimers {
+pub(crate) struct RequestTimers {
     traffic: Arc<ConnectionTraffic>,
     slow_log: Arc<SlowLog>,
     peer: SocketAddr,
@@ -43,7 +43,7 @@ struct Timer {
 }
 
 impl RequestTimers {
-    pub fn new(
+    pub(crate) fn new(
         traffic: Arc<ConnectionTraffic>,
         slow_log: Arc<SlowLog>,
         peer: SocketAddr,
@@ -53,20 +53,20 @@ impl RequestTimers {
         RequestTimers { traffic, slow_log, peer, is_from_broker, arrived: None, running, sending }
     }
 
-    pub fn arrived(&mut self, header: &Header, now: Instant) {
+    pub(crate) fn arrived(&mut self, header: &Header, now: Instant) {
         self.traffic.add_request(header.client_id.as_deref().unwrap_or_default());
         self.arrived = Some(Timer::new(header.api_key, now));
     }
 
     /// A request that was held back goes on.
-    pub fn resumed(&mut self, now: Instant) {
+    pub(crate) fn resumed(&mut self, now: Instant) {
         if let Some(timer) = &mut self.arrived {
             // Any other request was held back by the client's own earlier requests, or by its quota.
             timer.count(if timer.key == PRODUCE { Stage::Queue } else { Stage::Wait }, now);
         }
     }
 
-    pub fn started(&mut self, is_behind_parked: bool, now: Instant) {
+    pub(crate) fn started(&mut self, is_behind_parked: bool, now: Instant) {
         if let Some(mut timer) = self.arrived.take() {
             timer.count(if timer.key == PRODUCE { Stage::Append } else { Stage::Handle }, now);
             self.running.push_back(Timer { is_behind_parked, ..timer });
@@ -74,7 +74,7 @@ impl RequestTimers {
     }
 
     /// The oldest running request has its outcome. `timing` is `None` without a reply, and `at` without a wait.
-    pub fn ended(&mut self, timing: Option<HandlerTiming>, at: Option<Instant>) {
+    pub(crate) fn ended(&mut self, timing: Option<HandlerTiming>, at: Option<Instant>) {
         let Some(mut timer) = self.running.pop_front() else { return };
         if let Some(at) = at {
             timer.count_handler(timing.unwrap_or_default(), at);
@@ -89,7 +89,7 @@ impl RequestTimers {
     }
 
     /// The socket has taken all replies but the last `unwritten`.
-    pub fn written(&mut self, unwritten: usize, now: Instant) {
+    pub(crate) fn written(&mut self, unwritten: usize, now: Instant) {
         while self.sending.len() > unwritten
             && let Some(mut timer) = self.sending.pop_front()
         {
@@ -99,7 +99,7 @@ impl RequestTimers {
     }
 
     /// A quota has muted the connection for this much longer.
-    pub fn muted(&self, time: Duration) {
+    pub(crate) fn muted(&self, time: Duration) {
         self.traffic.add_throttle(u64::try_from(time.as_millis()).unwrap_or(0));
     }
 

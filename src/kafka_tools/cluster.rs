@@ -54,7 +54,7 @@ pub enum Cub {
 
 /// As in Kafka, a broker that cannot be reached at its advertised address gets a line and does not fail the command.
 /// Health checks rely on that, because they run where `localhost` means another machine.
-pub async fn api_versions(flags: ApiVersions) -> anyhow::Result<()> {
+pub(crate) async fn api_versions(flags: ApiVersions) -> anyhow::Result<()> {
     let mut any = flags.connection.open()?;
     let mut brokers = connection::brokers(&mut any).await?.brokers;
     brokers.sort_by_key(|broker| broker.node_id);
@@ -86,13 +86,13 @@ fn api_line(api: &ApiVersion) -> String {
     format!("{name}({key}): {range} [usable: {max}]")
 }
 
-pub async fn cluster_id(Cluster::ClusterId { bootstrap_server, config }: Cluster) -> anyhow::Result<()> {
+pub(crate) async fn cluster_id(Cluster::ClusterId { bootstrap_server, config }: Cluster) -> anyhow::Result<()> {
     let mut any = AnyBroker::new(bootstrap_server.0, connection::settings(config.as_deref())?, connection::PATIENCE);
     let id = connection::brokers(&mut any).await?.cluster_id.context("the broker names no cluster id")?;
     output::line(format!("Cluster ID: {}", id.as_str()))
 }
 
-pub async fn wait_for_brokers(command: Cub) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_brokers(command: Cub) -> anyhow::Result<()> {
     let Cub::KafkaReady { bootstrap, config, brokers, timeout_seconds } = command;
     let patience = Duration::from_secs(timeout_seconds.into());
     let until = Instant::now() + patience;

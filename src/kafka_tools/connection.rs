@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Kafka's tools wait this long for a broker. Set-up containers rely on it when they start beside the broker.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const METADATA_VERSION: i16 = 12;
 
 /// The addresses of `--bootstrap-server`, each as `HOST:PORT`.
@@ -36,7 +36,7 @@ impl std::str::FromStr for Bootstrap {
 }
 
 #[derive(Debug, Args)]
-pub struct ConnectionFlags {
+pub(crate) struct ConnectionFlags {
     /// Kafka addresses of the brokers
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap_server: Bootstrap,
@@ -46,26 +46,26 @@ pub struct ConnectionFlags {
 }
 
 impl ConnectionFlags {
-    pub fn open(&self) -> anyhow::Result<AnyBroker> {
+    pub(crate) fn open(&self) -> anyhow::Result<AnyBroker> {
         Ok(AnyBroker::new(self.bootstrap_server.0.clone(), settings(self.command_config.as_deref())?, PATIENCE))
     }
 }
 
-pub fn settings(file: Option<&Path>) -> anyhow::Result<ClientSettings> {
+pub(crate) fn settings(file: Option<&Path>) -> anyhow::Result<ClientSettings> {
     file.map_or_else(|| Ok(ClientSettings::default()), ClientSettings::read)
 }
 
-pub async fn brokers(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
+pub(crate) async fn brokers(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
     broker.call(METADATA_VERSION, &metadata_of_cluster()).await
 }
 
-pub async fn all_topics(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
+pub(crate) async fn all_topics(broker: &mut AnyBroker) -> anyhow::Result<MetadataResponse> {
     broker.call(METADATA_VERSION, &MetadataRequest::default().with_topics(None)).await
 }
 
 /// Asks for a topic as Java's clients do, so that a broker with `auto.create.topics.enable` creates it. Returns false if
 /// the topic does not exist yet.
-pub async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<bool> {
+pub(crate) async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<bool> {
     check_name(topic)?;
     let response =
         broker.call(METADATA_VERSION, &metadata_of_topics([topic]).with_allow_auto_topic_creation(true)).await?;
@@ -77,7 +77,7 @@ pub async fn auto_create(broker: &mut AnyBroker, topic: &str) -> anyhow::Result<
 }
 
 /// Turns the error of a response into the broker's message, or the name of the code.
-pub fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
+pub(crate) fn check(code: i16, message: Option<&StrBytes>) -> anyhow::Result<()> {
     let name = error_code::name(code).unwrap_or_else(|| format!("error {code}"));
     match message.filter(|message| !message.is_empty()) {
         _ if code == 0 => Ok(()),

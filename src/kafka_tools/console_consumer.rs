@@ -79,7 +79,7 @@ fn offset(text: &str) -> Result<Start, &'static str> {
     }
 }
 
-pub async fn run(flags: ConsoleConsumer) -> anyhow::Result<()> {
+pub(crate) async fn run(flags: ConsoleConsumer) -> anyhow::Result<()> {
     let layout = layout::of(Properties::new(&flags.property))?;
     let (settings, mut client) = Properties::of_client(flags.config.as_deref(), &flags.consumer_property, &RELEVANT)?;
     let group = flags.group.clone().or(client.take("group.id")).filter(|_| flags.partition.is_none());

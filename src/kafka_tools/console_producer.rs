@@ -43,7 +43,7 @@ pub struct ConsoleProducer {
     request_required_acks: Option<Acks>,
 }
 
-pub async fn run(flags: ConsoleProducer) -> anyhow::Result<()> {
+pub(crate) async fn run(flags: ConsoleProducer) -> anyhow::Result<()> {
     let format = LineFormat::of(Properties::new(&flags.property))?;
     let (settings, mut client) = Properties::of_client(flags.config.as_deref(), &flags.producer_property, &RELEVANT)?;
     let acks = Acks::from_str(&client.take_or("acks", "all"), true).map_err(|_| anyhow!("acks must be 0, 1 or all"))?;

@@ -29,24 +29,24 @@ const TUNING: [&str; 15] = [
 
 /// Settings by name. Each reader takes its own, so that the rest can be refused. It has no `Debug`, because of secrets.
 #[derive(Default)]
-pub struct Properties {
+pub(crate) struct Properties {
     values: BTreeMap<String, String>,
 }
 
 /// Parses `NAME=VALUE`. The value keeps its blanks, because a separator may be one.
-pub fn property(text: &str) -> Result<(String, String), String> {
+pub(crate) fn property(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("it is not of the form NAME=VALUE")?;
     Ok((name.to_string(), value.to_string()))
 }
 
 impl Properties {
-    pub fn new(flags: &[(String, String)]) -> Properties {
+    pub(crate) fn new(flags: &[(String, String)]) -> Properties {
         Properties { values: flags.iter().cloned().collect() }
     }
 
     /// Returns the client's credentials and its other settings. Flags win over the file. Of the file's other settings
     /// only those in `relevant` count, because one file often serves several kinds of client.
-    pub fn of_client(
+    pub(crate) fn of_client(
         file: Option<&Path>,
         flags: &[(String, String)],
         relevant: &[&str],
@@ -69,21 +69,21 @@ impl Properties {
         Ok((settings.context("cannot use the client's properties")?, others))
     }
 
-    pub fn take(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         self.values.remove(name)
     }
 
-    pub fn take_or(&mut self, name: &str, default: &str) -> String {
+    pub(crate) fn take_or(&mut self, name: &str, default: &str) -> String {
         self.take(name).unwrap_or_else(|| default.to_string())
     }
 
-    pub fn take_switch(&mut self, name: &str, default: bool) -> anyhow::Result<bool> {
+    pub(crate) fn take_switch(&mut self, name: &str, default: bool) -> anyhow::Result<bool> {
         let Some(value) = self.take(name) else { return Ok(default) };
         value.trim().to_lowercase().parse().with_context(|| format!("{name} must be true or false"))
     }
 
     /// Takes a setting of which only these values can be honoured.
-    pub fn take_only(&mut self, name: &str, supported: &[&str]) -> anyhow::Result<()> {
+    pub(crate) fn take_only(&mut self, name: &str, supported: &[&str]) -> anyhow::Result<()> {
         let Some(value) = self.take(name) else { return Ok(()) };
         let is_supported = supported.iter().any(|one| one.eq_ignore_ascii_case(value.trim()));
         ensure!(
@@ -94,7 +94,7 @@ impl Properties {
         Ok(())
     }
 
-    pub fn refuse_rest(self) -> anyhow::Result<()> {
+    pub(crate) fn refuse_rest(self) -> anyhow::Result<()> {
         match self.values.keys().next() {
             Some(name) => bail!("the property {name} is not supported by Highwater's stand-in for Kafka's script"),
             None => Ok(()),

@@ -26,7 +26,7 @@ pub enum Storage {
     },
 }
 
-pub fn run(command: Storage) -> anyhow::Result<()> {
+pub(crate) fn run(command: Storage) -> anyhow::Result<()> {
     match command {
         Storage::RandomUuid => output::line(URL_SAFE_NO_PAD.encode(random::uuid())),
         Storage::Format { add_scram, .. } => {

@@ -84,7 +84,7 @@ fn assignment(text: &str) -> Result<Assignment, std::num::ParseIntError> {
     text.split(',').map(replicas).collect::<Result<_, _>>().map(Assignment)
 }
 
-pub async fn run(flags: Topics) -> anyhow::Result<()> {
+pub(crate) async fn run(flags: Topics) -> anyhow::Result<()> {
     let done = execute(&flags).await;
     // Kafka prints this line on standard output, where scripts look for "already exists".
     if let Err(error) = &done {

@@ -13,16 +13,16 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub fn namespace() -> anyhow::Result<String> {
+pub(crate) fn namespace() -> anyhow::Result<String> {
     service_account("namespace")
 }
 
-pub fn get(path: &str) -> anyhow::Result<Value> {
+pub(crate) fn get(path: &str) -> anyhow::Result<Value> {
     call("GET", path, None)
 }
 
 /// Returns the response. The body of a PATCH is a JSON merge patch.
-pub fn call(method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
+pub(crate) fn call(method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
     let variable =
         |name: &str| std::env::var(name).map_err(|_| anyhow!("{name} is not set; this command works only in a pod"));
     let server = host_and_port(&variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);

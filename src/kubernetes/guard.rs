@@ -19,7 +19,7 @@ const ROUND_EVERY: Duration = Duration::from_secs(1);
 const ACCEPTS_MAX: usize = 128;
 
 /// Runs until the process is killed. All state is in Kubernetes, so a new guard goes on where this one ends.
-pub fn run(ready_address: SocketAddr, checksum: &str, stateful_sets: &[String]) -> anyhow::Result<()> {
+pub(crate) fn run(ready_address: SocketAddr, checksum: &str, stateful_sets: &[String]) -> anyhow::Result<()> {
     let namespace = api::namespace()?;
     let (mut seen, mut changed_at) = (Vec::new(), clock::now());
     let (mut ready_port, mut told) = (None, String::new());

@@ -8,7 +8,7 @@ use std::time::Duration;
 const FORCE_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default)]
-pub struct Pod {
+pub(crate) struct Pod {
     pub name: String,
     pub uid: String,
     pub node: i32,
@@ -25,14 +25,14 @@ pub struct Pod {
 }
 
 #[derive(Clone, Copy)]
-pub struct Policy {
+pub(crate) struct Policy {
     pub allow_downtime: bool,
     pub force: bool,
     /// The time for which all pods must be ready before the next one stops.
     pub pause: Duration,
 }
 
-pub struct Release {
+pub(crate) struct Release {
     /// In the order of replacement.
     pub pods: Vec<Pod>,
     /// The sum of the StatefulSets' replicas.
@@ -40,7 +40,7 @@ pub struct Release {
     pub policy: Policy,
 }
 
-pub enum Step<'a> {
+pub(crate) enum Step<'a> {
     Done,
     Wait(String),
     /// Replaces a ready pod. The budget then keeps a drain from taking another pod at the same moment.
@@ -52,7 +52,7 @@ pub enum Step<'a> {
 impl Release {
     /// Returns a pod that must not stop, and that the shared budget would not protect. All pods are held then, because
     /// Kubernetes does not count a budget's pods again when one of them leaves it.
-    pub fn endangered_pod(&self) -> Option<&Pod> {
+    pub(crate) fn endangered_pod(&self) -> Option<&Pod> {
         // While a pod is unready, the shared budget protects the ready ones, and lets the unready one go.
         let has_unready = self.pods.iter().any(|pod| !pod.is_ready);
         self.pods.iter().find(|pod| {
@@ -63,7 +63,7 @@ impl Release {
     }
 
     /// `unchanged_for` is the time since a pod last came, went, or changed its readiness.
-    pub fn next_step(&self, unchanged_for: Duration) -> Step<'_> {
+    pub(crate) fn next_step(&self, unchanged_for: Duration) -> Step<'_> {
         let unready = || self.pods.iter().filter(|pod| !pod.is_ready);
         let broken = || unready().filter(|pod| pod.is_outdated && !pod.is_terminating);
         let yields_to_force = |pod: &&Pod| pod.verdict.is_none() || self.can_stop(pod) || unchanged_for >= FORCE_AFTER;
@@ -94,7 +94,7 @@ impl Release {
 }
 
 /// Says why the pod cannot stop.
-pub fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
+pub(crate) fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
     let details = format!("`highwater broker can-stop {node}` says why");
     match verdict {
         None => format!("no node can tell whether pod {name} can stop"),

@@ -12,8 +12,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub const BUDGET_LABEL: &str = "highwater/budget";
-pub const SHARED_BUDGET: &str = "shared";
+pub(crate) const BUDGET_LABEL: &str = "highwater/budget";
+pub(crate) const SHARED_BUDGET: &str = "shared";
 const ADMIN_PORT: u16 = 9094;
 const PAGE_BYTES_MAX: u64 = 1 << 20;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -22,7 +22,7 @@ const FAILURES_MAX: usize = 3;
 
 /// Reads the release, without verdicts. Fails until all StatefulSets carry `checksum`, because Helm changes them and
 /// the guard one after the other.
-pub fn read(namespace: &str, stateful_sets: &[String], checksum: &str) -> anyhow::Result<Release> {
+pub(crate) fn read(namespace: &str, stateful_sets: &[String], checksum: &str) -> anyhow::Result<Release> {
     let (mut pods, mut pods_wanted, mut policy) = (Vec::new(), 0, None);
     for name in stateful_sets {
         let set = api::get(&format!("apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"))?;
@@ -71,7 +71,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Fills in the verdicts. A pod whose node never joined the cluster can stop.
-pub fn add_verdicts(pods: &mut [Pod]) {
+pub(crate) fn add_verdicts(pods: &mut [Pod]) {
     let verdicts = ask(pods);
     for pod in pods {
         pod.verdict = verdicts.as_ref().map(|verdicts| verdicts.get(&pod.node).copied().unwrap_or_default());

@@ -30,7 +30,7 @@ impl Damage {
     }
 
     /// Whether the damage is a bad sector. A disk may take seconds to fail each read of it.
-    pub fn is_unreadable(&self) -> bool {
+    pub(crate) fn is_unreadable(&self) -> bool {
         self.reason.starts_with(UNREADABLE)
     }
 

@@ -21,19 +21,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub mod batch_check;
-pub mod offset_index;
-pub mod reindex;
-pub mod scan;
-pub mod table;
-pub mod time_index;
-pub mod walk;
+pub(crate) mod batch_check;
+pub(crate) mod offset_index;
+pub(crate) mod reindex;
+pub(crate) mod scan;
+pub(crate) mod table;
+pub(crate) mod time_index;
+pub(crate) mod walk;
 
 /// Largest size of a segment. Positions in the index have four bytes, and Kafka reads them as signed.
-pub const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
+pub(crate) const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// One segment, open or not.
-pub struct Segment {
+pub(crate) struct Segment {
     /// Differs from the ids of all other segments of this process. Compaction replaces a segment by one with the same
     /// base offset.
     pub id: u64,
@@ -58,12 +58,12 @@ enum Newest {
 
 impl Segment {
     /// Makes a segment without bytes, and perhaps without a file.
-    pub fn empty(files: &Arc<OpenFiles>, folder: &Arc<Path>, base: Offset) -> Arc<Segment> {
+    pub(crate) fn empty(files: &Arc<OpenFiles>, folder: &Arc<Path>, base: Offset) -> Arc<Segment> {
         Self::empty_with_names(files, folder, base, |extension| file_name(base, extension))
     }
 
     /// Makes a segment without bytes, whose files have the names that `name` gives them by their extension.
-    pub fn empty_with_names(
+    pub(crate) fn empty_with_names(
         files: &Arc<OpenFiles>,
         folder: &Arc<Path>,
         base: Offset,
@@ -81,7 +81,7 @@ impl Segment {
     }
 
     /// Opens a segment whose indexes on disk are good.
-    pub fn existing(files: &Arc<OpenFiles>, folder: &Arc<Path>, base: Offset, size: u64) -> Arc<Segment> {
+    pub(crate) fn existing(files: &Arc<OpenFiles>, folder: &Arc<Path>, base: Offset, size: u64) -> Arc<Segment> {
         Arc::new(Segment {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             base,
@@ -93,17 +93,17 @@ impl Segment {
         })
     }
 
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
 
     /// Shows the bytes below `size` to readers.
-    pub fn publish_size(&self, size: u64) {
+    pub(crate) fn publish_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
     }
 
     /// Whether the index can hold the offset `last`, which it stores relative to the segment's base.
-    pub fn can_index(&self, last: Offset) -> bool {
+    pub(crate) fn can_index(&self, last: Offset) -> bool {
         last - self.base <= i64::from(i32::MAX)
     }
 
@@ -117,7 +117,13 @@ impl Segment {
 
     /// Notes a batch for the indexes, in memory only. `since_index` counts the bytes since the last row. A new row is
     /// made when it exceeds `interval`.
-    pub fn note(&self, header: &BatchHeader, position: u64, since_index: &mut u64, interval: u32) -> io::Result<()> {
+    pub(crate) fn note(
+        &self,
+        header: &BatchHeader,
+        position: u64,
+        since_index: &mut u64,
+        interval: u32,
+    ) -> io::Result<()> {
         let last = header.last_offset();
         let newest = {
             let mut newest = self.newest.lock();
@@ -143,22 +149,22 @@ impl Segment {
     }
 
     /// Returns the position and the end offset of the last batch that the index knows at or before `position`.
-    pub fn indexed_batch_up_to(&self, position: u64) -> io::Result<Option<(u64, Offset)>> {
+    pub(crate) fn indexed_batch_up_to(&self, position: u64) -> io::Result<Option<(u64, Offset)>> {
         Ok(self.offsets.last_up_to(position)?.map(|row| (u64::from(row.position), self.absolute(row.relative) + 1)))
     }
 
     /// The size of the larger index in bytes.
-    pub fn index_bytes(&self) -> u64 {
+    pub(crate) fn index_bytes(&self) -> u64 {
         self.offsets.bytes().max(self.times.bytes())
     }
 
-    pub fn spill_if_many(&self) -> io::Result<()> {
+    pub(crate) fn spill_if_many(&self) -> io::Result<()> {
         self.offsets.spill_if_many()?;
         self.times.spill_if_many()
     }
 
     /// Writes both indexes to their files, without a sync. The time index ends with the segment's largest timestamp.
-    pub fn write_indexes(&self) -> io::Result<Vec<Arc<disk::File>>> {
+    pub(crate) fn write_indexes(&self) -> io::Result<Vec<Arc<disk::File>>> {
         if let Some((timestamp_ms, offset)) = self.newest()? {
             self.times.push_if_later(TimeIndexRow { timestamp_ms, relative: self.relative(offset) })?;
         }
@@ -166,7 +172,7 @@ impl Segment {
     }
 
     /// The largest timestamp and the last offset of the batch that has it; `None` if no batch has one.
-    pub fn newest(&self) -> io::Result<Option<(i64, Offset)>> {
+    pub(crate) fn newest(&self) -> io::Result<Option<(i64, Offset)>> {
         self.known(&mut self.newest.lock())
     }
 
@@ -183,17 +189,17 @@ impl Segment {
 
     /// Returns where the batch that holds `offset` begins, or a position a little before it. No batch is read: the
     /// index knows one batch in every few KiB.
-    pub fn position_before(&self, offset: Offset) -> io::Result<u64> {
+    pub(crate) fn position_before(&self, offset: Offset) -> io::Result<u64> {
         Ok(u64::from(self.offsets.lookup(Reach::Disk, self.relative(offset))?).min(self.size()))
     }
 
     /// The first batch that ends at or after `offset`; `None` if all end before it.
-    pub fn locate(&self, offset: Offset) -> Result<Option<LocatedBatch>, ReadError> {
+    pub(crate) fn locate(&self, offset: Offset) -> Result<Option<LocatedBatch>, ReadError> {
         self.locate_within(Reach::Disk, offset)
     }
 
     /// As [`locate`](Segment::locate), but index and headers are read only within `reach`.
-    pub fn locate_within(&self, reach: Reach, offset: Offset) -> Result<Option<LocatedBatch>, ReadError> {
+    pub(crate) fn locate_within(&self, reach: Reach, offset: Offset) -> Result<Option<LocatedBatch>, ReadError> {
         let size = self.size();
         if size == 0 {
             return Ok(None);
@@ -239,7 +245,7 @@ impl Segment {
     }
 
     /// Returns a position from which a walk meets the first batch whose largest timestamp is ≥ `timestamp_ms`.
-    pub fn position_for_time(&self, timestamp_ms: i64, from: Offset) -> Result<u64, ReadError> {
+    pub(crate) fn position_for_time(&self, timestamp_ms: i64, from: Offset) -> Result<u64, ReadError> {
         let start = match self.times.at_or_before(timestamp_ms)? {
             Some(row) => self.absolute(row.relative).max(from),
             None => from,
@@ -249,14 +255,14 @@ impl Segment {
 
     /// Returns the largest timestamp that the time index knows of batches below `upper`, and the last offset of the
     /// batch that has it. The caller must still look at the batches at and after that offset.
-    pub fn newest_indexed_below(&self, upper: Offset) -> io::Result<Option<(i64, Offset)>> {
+    pub(crate) fn newest_indexed_below(&self, upper: Offset) -> io::Result<Option<(i64, Offset)>> {
         Ok(self.times.below_offset(self.relative(upper))?.map(|row| (row.timestamp_ms, self.absolute(row.relative))))
     }
 
     /// Returns the largest timestamp below `position`, and the last offset of the batch that has it. `position` is
     /// where the first batch of offset `end` or later begins. It reads the time index's last row and the batches after
     /// it, and changes nothing.
-    pub fn newest_below(&self, position: u64, end: Offset) -> Result<Option<(i64, Offset)>, ReadError> {
+    pub(crate) fn newest_below(&self, position: u64, end: Offset) -> Result<Option<(i64, Offset)>, ReadError> {
         let mut newest = self.newest_indexed_below(end)?;
         let from = match newest {
             Some((_, offset)) if position > 0 => self.locate(offset)?.map_or(position, |step| step.position),
@@ -277,7 +283,7 @@ impl Segment {
 
     /// Cuts the segment at `position`. `end` is the offset of the first batch cut off, and `newest` the answer of
     /// [`Segment::newest_below`] for this position. When this returns, the bytes are durably gone from the file.
-    pub fn truncate(&self, position: u64, end: Offset, newest: Option<(i64, Offset)>) -> io::Result<()> {
+    pub(crate) fn truncate(&self, position: u64, end: Offset, newest: Option<(i64, Offset)>) -> io::Result<()> {
         self.publish_size(position);
         if disk::exists(&self.log.path()) {
             let file = self.log.get()?;
@@ -291,14 +297,14 @@ impl Segment {
     }
 
     /// Keeps the segment's files open, so that it can be read on when they have been replaced or removed.
-    pub fn keep_open(&self) -> io::Result<()> {
+    pub(crate) fn keep_open(&self) -> io::Result<()> {
         self.log.keep_open()?;
         self.offsets.keep_open()?;
         self.times.keep_open()
     }
 
     /// Removes the segment's files: renames them now, and deletes them later on the remover's thread.
-    pub fn remove(&self, folder: &Path, remover: &Remover) -> io::Result<()> {
+    pub(crate) fn remove(&self, folder: &Path, remover: &Remover) -> io::Result<()> {
         for path in self.paths(folder) {
             remover.remove_later(&path)?;
         }
@@ -311,12 +317,12 @@ impl Segment {
 }
 
 /// "00000000000000000123.log": twenty digits, so that names sort as offsets do.
-pub fn file_name(base: Offset, extension: &str) -> String {
+pub(crate) fn file_name(base: Offset, extension: &str) -> String {
     format!("{:020}.{extension}", base.0)
 }
 
 /// The offset and extension of a name made by [`file_name`].
-pub fn parse_file_name(name: &str) -> Option<(Offset, &str)> {
+pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, &str)> {
     let (digits, extension) = name.split_once('.')?;
     if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;

@@ -67,7 +67,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub fn at(base: i64) -> Batch {
+    pub(crate) fn at(base: i64) -> Batch {
         Batch {
             base,
             epoch: 0,
@@ -79,32 +79,32 @@ impl Batch {
             attributes: 0,
         }
     }
-    pub fn epoch(self, epoch: i32) -> Batch {
+    pub(crate) fn epoch(self, epoch: i32) -> Batch {
         Batch { epoch, ..self }
     }
-    pub fn records(self, records: i32) -> Batch {
+    pub(crate) fn records(self, records: i32) -> Batch {
         Batch { records, ..self }
     }
-    pub fn timestamps(self, first_ms: i64, step_ms: i64) -> Batch {
+    pub(crate) fn timestamps(self, first_ms: i64, step_ms: i64) -> Batch {
         Batch { first_ms, step_ms, ..self }
     }
-    pub fn value(self, value: Vec<u8>) -> Batch {
+    pub(crate) fn value(self, value: Vec<u8>) -> Batch {
         Batch { value, ..self }
     }
-    pub fn producer(self, id: i64, epoch: i16, sequence: i32) -> Batch {
+    pub(crate) fn producer(self, id: i64, epoch: i16, sequence: i32) -> Batch {
         Batch { producer: (id, epoch, sequence), ..self }
     }
-    pub fn transactional(self) -> Batch {
+    pub(crate) fn transactional(self) -> Batch {
         Batch { attributes: self.attributes | 0x10, ..self }
     }
-    pub fn append_time(self) -> Batch {
+    pub(crate) fn append_time(self) -> Batch {
         Batch { attributes: self.attributes | 8, ..self }
     }
-    pub fn control(self) -> Batch {
+    pub(crate) fn control(self) -> Batch {
         Batch { attributes: self.attributes | 0x20, ..self }
     }
 
-    pub fn bytes(&self) -> Vec<u8> {
+    pub(crate) fn bytes(&self) -> Vec<u8> {
         let mut records = Vec::new();
         for i in 0..i64::from(self.records) {
             let mut record = vec![0];

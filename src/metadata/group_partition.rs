@@ -19,7 +19,7 @@ pub fn has_fixed_partitions(topic: &str) -> bool {
 }
 
 /// Java's `String.hashCode`: over UTF-16 units, wrapping.
-pub fn java_hash(text: &str) -> i32 {
+fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 

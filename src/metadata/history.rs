@@ -5,7 +5,7 @@ use highwater_ids::RaftIndex;
 use std::collections::VecDeque;
 
 /// The most events that are kept.
-pub const EVENTS_MAX: usize = 16_384;
+const EVENTS_MAX: usize = 16_384;
 
 /// The requested index is older than the oldest event that is kept.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -18,14 +18,14 @@ pub struct HistoryGone {
 ///
 /// Invariant: `events` is ordered by index, and every event after `complete_from` is in it.
 #[derive(Default)]
-pub struct History {
+pub(crate) struct History {
     events: VecDeque<IndexedEvent>,
     complete_from: RaftIndex,
 }
 
 impl History {
     /// Events after `index`.
-    pub fn since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
+    pub(crate) fn since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
         if index < self.complete_from {
             return Err(HistoryGone { oldest: self.complete_from });
         }
@@ -34,7 +34,7 @@ impl History {
     }
 
     /// The kept events that `is_wanted` accepts.
-    pub fn matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
+    pub(crate) fn matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
         self.events.iter().filter(|kept| is_wanted(&kept.event)).cloned().collect()
     }
 

@@ -20,7 +20,7 @@ const HASHED_EVERY: u64 = 1_000;
 ///
 /// Invariant: all three change together, under the history's lock. So a subscriber that subscribes first and takes the
 /// image next misses nothing.
-pub struct Publisher {
+pub(crate) struct Publisher {
     image: ArcSwap<Image>,
     history: Mutex<History>,
     updates: broadcast::Sender<Update>,
@@ -30,7 +30,7 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    pub fn new() -> Publisher {
+    pub(crate) fn new() -> Publisher {
         Publisher {
             image: ArcSwap::from_pointee(Image::default()),
             history: Mutex::new(History::default()),
@@ -41,7 +41,7 @@ impl Publisher {
     }
 
     /// Hashes the image at every [`HASHED_EVERY`]th entry, in the background. Called with the image after each entry.
-    pub fn hash_when_due(self: &Arc<Self>, image: &Image) {
+    pub(crate) fn hash_when_due(self: &Arc<Self>, image: &Image) {
         if image.index.0 > 0 && image.index.0.is_multiple_of(HASHED_EVERY) {
             let (own, image) = (self.clone(), image.clone());
             threads::spawn_blocking(move || own.keep_hash(image.index, image.hash()));
@@ -56,40 +56,40 @@ impl Publisher {
     }
 
     /// The newest hash taken, and its index.
-    pub fn newest_hash(&self) -> Option<(RaftIndex, u64)> {
+    pub(crate) fn newest_hash(&self) -> Option<(RaftIndex, u64)> {
         *self.newest_hash.lock()
     }
 
-    pub fn image(&self) -> Arc<Image> {
+    pub(crate) fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
 
-    pub fn subscribe(&self) -> broadcast::Receiver<Update> {
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Update> {
         self.updates.subscribe()
     }
 
-    pub fn applied(&self) -> watch::Receiver<RaftIndex> {
+    pub(crate) fn applied(&self) -> watch::Receiver<RaftIndex> {
         self.applied.subscribe()
     }
 
-    pub fn events_since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
+    pub(crate) fn events_since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
         self.history.lock().since(index)
     }
 
     /// The kept events that `is_wanted` accepts.
-    pub fn events_matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
+    pub(crate) fn events_matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
         self.history.lock().matching(is_wanted)
     }
 
     /// Publishes the next image, and the events that led to it.
-    pub fn advance(&self, image: Image, events: Vec<IndexedEvent>) {
+    pub(crate) fn advance(&self, image: Image, events: Vec<IndexedEvent>) {
         let mut history = self.history.lock();
         events.iter().for_each(|event| history.push(event.clone()));
         self.publish(Arc::new(image), events, false);
     }
 
     /// Publishes an image from a snapshot. The events that led to it are not known.
-    pub fn replace(&self, image: Image) {
+    pub(crate) fn replace(&self, image: Image) {
         let mut history = self.history.lock();
         history.restart_at(image.index);
         self.publish(Arc::new(image), Vec::new(), true);
@@ -98,7 +98,7 @@ impl Publisher {
     /// Records an event that no command caused, such as a new controller. The event gets the next index, before the
     /// entry that will have it. So a reader that resumes from the newest index it saw may get the event twice, but
     /// never misses it.
-    pub fn record(&self, event: Event) {
+    pub(crate) fn record(&self, event: Event) {
         let mut history = self.history.lock();
         let image = self.image.load_full();
         let event = IndexedEvent { index: RaftIndex(image.index.0 + 1), at_ms: Some(clock::wall_ms()), event };

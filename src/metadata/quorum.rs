@@ -259,7 +259,8 @@ impl Quorum {
     }
 
     /// Waits until the image carries the cluster's id: the cluster has formed, and this node belongs to it.
-    pub async fn await_formed(&self, timeout: Duration) -> Option<ClusterId> {
+    #[cfg(test)]
+    async fn await_formed(&self, timeout: Duration) -> Option<ClusterId> {
         let mut applied = self.core.publisher.applied();
         let formed = async {
             loop {
@@ -307,7 +308,8 @@ impl Quorum {
     }
 
     /// Builds a snapshot now instead of after the next 10,000 entries.
-    pub async fn snapshot_now(&self) -> Result<(), MembershipError> {
+    #[cfg(test)]
+    async fn snapshot_now(&self) -> Result<(), MembershipError> {
         self.core.raft.trigger().snapshot().await.map_err(|e| MembershipError::Fatal(e.to_string()))
     }
 }

@@ -172,7 +172,7 @@ impl Topology {
         Ok(encode(self, usize::MAX)?.chunks(PIECE_BYTES).map(Bytes::copy_from_slice).collect())
     }
 
-    pub fn from_pieces(pieces: &[&[u8]]) -> Result<Topology, CodecError> {
+    pub(crate) fn from_pieces(pieces: &[&[u8]]) -> Result<Topology, CodecError> {
         decode(&pieces.concat(), usize::MAX)
     }
 }

@@ -5,7 +5,7 @@ use crate::intent::IntentError;
 use std::collections::HashMap;
 
 /// Longest topic name, in bytes. A folder's name must hold it together with the partition number.
-pub const TOPIC_NAME_BYTES_MAX: usize = 249;
+const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// Checks a topic's name by Kafka's rules.
 pub fn check_name(name: &str) -> Result<(), IntentError> {

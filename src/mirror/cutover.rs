@@ -48,7 +48,7 @@ pub enum CutoverError {
 /// Topics whose partitions were sealed at the source's ends.
 #[derive(Clone, Debug)]
 pub struct Drained {
-    pub ends: BTreeMap<TopicPartition, Offset>,
+    ends: BTreeMap<TopicPartition, Offset>,
     link: String,
     revisions: Vec<(TopicId, u64)>,
 }

@@ -14,7 +14,7 @@
 pub mod check;
 pub mod cutover;
 pub mod engine;
-pub mod progress;
+mod progress;
 pub mod records;
 pub mod reverse;
 pub mod source;

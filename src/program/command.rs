@@ -43,13 +43,13 @@ const VERSION: &str = if cfg!(feature = "chaos-bugs") {
 #[command(name = "highwater", version = VERSION, after_help = EXAMPLES, max_term_width = 110)]
 pub struct Cli {
     #[command(flatten)]
-    pub global: GlobalOptions,
+    global: GlobalOptions,
     #[command(subcommand)]
-    pub command: Command,
+    command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Run one node until SIGTERM or SIGINT
     Serve(serve::Serve),
     /// Print a pod's zone or outside address, for the Helm chart

@@ -10,12 +10,12 @@ Examples:
   source <(highwater completions bash)
   highwater completions zsh > ~/.zfunc/_highwater
   highwater completions fish > ~/.config/fish/completions/highwater.fish")]
-pub struct Completions {
+pub(crate) struct Completions {
     #[arg(ignore_case = true)]
     shell: Shell,
 }
 
-pub fn run(completions: &Completions, mut definition: clap::Command) -> anyhow::Result<()> {
+pub(crate) fn run(completions: &Completions, mut definition: clap::Command) -> anyhow::Result<()> {
     // The library panics if it cannot write, as into a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(completions.shell, &mut definition, "highwater", &mut script);

@@ -11,9 +11,9 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
 pub mod command;
-pub mod completions;
-pub mod config;
+mod completions;
+mod config;
 pub mod log_output;
-pub mod man;
-pub mod readiness;
-pub mod serve;
+mod man;
+mod readiness;
+mod serve;

@@ -18,13 +18,13 @@ pub const VARIABLE: &str = "HIGHWATER_LOG";
 const DEFAULT: &str = "info,sled=warn,h2=warn,hyper=warn,tower=warn,openraft=off";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     Text,
     Json,
 }
 
 /// Starts the log of this process. Call it once, before anything is logged.
-pub fn start(format: LogFormat) {
+pub(crate) fn start(format: LogFormat) {
     let given = std::env::var(VARIABLE).ok().filter(|filter| !filter.is_empty());
     let wanted = given.as_deref().unwrap_or(DEFAULT);
     let (start, filter, refused) = match EnvFilter::try_new(with_present_names(wanted)) {

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 
 /// Write a manual page for each command into a directory.
 #[derive(Debug, Args)]
-pub struct Man {
+pub(crate) struct Man {
     #[arg(value_parser = highwater_cli::options::path)]
     directory: PathBuf,
 }
 
-pub fn run(man: &Man, definition: clap::Command) -> anyhow::Result<()> {
+pub(crate) fn run(man: &Man, definition: clap::Command) -> anyhow::Result<()> {
     disk::create_dir_all(&man.directory)
         .and_then(|()| clap_mangen::generate_to(definition, &man.directory))
         .with_context(|| format!("cannot write the manual pages to {}", man.directory.display()))

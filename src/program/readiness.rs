@@ -15,7 +15,7 @@ const EXTEND_BY: Duration = Duration::from_secs(60);
 /// Reports each change of the node's health. Prints `ready_line` when the node is ready for the first time.
 ///
 /// The start has no time limit, because a kill would only prolong the recovery of logs or the wait for a quorum.
-pub async fn report(mut health: watch::Receiver<HealthState>, mut ready_line: Option<String>) {
+pub(crate) async fn report(mut health: watch::Receiver<HealthState>, mut ready_line: Option<String>) {
     let mut has_started = false;
     loop {
         let now = health.borrow_and_update().clone();

@@ -38,7 +38,7 @@ Examples:
   highwater serve --config server.properties
   highwater serve --config n1.toml --set rack=a --set num.partitions=6
   HIGHWATER_NODE_ID=1 HIGHWATER_DATA_DIR=/var/lib/highwater highwater serve")]
-pub struct Serve {
+pub(crate) struct Serve {
     /// The node's TOML file, or Kafka's server.properties. Without it, environment variables and --set must give all required settings
     #[arg(long, env = "HIGHWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
@@ -61,7 +61,7 @@ pub struct Serve {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
-pub fn run(serve: Serve) -> ExitCode {
+pub(crate) fn run(serve: Serve) -> ExitCode {
     log_output::start(serve.log_format);
     #[cfg(feature = "chaos-bugs")]
     if let Err(message) = highwater_platform::bugs::start(serve.i_want_chaos_bugs) {

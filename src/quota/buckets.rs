@@ -10,27 +10,27 @@ const BUCKETS_MAX: usize = 100_000;
 /// How often empty buckets are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait. A throttled client does not learn that its quota was raised, so it must come back.
-pub const WAIT_MAX: Duration = Duration::from_secs(300);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// A quota as it applies to one client.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
     /// Units per second; above zero.
-    pub rate: f64,
+    pub(crate) rate: f64,
     /// A client that was idle may use the units of this time at once.
-    pub window: Duration,
-    pub wait_max: Duration,
+    pub(crate) window: Duration,
+    pub(crate) wait_max: Duration,
     /// Whether debt beyond the longest wait is forgiven.
-    pub forgives: bool,
+    pub(crate) forgives: bool,
     /// Names the client's bucket. It is a keyed hash, so that a long client id takes no more memory than a short one.
-    pub bucket: u64,
+    pub(crate) bucket: u64,
     /// Names the bucket that the new clients of this quota share while the table is full.
-    pub shared_bucket: u64,
+    pub(crate) shared_bucket: u64,
 }
 
 impl Limit {
     /// Returns the units that an idle client may use without a wait.
-    pub fn burst(&self) -> f64 {
+    fn burst(&self) -> f64 {
         self.rate * self.window.as_secs_f64()
     }
 
@@ -68,14 +68,14 @@ impl Bucket {
 
 /// Invariant: beyond `BUCKETS_MAX`, the table holds only shared buckets, at most one for each quota.
 #[derive(Debug, Default)]
-pub struct Buckets {
+pub(crate) struct Buckets {
     buckets: HashMap<u64, Bucket>,
     swept: Option<Instant>,
 }
 
 impl Buckets {
     /// Adds usage, and returns how long the client must wait. Negative units are a refund.
-    pub fn charge(&mut self, limit: &Limit, units: f64, now: Instant) -> Duration {
+    pub(crate) fn charge(&mut self, limit: &Limit, units: f64, now: Instant) -> Duration {
         self.sweep(now);
         let (key, rate) = (self.key(limit), limit.rate);
         let level = (self.level(limit, now) + units).max(0.0);
@@ -87,7 +87,7 @@ impl Buckets {
     }
 
     /// Returns the wait that [`Buckets::charge`] would return, but charges nothing.
-    pub fn wait_after(&self, limit: &Limit, units: f64, now: Instant) -> Duration {
+    pub(crate) fn wait_after(&self, limit: &Limit, units: f64, now: Instant) -> Duration {
         limit.wait_at(self.level(limit, now) + units)
     }
 

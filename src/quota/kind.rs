@@ -14,11 +14,11 @@ pub enum QuotaKind {
 
 impl QuotaKind {
     /// All kinds, in the order of their discriminants.
-    pub const ALL: [QuotaKind; 5] =
+    pub(crate) const ALL: [QuotaKind; 5] =
         [Self::ProducedBytes, Self::FetchedBytes, Self::RequestTime, Self::Mutations, Self::Connections];
 
     /// Returns Kafka's name of the quota.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::ProducedBytes => "producer_byte_rate",
             Self::FetchedBytes => "consumer_byte_rate",

@@ -12,11 +12,11 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
-pub mod buckets;
+mod buckets;
 pub mod clients;
 pub mod connections;
 pub mod counts;
 pub mod entity;
 pub mod kind;
 pub mod overrides;
-pub mod precedence;
+mod precedence;

@@ -29,7 +29,7 @@ pub struct HostOverrides {
 
 impl HostOverrides {
     /// Returns the limit of the first override that covers the address.
-    pub fn connections_max(&self, address: IpAddr, configs: &ConfigLayers<'_>) -> Option<usize> {
+    pub(crate) fn connections_max(&self, address: IpAddr, configs: &ConfigLayers<'_>) -> Option<usize> {
         let covers = |host: &str| match host.parse::<IpAddr>() {
             Ok(named) => named.to_canonical() == address,
             Err(_) => self.addresses.lock().get(host).is_some_and(|all| all.contains(&address)),

@@ -6,7 +6,7 @@ use highwater_metadata::image::access::Access;
 use std::net::IpAddr;
 
 /// Lists the entities whose quotas may apply to a client, the strongest first.
-pub fn of_client(user: &str, client_id: &str) -> Vec<QuotaEntity> {
+pub(crate) fn of_client(user: &str, client_id: &str) -> Vec<QuotaEntity> {
     let choices = |name: &str| [Some(EntityName::Named(name.into())), Some(EntityName::Default), None];
     let pairs = choices(user)
         .into_iter()
@@ -15,13 +15,17 @@ pub fn of_client(user: &str, client_id: &str) -> Vec<QuotaEntity> {
 }
 
 /// Lists the entities whose quotas may apply to an address, the strongest first.
-pub fn of_address(address: IpAddr) -> [QuotaEntity; 2] {
+pub(crate) fn of_address(address: IpAddr) -> [QuotaEntity; 2] {
     [EntityName::Named(address.to_string()), EntityName::Default]
         .map(|name| QuotaEntity { ip: Some(name), ..QuotaEntity::default() })
 }
 
 /// Returns the first of the entities that has a quota of this kind, and its rate.
-pub fn in_force<'a>(access: &Access, entities: &'a [QuotaEntity], kind: QuotaKind) -> Option<(&'a QuotaEntity, f64)> {
+pub(crate) fn in_force<'a>(
+    access: &Access,
+    entities: &'a [QuotaEntity],
+    kind: QuotaKind,
+) -> Option<(&'a QuotaEntity, f64)> {
     entities.iter().find_map(|entity| Some((entity, *access.quotas.get(entity)?.get(kind.name())?)))
 }
 

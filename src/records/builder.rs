@@ -82,13 +82,6 @@ impl BatchBuilder {
         self
     }
 
-    /// Gives all records the append time `timestamp_ms`, which is the broker's own.
-    pub fn log_append_time(mut self, timestamp_ms: i64) -> Self {
-        self.header.attributes |= APPEND_TIME_BIT;
-        self.header.max_timestamp_ms = timestamp_ms;
-        self
-    }
-
     /// Adds a record at the next offset.
     pub fn append(
         &mut self,

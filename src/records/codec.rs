@@ -16,7 +16,7 @@ pub fn compress(codec: Compression, bytes: &[u8]) -> Result<Vec<u8>, RecordError
 }
 
 /// Compresses `bytes`, the records of one batch. `None` means the codec's usual level; snappy has no other.
-pub fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Result<Vec<u8>, RecordError> {
+pub(crate) fn compress_at(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Result<Vec<u8>, RecordError> {
     let failed = |error: io::Error| RecordError::Malformed(format!("cannot compress records with {codec}: {error}"));
     match codec {
         Compression::None => Ok(bytes.to_vec()),

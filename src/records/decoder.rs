@@ -39,7 +39,7 @@ thread_local! {
 
 impl Scratch {
     /// Runs `work` with this thread's buffers.
-    pub fn with<T>(work: impl FnOnce(&mut Scratch) -> T) -> T {
+    pub(crate) fn with<T>(work: impl FnOnce(&mut Scratch) -> T) -> T {
         let mut scratch = SCRATCH.take().unwrap_or_default();
         let done = work(&mut scratch);
         scratch.window.clear();
@@ -54,7 +54,7 @@ impl Scratch {
     }
 
     /// Returns a decoder of `bytes`, and the window that it fills.
-    pub fn decode<'a>(
+    pub(crate) fn decode<'a>(
         &'a mut self,
         codec: Compression,
         bytes: &'a [u8],
@@ -101,7 +101,7 @@ enum Stream<'a> {
 impl Decoder<'_> {
     /// Puts the next piece into `window`. Returns false if there is no more. Bytes above the bound are
     /// [`RecordError::TooLarge`].
-    pub fn fill(&mut self, window: &mut Window) -> Result<bool, RecordError> {
+    pub(crate) fn fill(&mut self, window: &mut Window) -> Result<bool, RecordError> {
         let codec = self.codec;
         loop {
             let made = match &mut self.stream {
@@ -139,7 +139,7 @@ impl Decoder<'_> {
     }
 
     /// Fails if `count` more bytes would be above the bound, before any of them is made.
-    pub fn check_room(&self, count: usize) -> Result<(), RecordError> {
+    pub(crate) fn check_room(&self, count: usize) -> Result<(), RecordError> {
         if count > self.left { Err(RecordError::TooLarge(self.max)) } else { Ok(()) }
     }
 }

@@ -19,7 +19,7 @@ pub(super) enum Encoder {
 
 impl Encoder {
     /// Returns an encoder for about `expected_bytes` of records.
-    pub fn new(codec: Compression, expected_bytes: usize) -> Result<Encoder, RecordError> {
+    pub(crate) fn new(codec: Compression, expected_bytes: usize) -> Result<Encoder, RecordError> {
         Ok(match codec {
             _ if expected_bytes <= WHOLE_BYTES_MAX => Encoder::Whole(codec, Vec::with_capacity(expected_bytes)),
             // These records are at most 22 times as large as their stored batch.
@@ -32,7 +32,7 @@ impl Encoder {
         })
     }
 
-    pub fn finish(self) -> Result<Vec<u8>, RecordError> {
+    pub(crate) fn finish(self) -> Result<Vec<u8>, RecordError> {
         match self {
             Encoder::Whole(Compression::None, bytes) => Ok(bytes),
             Encoder::Whole(codec, bytes) => codec::compress(codec, &bytes),

@@ -53,7 +53,7 @@ pub enum Rejection {
 }
 
 /// Number of rejected records that are listed at most; a batch may hold a million.
-pub const REJECTED_MAX: usize = 10_000;
+const REJECTED_MAX: usize = 10_000;
 
 const INT_BYTES_MAX: usize = 5;
 /// Bytes that the start of a record takes at most: length, attributes, timestamp delta, offset delta, and the key's

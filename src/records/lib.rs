@@ -36,7 +36,7 @@ pub mod inspect;
 pub mod json;
 mod lz4_frame;
 pub mod partitioner;
-pub mod recode;
+mod recode;
 pub mod record;
 pub mod retain;
 pub mod scan;

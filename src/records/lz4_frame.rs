@@ -32,7 +32,7 @@ pub(super) struct Blocks<'a> {
 const CUT_OFF: &str = "the frame is cut off";
 
 impl<'a> Blocks<'a> {
-    pub fn open(frame: &'a [u8]) -> Result<Self, &'static str> {
+    pub(crate) fn open(frame: &'a [u8]) -> Result<Self, &'static str> {
         let described = frame.strip_prefix(&MAGIC).ok_or("these bytes are no lz4 frame")?;
         let [flags, size, ..] = *described else { return Err(CUT_OFF) };
         if flags & VERSION_MASK != VERSION || flags & DICTIONARY != 0 {
@@ -56,7 +56,7 @@ impl<'a> Blocks<'a> {
     }
 
     /// Decompresses the next block into `window` and returns its size; `None` after the last one.
-    pub fn next(&mut self, window: &mut Window) -> Result<Option<usize>, &'static str> {
+    pub(crate) fn next(&mut self, window: &mut Window) -> Result<Option<usize>, &'static str> {
         if self.is_over {
             return Ok(None);
         }

@@ -1,7 +1,7 @@
 //! Chooses the partition of a key, as Kafka's clients do.
 
 /// MurmurHash2 (Austin Appleby, public domain) with the seed of Kafka's default partitioner.
-pub fn murmur2(data: &[u8]) -> i32 {
+fn murmur2(data: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     let length = u32::try_from(data.len()).expect("keys are far below 4 GiB");

@@ -13,7 +13,7 @@ use highwater_ids::Offset;
 use std::borrow::Cow;
 
 /// Size of the smallest record, which has no key, no value and no headers: seven fields of one byte each.
-pub const RECORD_BYTES_MIN: usize = 7;
+pub(crate) const RECORD_BYTES_MIN: usize = 7;
 
 /// The records of one batch, decompressed if need be.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl<'a> Records<'a> {
     }
 
     /// The records' bytes, decompressed.
-    pub fn body(&self) -> &[u8] {
+    pub(crate) fn body(&self) -> &[u8] {
         &self.body
     }
 

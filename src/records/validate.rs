@@ -70,7 +70,8 @@ impl ValidBatches {
     }
 
     /// The newest timestamp that the headers state.
-    pub fn max_timestamp_ms(&self) -> i64 {
+    #[cfg(test)]
+    pub(crate) fn max_timestamp_ms(&self) -> i64 {
         self.headers().map(|header| header.max_timestamp_ms).max().unwrap_or(-1)
     }
 

@@ -4,24 +4,24 @@
 ///
 /// Invariant: `start <= end <= bytes.len()`. The bytes behind `end` are free to be written to.
 #[derive(Default)]
-pub struct Window {
+pub(crate) struct Window {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
 }
 
 impl Window {
-    pub fn unread(&self) -> &[u8] {
+    pub(crate) fn unread(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
 
-    pub fn consume(&mut self, count: usize) {
+    pub(crate) fn consume(&mut self, count: usize) {
         self.start += count;
         assert!(self.start <= self.end, "no more than the unread bytes is consumed");
     }
 
     /// Returns at least `count` bytes to write to, right behind the unread ones.
-    pub fn room(&mut self, count: usize) -> &mut [u8] {
+    pub(crate) fn room(&mut self, count: usize) -> &mut [u8] {
         if self.bytes.len() - self.end < count {
             self.bytes.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
@@ -33,23 +33,23 @@ impl Window {
     }
 
     /// Adds `count` bytes to the unread ones, after they were written to the start of the room.
-    pub fn grow(&mut self, count: usize) {
+    pub(crate) fn grow(&mut self, count: usize) {
         self.end += count;
         assert!(self.end <= self.bytes.len(), "a window grows only by the bytes that `room` returned");
     }
 
     /// Drops the unread bytes. The buffer stays.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         (self.start, self.end) = (0, 0);
     }
 
     /// Size of the buffer, which holds read, unread and free bytes.
-    pub fn buffer_bytes(&self) -> usize {
+    pub(crate) fn buffer_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// Returns the unread bytes alone.
-    pub fn into_vec(mut self) -> Vec<u8> {
+    pub(crate) fn into_vec(mut self) -> Vec<u8> {
         self.bytes.truncate(self.end);
         self.bytes.drain(..self.start);
         self.bytes

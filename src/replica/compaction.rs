@@ -47,7 +47,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub fn of(registry: &PartitionRegistry, image: &Image) -> Settings {
+    pub(crate) fn of(registry: &PartitionRegistry, image: &Image) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
         let threads = layers.get(storage::CLEANER_THREADS);
         Settings {

@@ -12,26 +12,26 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
     /// A follower silent or behind for this long leaves the ISR.
-    pub lag_time_max: Duration,
+    pub(crate) lag_time_max: Duration,
     /// The most bytes that one fetch may bring: in all, and for one partition.
-    pub fetch_bytes_max: usize,
-    pub fetch_partition_bytes_max: usize,
-    pub fetch_wait_max: Duration,
-    pub retention_check_interval: Duration,
+    pub(crate) fetch_bytes_max: usize,
+    pub(crate) fetch_partition_bytes_max: usize,
+    pub(crate) fetch_wait_max: Duration,
+    pub(crate) retention_check_interval: Duration,
     /// Bandwidth for throttled replicas in bytes a second, as this node's file says: for all that it fetches, and for
     /// all that it sends.
-    pub throttled_rate: i64,
-    pub leader_throttled_rate: i64,
+    pub(crate) throttled_rate: i64,
+    pub(crate) leader_throttled_rate: i64,
     /// How fast logs are read in search of damage, in bytes a second; 0 turns the search off.
-    pub scrub_bytes_per_second: u64,
+    pub(crate) scrub_bytes_per_second: u64,
     /// Time from the beginning of one search to the beginning of the next.
-    pub scrub_interval: Duration,
+    pub(crate) scrub_interval: Duration,
     /// How long folders of unknown partitions are kept, in milliseconds; below 0 means for ever.
-    pub stray_retention_ms: i64,
+    pub(crate) stray_retention_ms: i64,
     /// Dials the replica listeners of leaders.
-    pub connector: Connector,
+    pub(crate) connector: Connector,
     /// The bucket of tiered storage, if the node has one.
-    pub bucket: Option<Bucket>,
+    pub(crate) bucket: Option<Bucket>,
 }
 
 impl ReplicaConfig {

@@ -58,25 +58,25 @@ struct Seen {
 
 impl Contacts {
     /// Notes that an established connection to this leader broke.
-    pub fn lost(&self, leader: BrokerId, now: Instant) {
+    pub(crate) fn lost(&self, leader: BrokerId, now: Instant) {
         self.lost.lock().insert(leader, now);
     }
 
-    pub fn heard(&self, leader: BrokerId, now: Instant) {
+    pub(crate) fn heard(&self, leader: BrokerId, now: Instant) {
         self.heard.lock().insert(leader, now);
     }
 
-    pub fn last_heard(&self, leader: BrokerId) -> Option<Instant> {
+    pub(crate) fn last_heard(&self, leader: BrokerId) -> Option<Instant> {
         self.heard.lock().get(&leader).copied()
     }
 
-    pub fn regained(&self, leader: BrokerId) {
+    pub(crate) fn regained(&self, leader: BrokerId) {
         self.lost.lock().remove(&leader);
     }
 
     /// Returns the time until which the leaders in the image are in doubt, because contact with a broker that is not
     /// fenced broke just now.
-    pub fn in_doubt(&self, image: &Image, now: Instant) -> Option<Instant> {
+    pub(crate) fn in_doubt(&self, image: &Image, now: Instant) -> Option<Instant> {
         let mut lost = self.lost.lock();
         lost.retain(|_, at| *at + DOUBT > now);
         let alive = lost.iter().filter(|(broker, _)| image.is_alive(**broker));
@@ -86,7 +86,7 @@ impl Contacts {
     /// Notes which brokers are fenced now and were not before. Every image must be shown, so that the time counts from
     /// the fence and not from the first request. `expired` holds the brokers whose session expired on the way to this
     /// image.
-    pub fn show(&self, image: &Image, expired: &BTreeSet<BrokerId>, now: Instant) {
+    pub(crate) fn show(&self, image: &Image, expired: &BTreeSet<BrokerId>, now: Instant) {
         let mut seen = self.seen.lock();
         // A request may have shown a newer image before this one came.
         if image.index < seen.index {
@@ -109,7 +109,7 @@ impl Contacts {
     /// Returns the brokers that are fenced in `image` and are still to be listed to this client. `image` may be newer
     /// than the last one that the reconciler has shown. The reason for a fence is then learned when the reconciler
     /// shows `image`.
-    pub fn lately_fenced(&self, image: &Image, to_producer: bool, now: Instant) -> BTreeSet<BrokerId> {
+    pub(crate) fn lately_fenced(&self, image: &Image, to_producer: bool, now: Instant) -> BTreeSet<BrokerId> {
         self.show(image, &BTreeSet::new(), now);
         let seen = self.seen.lock();
         let lately = seen.fenced.iter().filter(|(_, at)| **at + LISTED > now).map(|(broker, _)| *broker);

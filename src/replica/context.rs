@@ -59,7 +59,7 @@ pub(super) struct ReplicaContext {
 }
 
 impl ReplicaContext {
-    pub fn new(
+    pub(crate) fn new(
         broker: BrokerId,
         config: ReplicaConfig,
         flusher: impl Into<FlusherSet>,
@@ -88,29 +88,29 @@ impl ReplicaContext {
         })
     }
 
-    pub fn epoch(&self) -> BrokerEpoch {
+    pub(crate) fn epoch(&self) -> BrokerEpoch {
         BrokerEpoch(self.epoch.load(Ordering::Acquire))
     }
 
-    pub fn set_epoch(&self, epoch: BrokerEpoch) {
+    pub(crate) fn set_epoch(&self, epoch: BrokerEpoch) {
         self.epoch.store(epoch.0, Ordering::Release);
     }
 
     /// Returns whether the image contains this process's registration. If so, it tells of everything that was deleted
     /// while this node was away.
-    pub fn is_caught_up(&self, image: &Image) -> bool {
+    pub(crate) fn is_caught_up(&self, image: &Image) -> bool {
         u64::try_from(self.epoch().0).is_ok_and(|epoch| epoch > 0 && image.index.0 >= epoch)
     }
 
     /// Returns whether records may leave this node's disks because the bucket has them.
-    pub fn trusts_bucket(&self) -> bool {
+    pub(crate) fn trusts_bucket(&self) -> bool {
         let image = self.image.load();
         self.is_caught_up(&image) && self.config.bucket.as_ref().is_some_and(|one| one.check_writable(&image).is_ok())
     }
 
     /// Returns whether an empty follower may leave records to the bucket although its leader has them. A probe that is
     /// still under way does not forbid that, or every new node would copy whole logs.
-    pub fn may_skip_to_tiered_end(&self) -> bool {
+    pub(crate) fn may_skip_to_tiered_end(&self) -> bool {
         use highwater_tier::bucket::BucketError::{Foreign, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData};
         let checked = self.config.bucket.as_ref().map(|bucket| bucket.check_writable(&self.image.load()));
         checked.is_some_and(|checked| {
@@ -121,36 +121,36 @@ impl ReplicaContext {
         })
     }
 
-    pub fn note_fetch(&self, broker: BrokerId, now: Instant) {
+    pub(crate) fn note_fetch(&self, broker: BrokerId, now: Instant) {
         self.last_fetches.lock().insert(broker, now);
     }
 
     /// Returns the brokers whose newest fetch is older than `limit`. A broker that never fetched is not included.
-    pub fn silent_for(&self, limit: Duration, now: Instant) -> Vec<BrokerId> {
+    pub(crate) fn silent_for(&self, limit: Duration, now: Instant) -> Vec<BrokerId> {
         let last_fetches = self.last_fetches.lock();
         let silent = last_fetches.iter().filter(|(_, at)| now.saturating_duration_since(**at) > limit);
         silent.map(|(broker, _)| *broker).collect()
     }
 
-    pub fn hold_ready(self: &Arc<Self>) -> ReadyHold {
+    pub(crate) fn hold_ready(self: &Arc<Self>) -> ReadyHold {
         self.holding_ready.fetch_add(1, Ordering::AcqRel);
         ReadyHold(self.clone())
     }
 
     /// Returns whether damage found at opening has yet to be reported. Until then this broker must not count as in sync
     /// anywhere.
-    pub fn is_ready_held(&self) -> bool {
+    pub(crate) fn is_ready_held(&self) -> bool {
         self.holding_ready.load(Ordering::Acquire) > 0
     }
 
-    pub fn note_high_watermark(&self) {
+    pub(crate) fn note_high_watermark(&self) {
         // Checked first: a store by every append would move the cache line between cores.
         if !self.high_watermarks_moved.load(Ordering::Relaxed) {
             self.high_watermarks_moved.store(true, Ordering::Relaxed);
         }
     }
 
-    pub fn take_high_watermarks_moved(&self) -> bool {
+    pub(crate) fn take_high_watermarks_moved(&self) -> bool {
         self.high_watermarks_moved.swap(false, Ordering::Relaxed)
     }
 }

@@ -104,7 +104,7 @@ pub(super) enum FollowError {
 
 impl FollowError {
     /// Returns whether the records cannot come from an intact log, so that the leader's copy may be damaged.
-    pub fn is_suspicious(&self) -> bool {
+    pub(crate) fn is_suspicious(&self) -> bool {
         match self {
             FollowError::Records(_) | FollowError::NewerEpoch { .. } => true,
             FollowError::Append(error) => {
@@ -119,7 +119,7 @@ impl FollowError {
     }
 
     /// Returns whether fetching again in this leader epoch cannot help.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         match self {
             FollowError::Records(_)
             | FollowError::OutOfRange { .. }

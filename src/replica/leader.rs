@@ -100,7 +100,7 @@ pub(super) struct LeadershipStart<'a> {
 }
 
 impl LeaderState {
-    pub fn begin(start: LeadershipStart<'_>, now: Instant) -> (LeaderState, Effects) {
+    pub(crate) fn begin(start: LeadershipStart<'_>, now: Instant) -> (LeaderState, Effects) {
         let LeadershipStart { id, me, image, min_isr, ends, high_watermark, lag_max } = start;
         let mut state = LeaderState {
             id,
@@ -124,77 +124,77 @@ impl LeaderState {
         (state, effects)
     }
 
-    pub fn epoch(&self) -> LeaderEpoch {
+    pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
-    pub fn is_in_isr(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_in_isr(&self, broker: BrokerId) -> bool {
         self.isr.contains(&broker)
     }
 
     /// The other replicas, in replica order.
-    pub fn followers(&self) -> impl Iterator<Item = &Progress> {
+    pub(crate) fn followers(&self) -> impl Iterator<Item = &Progress> {
         self.others.iter()
     }
 
     /// Returns how many records a follower lacks. Before its first fetch only those of this epoch are known.
-    pub fn lag_records(&self, follower: &Progress, log_end: Offset) -> u64 {
+    pub(crate) fn lag_records(&self, follower: &Progress, log_end: Offset) -> u64 {
         u64::try_from(log_end.0 - follower.end.unwrap_or(self.epoch_start).0).unwrap_or(0)
     }
 
     /// Returns the age of the oldest record that a follower lacks. It is zero outside the ISR, because the backlog
     /// forgets the records of such followers.
-    pub fn lag_time(&self, follower: &Progress, now: Instant) -> Duration {
+    pub(crate) fn lag_time(&self, follower: &Progress, now: Instant) -> Duration {
         let is_known = follower.end.is_some() && self.is_in_isr(follower.broker);
         if is_known { follower.slowness(&self.backlog, None, now).lag } else { Duration::ZERO }
     }
 
-    pub fn is_under_replicated(&self) -> bool {
+    pub(crate) fn is_under_replicated(&self) -> bool {
         self.isr.len() <= self.others.len()
     }
 
     /// Returns whether acks=all may be accepted. Pending members do not count.
-    pub fn has_min_isr(&self) -> bool {
+    pub(crate) fn has_min_isr(&self) -> bool {
         self.isr.len() >= self.min_isr || bugs::is(Bug::FenceWithoutEpoch)
     }
 
     /// Returns whether the high watermark is known to be no lower than any earlier leader's (KIP-207).
-    pub fn knows_high_watermark(&self) -> bool {
+    pub(crate) fn knows_high_watermark(&self) -> bool {
         self.high_watermark >= self.epoch_start
     }
 
-    pub fn is_replica(&self, broker: BrokerId) -> bool {
+    pub(crate) fn is_replica(&self, broker: BrokerId) -> bool {
         self.others.iter().any(|p| p.broker == broker)
     }
 
     /// Returns whether a tick may have work: a replica is behind or outside the ISR, or a proposal is under way.
-    pub fn needs_tick(&self) -> bool {
+    pub(crate) fn needs_tick(&self) -> bool {
         self.pending.is_some()
             || self.has_needed_laggard
             || self.others.iter().any(|p| p.end != Some(self.ends.log) || !self.isr.contains(&p.broker))
     }
 
     /// `bytes` is the size of the appended records.
-    pub fn on_append(&mut self, ends: Ends, bytes: usize, now: Instant) -> Effects {
+    pub(crate) fn on_append(&mut self, ends: Ends, bytes: usize, now: Instant) -> Effects {
         self.backlog.append(ends.log, bytes as u64, now);
         self.on_own_ends(ends)
     }
 
     /// Called when a mirror's log has been emptied and begins at `start`. No replica needs a record below it.
-    pub fn skip_to(&mut self, start: Offset, now: Instant) {
+    pub(crate) fn skip_to(&mut self, start: Offset, now: Instant) {
         self.ends = Ends { log: start, counted: start };
         self.high_watermark = start;
         self.backlog = Backlog::new(start, now);
     }
 
     /// Returns whether every replica that could be elected has reported the end of this log.
-    pub fn is_end_everywhere(&self) -> bool {
+    pub(crate) fn is_end_everywhere(&self) -> bool {
         let has_end = |broker: &BrokerId| self.end_of(*broker) >= Some(self.ends.log);
         self.has_min_isr() && self.isr.iter().chain(self.additions()).all(has_end)
     }
 
     /// Called after a flush, and after a change of the log's configuration.
-    pub fn on_own_ends(&mut self, ends: Ends) -> Effects {
+    pub(crate) fn on_own_ends(&mut self, ends: Ends) -> Effects {
         let counted_more = ends.counted != self.ends.counted;
         self.ends = ends;
         if counted_more { self.advance() } else { Effects::default() }
@@ -203,7 +203,7 @@ impl LeaderState {
     /// Returns whether a follower's fetch counts as progress. `start` is this leader's log start. A follower that still
     /// has records deleted here must not join the ISR, because it could lead next and bring them back. The answer tells
     /// it the new log start, and its next fetch counts.
-    pub fn counts(&mut self, fetch: &FollowerFetch, start: Offset, now: Instant) -> bool {
+    pub(crate) fn counts(&mut self, fetch: &FollowerFetch, start: Offset, now: Instant) -> bool {
         let is_in_isr = self.is_in_isr(fetch.broker);
         let Some(progress) = self.others.iter_mut().find(|p| p.broker == fetch.broker) else { return true };
         if is_in_isr || fetch.log_start >= start {
@@ -214,7 +214,7 @@ impl LeaderState {
         now.saturating_duration_since(since) >= OLD_START_PATIENCE
     }
 
-    pub fn on_follower_fetch(&mut self, fetch: FollowerFetch, now: Instant, peers: &dyn Peers) -> Effects {
+    pub(crate) fn on_follower_fetch(&mut self, fetch: FollowerFetch, now: Instant, peers: &dyn Peers) -> Effects {
         let (log_end, is_in_isr) = (self.ends.log, self.is_in_isr(fetch.broker));
         let Some(progress) = self.others.iter_mut().find(|p| p.broker == fetch.broker) else {
             return Effects::default();
@@ -233,7 +233,7 @@ impl LeaderState {
     }
 
     /// A newer image of this partition in the same leader epoch.
-    pub fn on_image_change(&mut self, image: &PartitionImage, min_isr: usize, now: Instant) -> Effects {
+    pub(crate) fn on_image_change(&mut self, image: &PartitionImage, min_isr: usize, now: Instant) -> Effects {
         assert_eq!(image.leader_epoch, self.epoch, "a new leader epoch needs a new leader state");
         if image.partition_epoch > self.partition_epoch {
             self.partition_epoch = image.partition_epoch;
@@ -249,7 +249,7 @@ impl LeaderState {
         effects
     }
 
-    pub fn on_tick(&mut self, now: Instant, peers: &dyn Peers) -> Effects {
+    pub(crate) fn on_tick(&mut self, now: Instant, peers: &dyn Peers) -> Effects {
         let propose = match &mut self.pending {
             Some(pending) if pending.stage == ProposalStage::Again => {
                 pending.stage = ProposalStage::InFlight;
@@ -265,7 +265,7 @@ impl LeaderState {
     }
 
     /// Handles the controller's answer to the proposal made under `partition_epoch`.
-    pub fn on_proposal_outcome(
+    pub(crate) fn on_proposal_outcome(
         &mut self,
         partition_epoch: PartitionEpoch,
         outcome: ProposalOutcome,

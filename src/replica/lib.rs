@@ -41,7 +41,7 @@ pub mod error;
 mod fetch;
 mod folder_moves;
 mod folder_watch;
-pub mod gauges;
+mod gauges;
 #[cfg(test)]
 mod golden;
 mod integrity;

@@ -186,11 +186,6 @@ impl LocalPartitions {
         self.registry.node.contacts.lately_fenced(image, to_producer, clock::now())
     }
 
-    /// Returns whether this node leads any partition. A clean stop waits until it leads none.
-    pub fn leads_any(&self) -> bool {
-        self.gauges().leaders() > 0
-    }
-
     pub fn gauges(&self) -> &Gauges {
         &self.registry.node.gauges
     }

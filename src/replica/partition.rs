@@ -36,7 +36,7 @@ mod check;
 mod cleanup;
 pub(super) mod flush;
 mod follow;
-pub mod mirror;
+pub(crate) mod mirror;
 mod nearby;
 mod offsets;
 pub mod pacing;
@@ -45,7 +45,7 @@ mod repair;
 mod roles;
 pub(super) mod state;
 pub(super) mod suspicion;
-pub mod tier;
+pub(crate) mod tier;
 pub mod tier_read;
 mod transactions;
 
@@ -343,7 +343,7 @@ pub(super) struct TaskReceivers {
 }
 
 impl TaskQueues {
-    pub fn new() -> (Arc<TaskQueues>, TaskReceivers) {
+    pub(crate) fn new() -> (Arc<TaskQueues>, TaskReceivers) {
         let (proposals, proposed) = mpsc::unbounded_channel();
         let (integrity_events, event_receiver) = mpsc::unbounded_channel();
         let queues = TaskQueues {
@@ -356,23 +356,23 @@ impl TaskQueues {
         (Arc::new(queues), TaskReceivers { proposals: proposed, integrity_events: event_receiver })
     }
 
-    pub fn queue_for_tick(&self, partition: Arc<Partition>) {
+    pub(crate) fn queue_for_tick(&self, partition: Arc<Partition>) {
         self.ticks.lock().push(partition);
     }
 
-    pub fn take_queued_for_tick(&self) -> Vec<Arc<Partition>> {
+    pub(crate) fn take_queued_for_tick(&self) -> Vec<Arc<Partition>> {
         std::mem::take(&mut *self.ticks.lock())
     }
 
-    pub async fn tiers_changed(&self) {
+    pub(crate) async fn tiers_changed(&self) {
         self.tiers_changed.notified().await;
     }
 
-    pub fn take_changed_tiers(&self) -> BTreeMap<TopicPartition, Weak<Partition>> {
+    pub(crate) fn take_changed_tiers(&self) -> BTreeMap<TopicPartition, Weak<Partition>> {
         std::mem::take(&mut *self.changed_tiers.lock())
     }
 
-    pub fn send_integrity_event(&self, event: IntegrityEvent) {
+    pub(crate) fn send_integrity_event(&self, event: IntegrityEvent) {
         // The receiver is dropped only when the node stops.
         let _ = self.integrity_events.send(event);
     }

@@ -61,7 +61,7 @@ pub(super) struct Reconciler {
 }
 
 impl Reconciler {
-    pub async fn new(registry: Arc<PartitionRegistry>, fetchers: Fetchers) -> Reconciler {
+    pub(crate) async fn new(registry: Arc<PartitionRegistry>, fetchers: Fetchers) -> Reconciler {
         let folder = registry.folders.clone();
         let loaded = threads::spawn_blocking(move || folder.load_high_watermarks()).await;
         let checkpoint = match loaded {
@@ -91,7 +91,7 @@ impl Reconciler {
         }
     }
 
-    pub async fn follow_image(&mut self) {
+    pub(crate) async fn follow_image(&mut self) {
         self.resync(self.image.clone()).await;
         loop {
             let due = self.failed.next();
@@ -113,7 +113,7 @@ impl Reconciler {
         }
     }
 
-    pub async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.reports.shutdown().await;
         self.deletions.finish().await;
         self.opener.stop().await;

@@ -50,7 +50,7 @@ pub(super) struct PartitionRegistry {
 }
 
 impl PartitionRegistry {
-    pub fn new(
+    pub(crate) fn new(
         node: Arc<ReplicaContext>,
         queues: Arc<TaskQueues>,
         quorum: Quorum,
@@ -79,33 +79,33 @@ impl PartitionRegistry {
         }
     }
 
-    pub fn get(&self, id: TopicPartition) -> Option<Arc<Partition>> {
+    pub(crate) fn get(&self, id: TopicPartition) -> Option<Arc<Partition>> {
         self.partitions.read().get(&id).cloned()
     }
 
-    pub fn all(&self) -> Vec<Arc<Partition>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         self.partitions.read().values().cloned().collect()
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.partitions.read().len()
     }
 
-    pub fn insert(&self, partition: Arc<Partition>) {
+    pub(crate) fn insert(&self, partition: Arc<Partition>) {
         self.partitions.write().insert(partition.id, partition);
     }
 
-    pub fn remove(&self, id: TopicPartition) -> Option<Arc<Partition>> {
+    pub(crate) fn remove(&self, id: TopicPartition) -> Option<Arc<Partition>> {
         self.partitions.write().remove(&id)
     }
 
     /// Has the image shown to a partition again.
-    pub fn apply_again(&self, id: TopicPartition) {
+    pub(crate) fn apply_again(&self, id: TopicPartition) {
         self.unapplied.lock().push(id);
         self.has_unapplied.notify_one();
     }
 
-    pub fn store_high_watermarks(&self) {
+    pub(crate) fn store_high_watermarks(&self) {
         let mut marks = self.previous_high_watermarks.lock().clone();
         marks.extend(self.all().iter().map(|p| (p.id, p.high_watermark())));
         if let Err(error) = self.folders.store_high_watermarks(&marks) {

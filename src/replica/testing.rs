@@ -170,11 +170,11 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub fn new(broker: i32, durability: Durability) -> Replica {
+    pub(crate) fn new(broker: i32, durability: Durability) -> Replica {
         Replica::with(broker, durability, ReplicaConfig::default())
     }
 
-    pub fn with(broker: i32, durability: Durability, settings: ReplicaConfig) -> Replica {
+    pub(crate) fn with(broker: i32, durability: Durability, settings: ReplicaConfig) -> Replica {
         let folder = tempfile::tempdir().unwrap();
         let config = topic_config(durability);
         let log = LogFolder::open(folder.path(), true).unwrap().log(id(), "t", log_config(&config)).unwrap();
@@ -185,17 +185,17 @@ impl Replica {
         Replica { node, queues, partition, proposals, integrity_events, folder }
     }
 
-    pub fn show(&self, image: &Image) -> RoleSnapshot {
+    pub(crate) fn show(&self, image: &Image) -> RoleSnapshot {
         self.node.image.store(Arc::new(image.clone()));
         self.partition.apply(image, clock::now()).1
     }
 
-    pub fn end(&self) -> i64 {
+    pub(crate) fn end(&self) -> i64 {
         self.partition.status().log_end.0
     }
 
     /// Fetches once from `leader`, after a flush if one is needed, and applies the answer.
-    pub async fn fetch(&self, leader: &Replica) -> Result<bool, FollowError> {
+    pub(crate) async fn fetch(&self, leader: &Replica) -> Result<bool, FollowError> {
         let epoch = self.partition.status().leader_epoch;
         let mut position = self.partition.position(epoch).expect("it follows");
         if position.needs_flush {
@@ -232,12 +232,12 @@ impl Replica {
     }
 
     /// Fetches until nothing new comes.
-    pub async fn catch_up(&self, leader: &Replica) {
+    pub(crate) async fn catch_up(&self, leader: &Replica) {
         while self.fetch(leader).await.unwrap() {}
     }
 
     /// Makes the log a compacted one, with segments of this size.
-    pub fn make_compacted(&self, segment_bytes: u64, delete_retention_ms: i64) {
+    pub(crate) fn make_compacted(&self, segment_bytes: u64, delete_retention_ms: i64) {
         let mut state = self.partition.lock_state();
         let log = state.log.as_mut().unwrap();
         log.set_config(LogConfig {
@@ -250,12 +250,12 @@ impl Replica {
     }
 
     /// Syncs the log, and runs one pass of compaction.
-    pub fn compact(&self, now_ms: i64) {
+    pub(crate) fn compact(&self, now_ms: i64) {
         self.partition.lock_state().log.as_mut().unwrap().flush_now().unwrap();
         self.partition.compact(now_ms, 1 << 10, &mut |_| true).unwrap();
     }
 
-    pub fn consume(&self, offset: i64) -> Result<Bytes, PartitionError> {
+    pub(crate) fn consume(&self, offset: i64) -> Result<Bytes, PartitionError> {
         let request = ReadRequest::at(Offset(offset), 1 << 20, LeaderEpoch::NONE);
         self.partition.read(&request).map(|outcome| outcome.chunk.bytes)
     }

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 /// A change of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// The log grew.
     Data,
     HighWatermark,
@@ -64,18 +64,18 @@ impl Watcher {
 
     /// Creates a watcher for a deletion of records that waits until every replica has made it. The followers' log
     /// starts wake it.
-    pub fn of_deletion() -> Arc<Watcher> {
+    pub(crate) fn of_deletion() -> Arc<Watcher> {
         Arc::new(Watcher { audience: Audience::Deletion, ..Watcher::default() })
     }
 
     /// Called by partitions. Cheap, and never blocks. Marking a token twice is the same as marking it once.
-    pub fn mark(&self, token: u32) {
+    fn mark(&self, token: u32) {
         self.put(token, true);
     }
 
     /// Like [`mark`](Watcher::mark), for changes that can wait a few milliseconds. It does not wake
     /// [`marked_hard`](Watcher::marked_hard).
-    pub fn mark_soft(&self, token: u32) {
+    fn mark_soft(&self, token: u32) {
         self.put(token, false);
     }
 
@@ -137,7 +137,7 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    pub fn add(&mut self, watcher: &Arc<Watcher>, token: u32) {
+    pub(crate) fn add(&mut self, watcher: &Arc<Watcher>, token: u32) {
         if let Some(known) = self.list.iter_mut().find(|(known, _)| known.as_ptr() == Arc::as_ptr(watcher)) {
             known.1 = token;
             return;
@@ -149,14 +149,14 @@ impl Watchers {
         self.list.push((Arc::downgrade(watcher), token));
     }
 
-    pub fn remove(&mut self, watcher: &Arc<Watcher>) {
+    pub(crate) fn remove(&mut self, watcher: &Arc<Watcher>) {
         self.list.retain(|(known, _)| known.strong_count() > 0 && known.as_ptr() != Arc::as_ptr(watcher));
         if self.list.is_empty() {
             *self = Watchers::default();
         }
     }
 
-    pub fn tell(&self, change: Change) {
+    pub(crate) fn tell(&self, change: Change) {
         for (watcher, token) in &self.list {
             let Some(watcher) = watcher.upgrade() else { continue };
             match (change, watcher.audience) {

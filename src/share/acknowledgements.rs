@@ -6,7 +6,7 @@ use highwater_wire::share::{ACCEPT, GAP, REJECT, RELEASE, RENEW};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// The client found no record at the offset.
     Gap,
     Accept,
@@ -17,8 +17,8 @@ pub enum Kind {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
-    pub offsets: Range<Offset>,
-    pub kind: Kind,
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) kind: Kind,
 }
 
 /// A batch as it is on the wire: the first offset, the last one, and either one type or a type for each offset.

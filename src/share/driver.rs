@@ -38,12 +38,12 @@ const UNLOAD_IDLE: Duration = Duration::from_secs(300);
 /// The most records in one call of the dead-letter sink.
 const DEAD_RECORDS_MAX: i64 = 500;
 /// The most threads that read the disk for share groups.
-pub const DISK_READS_MAX: usize = 4;
+pub(crate) const DISK_READS_MAX: usize = 4;
 /// Attempts follow each other quickly for about as long as a failover takes. Then a warning is logged.
 const QUICK_ATTEMPTS: u32 = 100;
 
 /// The parts of the broker that all drivers use.
-pub struct Driver {
+pub(crate) struct Driver {
     pub quorum: Quorum,
     pub defaults: ShareDefaults,
     pub states: StateClient,
@@ -58,7 +58,7 @@ type UntilClosed = Result<Infallible, ShareError>;
 
 impl Driver {
     /// Returns the reason for closing the share partition.
-    pub async fn run(&self, share: &SharePartition) -> ShareError {
+    pub(crate) async fn run(&self, share: &SharePartition) -> ShareError {
         let mut stored = share.stored.subscribe();
         let closed = async { stored.wait_for(Result::is_err).await.ok().and_then(|stored| stored.clone().err()) };
         let Err(reason) = tokio::select! {
@@ -70,7 +70,7 @@ impl Driver {
         reason
     }
 
-    pub fn rules(&self, image: &Image, group: &str) -> Rules {
+    pub(crate) fn rules(&self, image: &Image, group: &str) -> Rules {
         let settings = image.share_settings(&self.defaults, group);
         Rules {
             lock_duration: Duration::from_millis(settings.lock_duration_ms.unsigned_abs().into()),

@@ -23,8 +23,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-pub const BATCH: i64 = 10;
-pub const RULES: Rules = Rules {
+pub(crate) const BATCH: i64 = 10;
+pub(crate) const RULES: Rules = Rules {
     lock_duration: Duration::from_secs(30),
     delivery_limit: 5,
     unfinished_max: 2000,
@@ -34,7 +34,7 @@ pub const RULES: Rules = Rules {
 };
 
 /// Acquires batch after batch, as a fetch does.
-pub fn fetch(machine: &mut Machine, mut claim: Claim, rules: &Rules, now: Instant) -> Vec<Acquired> {
+pub(crate) fn fetch(machine: &mut Machine, mut claim: Claim, rules: &Rules, now: Instant) -> Vec<Acquired> {
     let (mut acquired, mut next) = (Vec::new(), Offset::ZERO);
     while let Some(from) = machine.next_offset(next, rules).filter(|_| !claim.is_full()) {
         acquired.extend(machine.acquire(from..Offset((from.0 / BATCH + 1) * BATCH), &mut claim, rules, now));

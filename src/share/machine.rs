@@ -26,7 +26,7 @@ const UNFINISHED_MAX: i64 = (RUNS_MAX as i64 - 1) / 2;
 
 /// The records that one fetch may still acquire, in all its partitions.
 #[derive(Debug)]
-pub struct Claim {
+pub(crate) struct Claim {
     member: Arc<str>,
     records_left: i64,
     /// If false, the fetch may exceed its limits up to the end of a batch.
@@ -37,16 +37,16 @@ pub struct Claim {
 }
 
 impl Claim {
-    pub fn new(member: Arc<str>, records_max: i64, is_exact: bool) -> Claim {
+    pub(crate) fn new(member: Arc<str>, records_max: i64, is_exact: bool) -> Claim {
         Claim { member, records_left: records_max, is_exact, has_records: false, failing_count: None }
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.records_left <= 0
     }
 
     /// Ends the fetch, although it has room for records.
-    pub fn fill(&mut self) {
+    pub(crate) fn fill(&mut self) {
         self.records_left = 0;
     }
 
@@ -67,7 +67,7 @@ impl Claim {
 
 /// Invariant: all runs lie below `end`. An offset below `end` that is in no run is finished.
 #[derive(Debug, Default)]
-pub struct Machine {
+pub(crate) struct Machine {
     runs: Runs,
     end: Offset,
     /// No lock expires before this time.
@@ -77,53 +77,53 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(runs: Runs, end: Offset) -> Machine {
+    pub(crate) fn new(runs: Runs, end: Offset) -> Machine {
         Machine { runs, end, ..Machine::default() }
     }
 
     /// Returns the first offset that is not finished.
-    pub fn start(&self) -> Offset {
+    pub(crate) fn start(&self) -> Offset {
         self.runs.iter().next().map_or(self.end, |run| run.offsets.start)
     }
 
     /// Returns the offset from which on no record has been delivered.
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
-    pub fn runs(&self) -> &Runs {
+    pub(crate) fn runs(&self) -> &Runs {
         &self.runs
     }
 
-    pub fn unfinished(&self) -> Unfinished {
+    pub(crate) fn unfinished(&self) -> Unfinished {
         self.runs.counts()
     }
 
-    pub fn next_expiry(&self) -> Option<Instant> {
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.next_expiry
     }
 
     /// Returns a number that rises with each change that must be stored. Acquisitions are not stored.
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    pub fn raise_version(&mut self) {
+    pub(crate) fn raise_version(&mut self) {
         self.version += 1;
     }
 
     /// Returns the counts since the last call.
-    pub fn take_counts(&mut self) -> ShareTotals {
+    pub(crate) fn take_counts(&mut self) -> ShareTotals {
         std::mem::take(&mut self.counts)
     }
 
     /// Whether a fetch could acquire a record, if the log can be read up to `readable_end`.
-    pub fn has_work(&self, readable_end: Offset, rules: &Rules) -> bool {
+    pub(crate) fn has_work(&self, readable_end: Offset, rules: &Rules) -> bool {
         self.unfinished().available > 0 || (self.room(rules) > 0 && self.end < readable_end)
     }
 
     /// Returns the first offset at or after `from` that a fetch may acquire. The log need not have it yet.
-    pub fn next_offset(&self, from: Offset, rules: &Rules) -> Option<Offset> {
+    pub(crate) fn next_offset(&self, from: Offset, rules: &Rules) -> Option<Offset> {
         let available = || self.runs.overlapping(from..self.end).find(|run| run.is_available());
         match (self.unfinished().available > 0).then(available).flatten() {
             Some(run) => Some(run.offsets.start.max(from)),
@@ -133,7 +133,7 @@ impl Machine {
 
     /// Locks records at the front of `offsets`, which begin at [`Machine::next_offset`] and lie in one batch. Returns
     /// `None` only if the claim is full afterwards.
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         offsets: Range<Offset>,
         claim: &mut Claim,
@@ -167,7 +167,7 @@ impl Machine {
 
     /// Finishes offsets that have no record to deliver. They begin at or below `end`. Locks among them stay, and so do
     /// records that wait for a dead letter.
-    pub fn skip(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn skip(&mut self, offsets: Range<Offset>) {
         assert!(offsets.start <= self.end, "the start passes only finished or deleted records");
         if !self.runs.take(offsets.clone(), Run::is_available).is_empty() || offsets.end > self.end {
             self.end = self.end.max(offsets.end);
@@ -176,7 +176,7 @@ impl Machine {
     }
 
     /// Finishes the offsets below the log's start. Returns how many of them waited for a delivery.
-    pub fn skip_deleted(&mut self, log_start: Offset) -> u64 {
+    pub(crate) fn skip_deleted(&mut self, log_start: Offset) -> u64 {
         let (available, end) = (self.unfinished().available, self.end);
         self.skip(self.start()..log_start);
         let count = (available - self.unfinished().available + (self.end - end)).unsigned_abs();
@@ -185,7 +185,7 @@ impl Machine {
     }
 
     /// Forgets all offsets from `log_end` on, because the log lost them and new records will get them.
-    pub fn truncate(&mut self, log_end: Offset) {
+    pub(crate) fn truncate(&mut self, log_end: Offset) {
         if log_end < self.end {
             self.runs.take(log_end..self.end, |_| true);
             self.end = log_end;
@@ -194,7 +194,7 @@ impl Machine {
     }
 
     /// Applies all acknowledgements, or none. As in Kafka, offsets below the start pass unchecked.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         member: &Arc<str>,
         acknowledgements: &[Acknowledgement],
@@ -229,16 +229,16 @@ impl Machine {
     }
 
     /// Releases the records of a member whose session has ended.
-    pub fn release_all(&mut self, member: &str, rules: &Rules) {
+    pub(crate) fn release_all(&mut self, member: &str, rules: &Rules) {
         self.counts.released += self.unlock(|run| run.is_held_by(member), rules);
     }
 
     /// Releases the records of all members, because the group was empty.
-    pub fn release_everyone(&mut self, rules: &Rules) {
+    pub(crate) fn release_everyone(&mut self, rules: &Rules) {
         self.counts.released += self.unlock(|run| run.locked_until().is_some(), rules);
     }
 
-    pub fn expire(&mut self, rules: &Rules, now: Instant) {
+    pub(crate) fn expire(&mut self, rules: &Rules, now: Instant) {
         if self.next_expiry.is_some_and(|expiry| expiry <= now) {
             self.counts.expired += self.unlock(|run| run.locked_until().is_some_and(|until| until <= now), rules);
             self.next_expiry = self.runs.iter().filter_map(Run::locked_until).min();
@@ -246,7 +246,7 @@ impl Machine {
     }
 
     /// Returns the first `records_max` records that wait for a dead letter.
-    pub fn archiving(&self, records_max: i64) -> Vec<DeadRun> {
+    pub(crate) fn archiving(&self, records_max: i64) -> Vec<DeadRun> {
         let (mut found, mut left) = (Vec::new(), records_max.min(self.unfinished().archiving));
         for run in self.runs.iter() {
             if left == 0 {
@@ -262,7 +262,7 @@ impl Machine {
     }
 
     /// Finishes records whose dead letters are written.
-    pub fn archive(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn archive(&mut self, offsets: Range<Offset>) {
         for run in self.runs.take(offsets, |run| matches!(run.state, State::Archiving(_))) {
             self.counts.dead_letters += run.records().unsigned_abs();
             self.raise_version();
@@ -270,7 +270,7 @@ impl Machine {
     }
 
     /// Finishes dead records that get no letter after all.
-    pub fn archive_without_letters(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn archive_without_letters(&mut self, offsets: Range<Offset>) {
         let written = self.counts.dead_letters;
         self.archive(offsets);
         self.counts.dead_letters = written;

@@ -84,7 +84,7 @@ pub(super) struct Lease {
 impl Lease {
     /// Whether a fetch that `began` then may get records now. The first condition is the guarantee. The second keeps a
     /// fetch that waited through a pause of this process from using it.
-    pub fn covers(&self, began: Instant, now: Instant) -> bool {
+    pub(crate) fn covers(&self, began: Instant, now: Instant) -> bool {
         began < self.sent_at + LEASE && now < self.answered_at + LEASE
     }
 }
@@ -276,7 +276,7 @@ impl SharePartition {
 }
 
 impl PartitionState {
-    pub fn configure(&mut self, rules: &Rules) {
+    pub(crate) fn configure(&mut self, rules: &Rules) {
         if rules.read_committed != self.rules.read_committed {
             self.read_ahead.clear();
         }
@@ -284,7 +284,7 @@ impl PartitionState {
     }
 
     /// Wakes the oldest waiting fetch, if it could acquire a record.
-    pub fn wake_one(&mut self) {
+    pub(crate) fn wake_one(&mut self) {
         if self.machine.has_work(self.readable_end, &self.rules)
             && let Some((_, waiter)) = self.waiters.pop_first()
         {

@@ -18,12 +18,12 @@ const SMALL_READ_BYTES: usize = 128 << 10;
 const KEPT_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug)]
-pub struct WantedRead {
+pub(crate) struct WantedRead {
     pub request: ReadRequest,
     is_redelivery: bool,
 }
 
-pub enum Found {
+pub(crate) enum Found {
     Window(Window),
     /// The read needs a thread that may block.
     OnDisk,
@@ -34,7 +34,7 @@ pub enum Found {
 
 impl WantedRead {
     /// Reads the log. If it `may_block`, it waits for the disk or the bucket, and decompresses compacted batches.
-    pub fn run(&self, source: &Partition, may_block: bool) -> Result<Found, ShareError> {
+    pub(crate) fn run(&self, source: &Partition, may_block: bool) -> Result<Found, ShareError> {
         let read = if may_block { source.read(&self.request) } else { source.read_for_fetch(&self.request) };
         let chunk = match read {
             Ok(outcome) => outcome.chunk,
@@ -57,22 +57,28 @@ impl WantedRead {
 }
 
 /// One window for new records and one for redeliveries, so that a failing record does not push out the new ones.
-pub struct ReadAhead {
+pub(crate) struct ReadAhead {
     windows: [Option<Window>; 2],
     /// The bytes in all windows of this broker.
     kept_bytes: Arc<AtomicUsize>,
 }
 
 impl ReadAhead {
-    pub fn new(kept_bytes: Arc<AtomicUsize>) -> ReadAhead {
+    pub(crate) fn new(kept_bytes: Arc<AtomicUsize>) -> ReadAhead {
         ReadAhead { windows: [None, None], kept_bytes }
     }
 
-    pub fn window_at(&self, offset: Offset) -> Option<&Window> {
+    pub(crate) fn window_at(&self, offset: Offset) -> Option<&Window> {
         self.windows.iter().flatten().find(|window| window.offsets.contains(&offset))
     }
 
-    pub fn plan(&self, offset: Offset, is_redelivery: bool, epoch: LeaderEpoch, read_committed: bool) -> WantedRead {
+    pub(crate) fn plan(
+        &self,
+        offset: Offset,
+        is_redelivery: bool,
+        epoch: LeaderEpoch,
+        read_committed: bool,
+    ) -> WantedRead {
         let request = ReadRequest {
             offset,
             max_bytes: if is_redelivery || self.is_memory_short() { SMALL_READ_BYTES } else { READ_BYTES },
@@ -85,12 +91,12 @@ impl ReadAhead {
         WantedRead { request, is_redelivery }
     }
 
-    pub fn keep(&mut self, read: &WantedRead, window: Window) {
+    pub(crate) fn keep(&mut self, read: &WantedRead, window: Window) {
         self.replace(usize::from(read.is_redelivery), Some(window));
     }
 
     /// Drops the windows that end at or below `next`, the first offset that a fetch may want (KAFKA-19389).
-    pub fn trim(&mut self, next: Offset) {
+    pub(crate) fn trim(&mut self, next: Offset) {
         for place in 0..self.windows.len() {
             if self.windows[place].as_ref().is_some_and(|window| window.offsets.end <= next) || self.is_memory_short() {
                 self.replace(place, None);
@@ -98,7 +104,7 @@ impl ReadAhead {
         }
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.trim(Offset(i64::MAX));
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
+pub(crate) enum State {
     Available,
     Acquired {
         member: Arc<str>,
@@ -19,26 +19,26 @@ pub enum State {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
+pub(crate) struct Run {
     pub offsets: Range<Offset>,
     pub state: State,
     pub delivery_count: i16,
 }
 
 impl Run {
-    pub fn records(&self) -> i64 {
+    pub(crate) fn records(&self) -> i64 {
         self.offsets.end - self.offsets.start
     }
 
-    pub fn is_available(&self) -> bool {
+    pub(crate) fn is_available(&self) -> bool {
         self.state == State::Available
     }
 
-    pub fn is_held_by(&self, holder: &str) -> bool {
+    pub(crate) fn is_held_by(&self, holder: &str) -> bool {
         matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
     }
 
-    pub fn locked_until(&self) -> Option<Instant> {
+    pub(crate) fn locked_until(&self) -> Option<Instant> {
         match self.state {
             State::Acquired { until, .. } => Some(until),
             State::Available | State::Archiving(_) => None,
@@ -48,14 +48,14 @@ impl Run {
 
 /// The number of records in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Unfinished {
+pub(crate) struct Unfinished {
     pub available: i64,
     pub acquired: i64,
     pub archiving: i64,
 }
 
 impl Unfinished {
-    pub fn total(&self) -> i64 {
+    pub(crate) fn total(&self) -> i64 {
         self.available + self.acquired + self.archiving
     }
 
@@ -70,22 +70,22 @@ impl Unfinished {
 
 /// Invariants: runs are not empty and do not overlap; `counts` is their sum.
 #[derive(Debug, Default)]
-pub struct Runs {
+pub(crate) struct Runs {
     by_start: BTreeMap<Offset, Run>,
     counts: Unfinished,
 }
 
 impl Runs {
-    pub fn counts(&self) -> Unfinished {
+    pub(crate) fn counts(&self) -> Unfinished {
         self.counts
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Run> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Run> {
         self.by_start.values()
     }
 
     /// Returns the whole runs that have an offset in `offsets`.
-    pub fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Run> {
+    pub(crate) fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Run> {
         let Range { start, end } = offsets;
         let first = self.by_start.range(..=start).next_back().filter(|(_, run)| run.offsets.end > start);
         let from = first.map_or(start, |(from, _)| *from);
@@ -94,7 +94,7 @@ impl Runs {
 
     /// Adds a run whose offsets are in no other. Only records that one fetch acquired are joined, so that the halves of
     /// a failing run stay apart.
-    pub fn insert(&mut self, run: Run) {
+    pub(crate) fn insert(&mut self, run: Run) {
         *self.counts.of(&run.state) += run.records();
         if let Some((_, before)) = self.by_start.range_mut(..run.offsets.start).next_back()
             && before.offsets.end == run.offsets.start
@@ -108,7 +108,7 @@ impl Runs {
     }
 
     /// Removes and returns the parts within `offsets` of the runs that `is_wanted` chooses.
-    pub fn take(&mut self, offsets: Range<Offset>, is_wanted: impl Fn(&Run) -> bool) -> Vec<Run> {
+    pub(crate) fn take(&mut self, offsets: Range<Offset>, is_wanted: impl Fn(&Run) -> bool) -> Vec<Run> {
         let mut taken: Vec<Run> = self.overlapping(offsets.clone()).filter(|run| is_wanted(run)).cloned().collect();
         for run in &mut taken {
             let whole = run.offsets.clone();

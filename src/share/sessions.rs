@@ -39,21 +39,25 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    pub fn new(sessions_max: usize) -> Sessions {
+    pub(crate) fn new(sessions_max: usize) -> Sessions {
         Sessions { sessions: HashMap::new(), sessions_max, partition_count: 0 }
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.sessions.len()
     }
 
     /// Returns the connection that opened the member's session, if there is one.
-    pub fn opened_by(&self, key: &SessionKey) -> Option<u64> {
+    pub(crate) fn opened_by(&self, key: &SessionKey) -> Option<u64> {
         self.sessions.get(key).map(|session| session.connection)
     }
 
     /// Returns the partitions to read. Each fetch begins with another one, so that none starves.
-    pub fn fetch(&mut self, key: &SessionKey, update: &SessionUpdate<'_>) -> Result<Vec<TopicPartition>, SessionError> {
+    pub(crate) fn fetch(
+        &mut self,
+        key: &SessionKey,
+        update: &SessionUpdate<'_>,
+    ) -> Result<Vec<TopicPartition>, SessionError> {
         if update.epoch == OPEN_SESSION {
             self.close(key);
             if self.sessions.len() >= self.sessions_max {
@@ -85,7 +89,7 @@ impl Sessions {
     }
 
     /// Checks the epoch of a request that opens no session, and counts the request.
-    pub fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), SessionError> {
+    pub(crate) fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), SessionError> {
         if epoch == OPEN_SESSION {
             return Err(SessionError::WrongEpoch);
         }
@@ -98,14 +102,14 @@ impl Sessions {
         Ok(())
     }
 
-    pub fn close(&mut self, key: &SessionKey) {
+    pub(crate) fn close(&mut self, key: &SessionKey) {
         if let Some(session) = self.sessions.remove(key) {
             self.partition_count -= session.partitions.len();
         }
     }
 
     /// Closes the sessions that a connection opened, and returns their keys.
-    pub fn close_connection(&mut self, connection: u64) -> Vec<SessionKey> {
+    pub(crate) fn close_connection(&mut self, connection: u64) -> Vec<SessionKey> {
         let opened = self.sessions.iter().filter(|(_, session)| session.connection == connection);
         let keys: Vec<SessionKey> = opened.map(|(key, _)| key.clone()).collect();
         for key in &keys {

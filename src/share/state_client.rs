@@ -21,13 +21,13 @@ use std::sync::Arc;
 
 /// A share partition, and the leader that asks for it.
 #[derive(Clone, Debug)]
-pub struct StateKey {
+pub(crate) struct StateKey {
     pub group: Arc<str>,
     pub partition: TopicPartition,
     pub leader_epoch: LeaderEpoch,
 }
 
-pub struct StateWrite {
+pub(crate) struct StateWrite {
     pub key: StateKey,
     /// As the last read returned it.
     pub state_epoch: i32,
@@ -37,7 +37,7 @@ pub struct StateWrite {
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum StateError {
+pub(crate) enum StateError {
     #[error("the coordinator cannot be reached")]
     Unreachable,
     #[error("the coordinator responded with {0:?}")]
@@ -47,23 +47,23 @@ pub enum StateError {
     Fenced(ShareError),
 }
 
-pub struct StateClient {
+pub(crate) struct StateClient {
     peers: Arc<Peers>,
     reads: Batcher<StateKey>,
     writes: Batcher<StateWrite>,
 }
 
 impl StateClient {
-    pub fn new(peers: Arc<Peers>) -> StateClient {
+    pub(crate) fn new(peers: Arc<Peers>) -> StateClient {
         StateClient { reads: Batcher::new(peers.clone()), writes: Batcher::new(peers.clone()), peers }
     }
 
     /// Returns a new state epoch and the state. The read fences all earlier leaders and writes.
-    pub async fn read(&self, key: StateKey, is_retry: bool) -> Result<(i32, StoredState), StateError> {
+    pub(crate) async fn read(&self, key: StateKey, is_retry: bool) -> Result<(i32, StoredState), StateError> {
         self.ask(&self.reads, &key.group.clone(), is_retry, key).await
     }
 
-    pub async fn write(&self, write: StateWrite, is_retry: bool) -> Result<(), StateError> {
+    pub(crate) async fn write(&self, write: StateWrite, is_retry: bool) -> Result<(), StateError> {
         self.ask(&self.writes, &write.key.group.clone(), is_retry, write).await
     }
 

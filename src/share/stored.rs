@@ -9,14 +9,14 @@ use std::ops::Range;
 
 /// An offset from `start` on that is in no run is available, and was never delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredState {
+pub(crate) struct StoredState {
     pub start: Offset,
     pub runs: Vec<StoredRun>,
 }
 
 impl StoredState {
     /// Stores an acquired record as it was before, so that a failover costs it no attempt.
-    pub fn of(machine: &Machine) -> StoredState {
+    pub(crate) fn of(machine: &Machine) -> StoredState {
         let mut stored = StoredState { start: machine.start(), runs: Vec::new() };
         let mut next = stored.start;
         for run in machine.runs().iter() {
@@ -33,7 +33,7 @@ impl StoredState {
         stored
     }
 
-    pub fn restore(&self, rules: &Rules) -> Machine {
+    pub(crate) fn restore(&self, rules: &Rules) -> Machine {
         let (mut runs, mut next) = (Runs::default(), self.start);
         for &StoredRun { first, last, state, delivery_count } in &self.runs {
             // The start may lie inside a run, and runs must not overlap (KAFKA-19954).

@@ -28,24 +28,24 @@ pub struct Acquired {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeathCause {
+pub(crate) enum DeathCause {
     Rejected,
     DeliveryLimit,
 }
 
 /// Neighbouring records that wait for their dead letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadRun {
+pub(crate) struct DeadRun {
     pub offsets: Range<Offset>,
     pub delivery_count: i16,
     pub cause: DeathCause,
 }
 
 pub struct DeadRecords {
-    pub group: Arc<str>,
-    pub source: Arc<Partition>,
+    pub(crate) group: Arc<str>,
+    pub(crate) source: Arc<Partition>,
     /// In ascending order.
-    pub runs: Vec<DeadRun>,
+    pub(crate) runs: Vec<DeadRun>,
 }
 
 /// Writes dead letters (KIP-1191).

@@ -14,7 +14,7 @@ use std::ops::Range;
 
 /// Records without a gap in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub(crate) struct Stretch {
     pub offsets: Range<Offset>,
     pub batch_offset: Offset,
     /// The place of the whole batch in the window's bytes.
@@ -22,7 +22,7 @@ pub struct Stretch {
 }
 
 #[derive(Debug)]
-pub struct Window {
+pub(crate) struct Window {
     pub bytes: Bytes,
     pub offsets: Range<Offset>,
     stretches: Vec<Stretch>,
@@ -31,7 +31,7 @@ pub struct Window {
 impl Window {
     /// Makes the window of a chunk that was read at `from`. The gaps inside a compacted batch are found only by
     /// decompressing it, so the window ends before such a batch unless it `may_block`. Returns `None` if it is empty.
-    pub fn new(from: Offset, chunk: &Chunk, may_block: bool) -> Result<Option<Window>, RecordError> {
+    pub(crate) fn new(from: Offset, chunk: &Chunk, may_block: bool) -> Result<Option<Window>, RecordError> {
         let markers: BTreeMap<_, _> =
             chunk.aborted.iter().map(|row| ((row.producer, row.first_offset), row.marker_offset)).collect();
         let is_aborted = |header: &BatchHeader| {
@@ -58,7 +58,7 @@ impl Window {
     }
 
     /// Returns the first stretch that has a record at or after `from`.
-    pub fn stretch_from(&self, from: Offset) -> Option<&Stretch> {
+    pub(crate) fn stretch_from(&self, from: Offset) -> Option<&Stretch> {
         self.stretches.get(self.stretches.partition_point(|stretch| stretch.offsets.end <= from))
     }
 

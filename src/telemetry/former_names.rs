@@ -72,7 +72,7 @@ pub fn with_present_names(filter: &str) -> String {
 
 /// Returns the directive for each present name of its module; none if the module has not moved. The name of a logger is
 /// a directive, too.
-pub fn present_directives(directive: &str) -> impl Iterator<Item = String> {
+pub(crate) fn present_directives(directive: &str) -> impl Iterator<Item = String> {
     let directive = directive.trim();
     // A directive is `module`, `module=level`, or `module[span]=level`.
     let (module, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));

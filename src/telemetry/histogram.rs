@@ -10,7 +10,7 @@ pub const BOUNDS_US: [u64; 17] = [
     5_000_000, 10_000_000, 30_000_000,
 ];
 /// The last bucket has no upper bound.
-pub const BUCKETS: usize = BOUNDS_US.len() + 1;
+const BUCKETS: usize = BOUNDS_US.len() + 1;
 
 pub struct Histogram {
     counts: [AtomicU64; BUCKETS],
@@ -18,7 +18,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    pub const fn new() -> Histogram {
+    pub(crate) const fn new() -> Histogram {
         Histogram { counts: [const { AtomicU64::new(0) }; BUCKETS], sum_us: AtomicU64::new(0) }
     }
 

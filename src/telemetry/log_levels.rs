@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 /// The logger from which all others inherit their level.
 pub const ROOT: &str = "root";
-pub const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
+const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
 
 const CRATES: [&str; 8] = ["highwater", "h2", "hyper", "openraft", "sled", "tokio", "tonic", "tower"];
 const ROOMS: [&str; 10] =

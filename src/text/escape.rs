@@ -34,7 +34,7 @@ pub fn escaped_json(json: String) -> String {
 }
 
 /// Tells whether the character ends a line, controls a terminal, or changes the direction of the text.
-pub fn needs_escape(character: char) -> bool {
+pub(crate) fn needs_escape(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -95,12 +95,12 @@ pub(super) struct Sighting {
 }
 
 impl Sighting {
-    pub fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.newest < self.expected
     }
 
     /// Whether the store has a checkpoint from after this broker's registration. A copy from before its start has none.
-    pub fn is_since_start(&self, image: &Image) -> bool {
+    pub(crate) fn is_since_start(&self, image: &Image) -> bool {
         let registered_at = image.brokers.get(&self.node).map_or(0, |broker| broker.epoch.0);
         self.index.0 >= u64::try_from(registered_at).unwrap_or(0)
     }
@@ -127,11 +127,6 @@ struct Shared {
 impl Bucket {
     pub fn open(config: TierConfig) -> Result<Bucket, StoreError> {
         Ok(Bucket::new(Store::open(&config.store)?, config, true))
-    }
-
-    /// Returns a bucket with the default settings that is writable without a claim.
-    pub fn for_tests(store: Store) -> Bucket {
-        Bucket::for_tests_with(store, |_| {})
     }
 
     /// As [`Bucket::for_tests`], with other settings.

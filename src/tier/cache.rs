@@ -22,26 +22,26 @@ const PROTECTION: Duration = Duration::from_secs(3);
 const ENTRY_BYTES_MIN: u64 = 1 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key {
+pub(crate) struct Key {
     pub partition: TopicPartition,
     pub object: ObjectId,
     /// `None` for a manifest, a page, a state or the trailer of a segment.
     pub chunk: Option<u64>,
 }
 
-pub type Value = Arc<dyn Any + Send + Sync>;
+pub(crate) type Value = Arc<dyn Any + Send + Sync>;
 /// A download. It returns the value and its bytes in memory.
-pub type Download = BoxFuture<'static, Result<(Value, u64), TierError>>;
-pub type SharedDownload = Shared<BoxFuture<'static, Result<Value, TierError>>>;
+pub(crate) type Download = BoxFuture<'static, Result<(Value, u64), TierError>>;
+pub(crate) type SharedDownload = Shared<BoxFuture<'static, Result<Value, TierError>>>;
 
-pub enum Lookup {
+pub(crate) enum Lookup {
     Found(Value),
     Loading(SharedDownload),
     /// The memory is in use. Nothing was begun.
     NoRoom,
 }
 
-pub struct Cache {
+pub(crate) struct Cache {
     store: Store,
     bytes_max: u64,
     entries: Mutex<Entries>,
@@ -64,20 +64,20 @@ struct Entry {
 }
 
 impl Cache {
-    pub fn new(store: Store, bytes_max: u64) -> Arc<Cache> {
+    pub(crate) fn new(store: Store, bytes_max: u64) -> Arc<Cache> {
         Arc::new(Cache { store, bytes_max, entries: Mutex::default() })
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.entries.lock().bytes
     }
 
-    pub fn find(&self, key: Key) -> Option<Value> {
+    pub(crate) fn find(&self, key: Key) -> Option<Value> {
         self.entries.lock().protect(key, clock::now() + PROTECTION)
     }
 
     /// Returns a value, or begins its download if `bytes` can be freed. The download goes on if nobody waits for it.
-    pub fn find_or_load(
+    pub(crate) fn find_or_load(
         self: &Arc<Self>,
         key: Key,
         bytes: u64,
@@ -115,7 +115,7 @@ impl Cache {
     }
 
     /// Keeps a value that this broker has just uploaded, if there is room.
-    pub fn insert(&self, key: Key, value: Value, bytes: u64) {
+    pub(crate) fn insert(&self, key: Key, value: Value, bytes: u64) {
         let (mut entries, bytes) = (self.entries.lock(), self.charge(bytes));
         if entries.evict_to(self.bytes_max - bytes, None) {
             entries.insert(key, value, bytes);
@@ -123,12 +123,12 @@ impl Cache {
     }
 
     /// Lets read-ahead evict an entry, because a reader has passed its end.
-    pub fn release(&self, key: Key) {
+    pub(crate) fn release(&self, key: Key) {
         self.entries.lock().protect(key, clock::now());
     }
 
     /// Forgets a value that a newer one has replaced, unless it is in use.
-    pub fn forget(&self, key: Key) {
+    pub(crate) fn forget(&self, key: Key) {
         let mut entries = self.entries.lock();
         if entries.ready.get(&key).is_some_and(Entry::is_unused) {
             entries.remove(key);

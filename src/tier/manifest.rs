@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The segments in a full page.
-pub const PAGE_SEGMENTS: usize = 1_024;
+pub(crate) const PAGE_SEGMENTS: usize = 1_024;
 
 /// The bound on a segment's batches, and on its trailer. No log takes a larger batch.
 const PART_BYTES_MAX: u64 = 1 << 32;
@@ -86,7 +86,7 @@ impl Manifest {
     }
 
     /// Returns the bytes of batches in all segments.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let of_pages = self.pages.iter().map(|page| page.bytes);
         of_pages.chain(self.segments.iter().map(|segment| segment.bytes)).fold(0, u64::saturating_add)
     }
@@ -147,7 +147,7 @@ impl PageRef {
 
 impl SegmentRef {
     /// Returns a row for offsets whose object is unknown. No object has this id, so readers report it as missing.
-    pub fn absent(id: ObjectId, offsets: Range<Offset>, newest_ms: i64) -> SegmentRef {
+    pub(crate) fn absent(id: ObjectId, offsets: Range<Offset>, newest_ms: i64) -> SegmentRef {
         SegmentRef { id, base: offsets.start, end: offsets.end, bytes: 0, trailer_bytes: 1, newest_ms }
     }
 

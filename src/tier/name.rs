@@ -15,9 +15,9 @@ pub enum ObjectKind {
 }
 
 impl ObjectKind {
-    pub const ALL: [ObjectKind; 4] = [ObjectKind::Segment, ObjectKind::Page, ObjectKind::State, ObjectKind::Manifest];
+    const ALL: [ObjectKind; 4] = [ObjectKind::Segment, ObjectKind::Page, ObjectKind::State, ObjectKind::Manifest];
 
-    pub fn extension(self) -> &'static str {
+    pub(crate) fn extension(self) -> &'static str {
         match self {
             ObjectKind::Segment => "segment",
             ObjectKind::Page => "page",

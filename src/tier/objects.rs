@@ -37,7 +37,7 @@ impl Objects {
 
     /// Returns the newest manifest after that of `stored`, without the segments above its end. Returns `None` if the
     /// bucket has no records below that end any more.
-    pub async fn later_manifest(&self, stored: TierSummary) -> Result<Option<Manifest>, TierError> {
+    pub(crate) async fn later_manifest(&self, stored: TierSummary) -> Result<Option<Manifest>, TierError> {
         let Some(id) = self.newest_manifest_after(stored.manifest).await? else { return Ok(None) };
         let mut manifest = self.manifest(id).await?;
         manifest.pages.retain(|page| page.base < stored.end);
@@ -79,12 +79,12 @@ impl Objects {
         self.load(segment.id, ObjectKind::Segment, segment.object_bytes(), |bytes| Trailer::split(segment, bytes)).await
     }
 
-    pub async fn trailer(&self, segment: &SegmentRef) -> Result<Trailer, TierError> {
+    pub(crate) async fn trailer(&self, segment: &SegmentRef) -> Result<Trailer, TierError> {
         let bytes = self.range(segment, segment.bytes..segment.object_bytes()).await?;
         Trailer::of(segment, &bytes).map_err(|reason| self.damaged(segment.id, ObjectKind::Segment, reason))
     }
 
-    pub async fn chunk(&self, segment: &SegmentRef, trailer: &Trailer, number: u64) -> Result<Bytes, TierError> {
+    pub(crate) async fn chunk(&self, segment: &SegmentRef, trailer: &Trailer, number: u64) -> Result<Bytes, TierError> {
         let bytes = self.range(segment, chunk_range(segment, number)).await?;
         trailer.check_chunk(number, &bytes).map_err(|reason| self.damaged(segment.id, ObjectKind::Segment, reason))?;
         Ok(bytes)

@@ -17,7 +17,7 @@ pub struct RateLimit {
 }
 
 impl RateLimit {
-    pub fn unlimited() -> RateLimit {
+    pub(crate) fn unlimited() -> RateLimit {
         RateLimit {
             bytes_per_second: AtomicI64::new(i64::MAX),
             debt: Mutex::new((0.0, clock::now())),

@@ -23,7 +23,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// The most bytes of one read, because it may run on a thread that serves all clients. A larger batch is read whole.
-pub const READ_BYTES_MAX: usize = 2 << 20;
+pub(crate) const READ_BYTES_MAX: usize = 2 << 20;
 /// The chunks that are downloaded ahead of a sequential reader.
 const CHUNKS_AHEAD: usize = 4;
 
@@ -39,9 +39,9 @@ pub struct RemoteLog {
 /// Whole batches of one segment.
 #[derive(Clone, Debug, Default)]
 pub struct RemoteBatches {
-    pub bytes: Bytes,
+    pub(crate) bytes: Bytes,
     /// The aborted transactions that reach into the batches.
-    pub aborted: Vec<AbortedTransaction>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
 /// The limits of one fetch.
@@ -55,7 +55,7 @@ pub struct ReadLimits {
 }
 
 impl RemoteLog {
-    pub fn with(&self, urgency: Urgency) -> RemoteLog {
+    pub(crate) fn with(&self, urgency: Urgency) -> RemoteLog {
         RemoteLog { objects: self.objects.with(urgency), ..self.clone() }
     }
 

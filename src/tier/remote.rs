@@ -55,7 +55,7 @@ pub struct CachedObjects {
 }
 
 /// A segment whose trailer is in memory.
-pub struct OpenSegment {
+pub(crate) struct OpenSegment {
     pub trailer: Trailer,
     /// The batches, if they fit into one chunk. They came with the trailer, which saves a request.
     batches: Option<Bytes>,
@@ -92,7 +92,7 @@ impl Remote {
 }
 
 impl CachedObjects {
-    pub fn with(&self, urgency: Urgency) -> CachedObjects {
+    pub(crate) fn with(&self, urgency: Urgency) -> CachedObjects {
         CachedObjects { urgency, ..self.clone() }
     }
 
@@ -100,7 +100,7 @@ impl CachedObjects {
         Objects::new(self.remote.bucket.store(), self.partition)
     }
 
-    pub async fn manifest(&self, id: ObjectId) -> Result<Arc<Manifest>, TierError> {
+    pub(crate) async fn manifest(&self, id: ObjectId) -> Result<Arc<Manifest>, TierError> {
         self.get(self.key(id, None), UNKNOWN_BYTES, |objects| async move {
             objects.manifest(id).await.map(|manifest| (manifest_bytes(&manifest), manifest))
         })
@@ -109,7 +109,7 @@ impl CachedObjects {
 
     /// Returns the manifest for reads of `stored`. A read-only cluster falls back on a later one, because the bucket's
     /// owner deletes a manifest soon after it has replaced it.
-    pub async fn manifest_for_reads(&self, stored: TierSummary) -> Result<Arc<Manifest>, TierError> {
+    pub(crate) async fn manifest_for_reads(&self, stored: TierSummary) -> Result<Arc<Manifest>, TierError> {
         let is_read_only = self.remote.bucket.is_read_only();
         self.get(self.key(stored.manifest, None), UNKNOWN_BYTES, |objects| async move {
             let manifest = match objects.manifest(stored.manifest).await {
@@ -121,7 +121,7 @@ impl CachedObjects {
         .await
     }
 
-    pub async fn page(&self, listed: PageRef) -> Result<Arc<Page>, TierError> {
+    pub(crate) async fn page(&self, listed: PageRef) -> Result<Arc<Page>, TierError> {
         let bytes = listed.segments.saturating_mul(size_of::<SegmentRef>() as u64);
         self.get(self.key(listed.id, None), bytes, |objects| async move { Ok((bytes, objects.page(&listed).await?)) })
             .await
@@ -134,7 +134,7 @@ impl CachedObjects {
         .await
     }
 
-    pub async fn open(&self, segment: SegmentRef) -> Result<Arc<OpenSegment>, TierError> {
+    pub(crate) async fn open(&self, segment: SegmentRef) -> Result<Arc<OpenSegment>, TierError> {
         let is_small = segment.bytes <= CHUNK_BYTES;
         let bytes = if is_small { segment.object_bytes() + segment.trailer_bytes } else { segment.trailer_bytes };
         self.get(self.key(segment.id, None), bytes, |objects| {
@@ -151,7 +151,7 @@ impl CachedObjects {
         .await
     }
 
-    pub async fn chunk(
+    pub(crate) async fn chunk(
         &self,
         segment: SegmentRef,
         open: &Arc<OpenSegment>,
@@ -173,7 +173,7 @@ impl CachedObjects {
     }
 
     /// Notes that a reader has passed the end of a chunk.
-    pub fn release(&self, segment: &SegmentRef, number: u64) {
+    pub(crate) fn release(&self, segment: &SegmentRef, number: u64) {
         self.remote.cache.release(self.key(segment.id, (segment.bytes > CHUNK_BYTES).then_some(number)));
     }
 
@@ -191,14 +191,14 @@ impl CachedObjects {
         Ok(())
     }
 
-    pub async fn put_manifest(&self, id: ObjectId, manifest: Manifest) -> Result<(), TierError> {
+    pub(crate) async fn put_manifest(&self, id: ObjectId, manifest: Manifest) -> Result<(), TierError> {
         self.put(id, ObjectKind::Manifest, vec![manifest.encode()]).await?;
         let bytes = manifest_bytes(&manifest);
         self.remote.cache.insert(self.key(id, None), Arc::new(manifest), bytes);
         Ok(())
     }
 
-    pub async fn put_page(&self, id: ObjectId, page: Page) -> Result<(), TierError> {
+    pub(crate) async fn put_page(&self, id: ObjectId, page: Page) -> Result<(), TierError> {
         self.put(id, ObjectKind::Page, vec![page.encode()]).await?;
         let bytes = size_of_val(&page.segments[..]) as u64;
         self.remote.cache.insert(self.key(id, None), Arc::new(page), bytes);

@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// Batches are downloaded, checked and cached in chunks of this size. A batch may lie in several chunks.
-pub const CHUNK_BYTES: u64 = 4 << 20;
+pub(crate) const CHUNK_BYTES: u64 = 4 << 20;
 
 /// The index has a row for each block of whole batches. A block has at least this size, unless it is the last.
-pub const BLOCK_BYTES: u64 = 64 << 10;
+pub(crate) const BLOCK_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trailer {
@@ -45,9 +45,9 @@ pub struct Block {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AbortedRow {
-    pub producer: ProducerId,
-    pub first_offset: Offset,
-    pub marker_offset: Offset,
+    producer: ProducerId,
+    first_offset: Offset,
+    marker_offset: Offset,
 }
 
 impl Trailer {
@@ -62,7 +62,7 @@ impl Trailer {
     }
 
     /// Finds the trailer in the last bytes of an object, which begin at `position`.
-    pub fn find(tail: &[u8], position: u64) -> Option<Trailer> {
+    pub(crate) fn find(tail: &[u8], position: u64) -> Option<Trailer> {
         // A trailer holds its own position, behind the frame's head and two offsets. Records may hold the magic too.
         let is_start = |at: &usize| {
             let own = (position + *at as u64).to_be_bytes();
@@ -72,7 +72,7 @@ impl Trailer {
     }
 
     /// Decodes the trailer of this segment.
-    pub fn of(segment: &SegmentRef, bytes: &[u8]) -> Result<Trailer, FormatError> {
+    pub(crate) fn of(segment: &SegmentRef, bytes: &[u8]) -> Result<Trailer, FormatError> {
         let trailer = Trailer::decode(bytes)?;
         let is_listed = (trailer.base, trailer.end, trailer.bytes) == (segment.base, segment.end, segment.bytes);
         if is_listed { Ok(trailer) } else { Err(FormatError::new("it is not the segment that the manifest lists")) }
@@ -89,7 +89,7 @@ impl Trailer {
         self.blocks.get(block).map_or(self.bytes, |block| block.position)
     }
 
-    pub fn check_chunk(&self, number: u64, bytes: &[u8]) -> Result<(), FormatError> {
+    pub(crate) fn check_chunk(&self, number: u64, bytes: &[u8]) -> Result<(), FormatError> {
         if self.checksums.get(number as usize) == Some(&frame::checksum(bytes)) {
             return Ok(());
         }
@@ -117,7 +117,7 @@ impl Trailer {
 }
 
 /// Returns the positions of a chunk within a segment.
-pub fn chunk_range(segment: &SegmentRef, number: u64) -> Range<u64> {
+pub(crate) fn chunk_range(segment: &SegmentRef, number: u64) -> Range<u64> {
     number * CHUNK_BYTES..((number + 1) * CHUNK_BYTES).min(segment.bytes)
 }
 

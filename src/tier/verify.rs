@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Segments or partitions that are checked at a time.
-pub const CHECKS_AT_ONCE: usize = 16;
+pub(crate) const CHECKS_AT_ONCE: usize = 16;
 /// A deep check holds each of its segments in memory.
 const DEEP_CHECKS_AT_ONCE: usize = 2;
 

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 
 const EVENTS_WAITING_MAX: usize = 64;
 
-pub async fn run(source: Source, first: Snapshot, query: Query, interval: Duration) -> anyhow::Result<()> {
+pub(crate) async fn run(source: Source, first: Snapshot, query: Query, interval: Duration) -> anyhow::Result<()> {
     let mut signals = Vec::new();
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup(), SignalKind::quit()] {
         signals.push(signal(kind)?);

@@ -9,7 +9,7 @@ use highwater_platform::clock;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-pub fn print_text(snapshot: &Snapshot, query: &Query) -> anyhow::Result<()> {
+pub(crate) fn print_text(snapshot: &Snapshot, query: &Query) -> anyhow::Result<()> {
     output::line(tables::health(snapshot).0)?;
     output::line(tables::load(snapshot).join("; "))?;
     for listing in tables::all(snapshot, query, clock::wall_ms()) {
@@ -26,7 +26,7 @@ pub fn print_text(snapshot: &Snapshot, query: &Query) -> anyhow::Result<()> {
 }
 
 /// Prints the messages of the admin API with the names of their fields.
-pub fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
+pub(crate) fn print_json(snapshot: &Snapshot) -> anyhow::Result<()> {
     let Snapshot { health, cluster, traffic, topics, groups, clients, elections } = snapshot;
 
     let silent = [&traffic.silent_nodes, &topics.silent_nodes, &groups.silent_nodes, &clients.silent_nodes];

@@ -17,7 +17,7 @@ const CHARTS_ROWS_MIN: u16 = 20;
 const KEYS: &str = "1-6 view  s sort  ↑↓ scroll  / filter  h hour  p pause  q quit";
 
 /// `problem` says why the snapshot is old, if it is.
-pub fn draw(frame: &mut Frame<'_>, snapshot: &Snapshot, state: &mut State, problem: Option<&str>, now_ms: i64) {
+pub(crate) fn draw(frame: &mut Frame<'_>, snapshot: &Snapshot, state: &mut State, problem: Option<&str>, now_ms: i64) {
     let chart_rows = match frame.area().height {
         ..CHARTS_ROWS_MIN => 1,
         height => (height / 6).min(9),

@@ -14,7 +14,7 @@ const MINUTES_MS: u64 = 300_000;
 const HOUR_MS: u64 = 3_600_000;
 
 #[derive(Default)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     pub health: FindProblemsResponse,
     pub cluster: DescribeClusterResponse,
     pub traffic: DescribeTrafficResponse,
@@ -26,12 +26,12 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Tells whether the present load covers all brokers.
-    pub fn knows_load(&self) -> bool {
+    pub(crate) fn knows_load(&self) -> bool {
         self.cluster.stale_ms.is_none() && self.traffic.silent_nodes.is_empty()
     }
 }
 
-pub struct Source {
+pub(crate) struct Source {
     /// Its admin addresses are tried in order: the given ones, and then those that the cluster advertises.
     access: ClusterAccess,
     given: Vec<String>,
@@ -41,11 +41,11 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(access: &ClusterAccess) -> Source {
+    pub(crate) fn new(access: &ClusterAccess) -> Source {
         Source { access: access.clone(), given: access.admin.clone(), channel: None, current: None }
     }
 
-    pub async fn read(&mut self, query: &Query) -> anyhow::Result<Snapshot> {
+    pub(crate) async fn read(&mut self, query: &Query) -> anyhow::Result<Snapshot> {
         if let Some(channel) = self.channel.take() {
             if let Ok(snapshot) = self.read_from(channel, query).await {
                 return Ok(snapshot);

@@ -3,14 +3,14 @@
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 /// The orders of each list, the default first. Nodes sort topics and clients, by these names.
-pub const TOPIC_SORTS: [&str; 6] = ["rate", "size", "records", "last_write", "partitions", "name"];
-pub const CLIENT_SORTS: [&str; 3] = ["in", "out", "requests"];
-pub const GROUP_SORTS: [&str; 4] = ["lag", "age", "growth", "name"];
-pub const NODE_SORTS: [&str; 4] = ["id", "in", "out", "size"];
+pub(crate) const TOPIC_SORTS: [&str; 6] = ["rate", "size", "records", "last_write", "partitions", "name"];
+pub(crate) const CLIENT_SORTS: [&str; 3] = ["in", "out", "requests"];
+pub(crate) const GROUP_SORTS: [&str; 4] = ["lag", "age", "growth", "name"];
+pub(crate) const NODE_SORTS: [&str; 4] = ["id", "in", "out", "size"];
 const FILTER_BYTES_MAX: usize = 249;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum View {
+pub(crate) enum View {
     #[default]
     Overview,
     Nodes,
@@ -21,13 +21,13 @@ pub enum View {
 }
 
 impl View {
-    pub const ALL: [View; 6] =
+    pub(crate) const ALL: [View; 6] =
         [View::Overview, View::Nodes, View::Topics, View::Groups, View::Clients, View::Elections];
 }
 
 /// The contents and the order of the lists. Each sort is an index into its list of orders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     pub topic_sort: usize,
     pub client_sort: usize,
     pub group_sort: usize,
@@ -41,7 +41,7 @@ pub struct Query {
 }
 
 #[derive(Debug, Default)]
-pub struct State {
+pub(crate) struct State {
     pub query: Query,
     pub view: View,
     /// The first row that is shown. The screen lowers it if the list is shorter.
@@ -54,7 +54,7 @@ pub struct State {
 }
 
 impl State {
-    pub fn press(&mut self, key: KeyEvent) {
+    pub(crate) fn press(&mut self, key: KeyEvent) {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             self.has_quit |= matches!(key.code, KeyCode::Char('c' | 'd'));
             return;

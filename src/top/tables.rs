@@ -13,7 +13,7 @@ use highwater_text::escape::escaped;
 const TREND_SAMPLES: usize = 12;
 
 /// One table with its title.
-pub struct Listing {
+pub(crate) struct Listing {
     pub view: View,
     pub title: String,
     pub head: String,
@@ -48,7 +48,7 @@ impl Listing {
     }
 }
 
-pub fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
+pub(crate) fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
     let is_stale = snapshot.cluster.stale_ms.is_some();
     let lacks_groups = snapshot.groups.incomplete || !snapshot.groups.silent_nodes.is_empty();
     let lacks_clients = is_stale || !snapshot.clients.silent_nodes.is_empty();
@@ -62,7 +62,7 @@ pub fn all(snapshot: &Snapshot, query: &Query, now_ms: i64) -> [Listing; 5] {
 }
 
 /// Returns the verdict with the state of the cluster in one line, and whether it needs attention.
-pub fn health(snapshot: &Snapshot) -> (String, bool) {
+pub(crate) fn health(snapshot: &Snapshot) -> (String, bool) {
     let verdict = snapshot.health.verdict();
     let reason = snapshot.health.reason().map(|reason| format!(". {}", escaped(reason))).unwrap_or_default();
     (format!("{}: {}{reason}", verdict.name(), counts(snapshot)), verdict != Verdict::Healthy)
@@ -91,7 +91,7 @@ fn counts(snapshot: &Snapshot) -> String {
 }
 
 /// Returns the present input, output and latency.
-pub fn load(snapshot: &Snapshot) -> [String; 3] {
+pub(crate) fn load(snapshot: &Snapshot) -> [String; 3] {
     if !snapshot.knows_load() {
         return ["in", "out", "produce p99"].map(|figure| format!("{figure} unknown"));
     }

@@ -12,7 +12,7 @@ use tonic::Status;
 /// Results for different keys. The oldest one makes room.
 const ENTRIES_MAX: usize = 16;
 
-pub struct Cache<K, V> {
+pub(crate) struct Cache<K, V> {
     entries: Mutex<VecDeque<Entry<K, V>>>,
 }
 
@@ -33,7 +33,7 @@ impl<K, V> Default for Cache<K, V> {
 impl<K: PartialEq, V: Send + Sync + 'static> Cache<K, V> {
     /// Returns the result for `key` if it is being computed or is younger than `fresh`. Otherwise runs `compute`, which
     /// goes on if its caller gives up: the next caller then finds the result of a slow computation.
-    pub async fn get(
+    pub(crate) async fn get(
         &self,
         key: K,
         fresh: Duration,
@@ -65,7 +65,7 @@ impl<K: PartialEq, V: Send + Sync + 'static> Cache<K, V> {
     }
 }
 
-pub fn stopping() -> Status {
+pub(crate) fn stopping() -> Status {
     Status::unavailable("this node is stopping; ask another one")
 }
 

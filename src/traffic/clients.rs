@@ -16,7 +16,7 @@ const TOPICS_MAX: usize = 5;
 /// A client's place in an order, the largest first: a rate, and then a total for the clients that are idle now.
 type SortKey = fn(&ClientTraffic) -> (f64, u64);
 
-pub fn sort_key(sort: &str) -> Result<SortKey, Status> {
+pub(crate) fn sort_key(sort: &str) -> Result<SortKey, Status> {
     let key: SortKey = match sort {
         "" | "in" => |client| (client.rates.unwrap_or_default().bytes_in, client.bytes_in),
         "out" => |client| (client.rates.unwrap_or_default().bytes_out, client.bytes_out),
@@ -27,7 +27,7 @@ pub fn sort_key(sort: &str) -> Result<SortKey, Status> {
 }
 
 /// Returns the busiest clients of this node.
-pub fn local(window: &Window, image: &Image, request: &ListClientsRequest, key: SortKey) -> Vec<ClientTraffic> {
+pub(crate) fn local(window: &Window, image: &Image, request: &ListClientsRequest, key: SortKey) -> Vec<ClientTraffic> {
     let topic = image.topic_by_name(&request.topic).map(|topic| topic.id);
     if topic.is_none() && !request.topic.is_empty() {
         return Vec::new();
@@ -82,7 +82,7 @@ fn describe(
 
 /// Sums the reports of all nodes by principal and client id. The node where a client is busiest names its host and its
 /// first topics.
-pub fn merge(reported: Vec<ClientTraffic>, request: &ListClientsRequest, key: SortKey) -> Vec<ClientTraffic> {
+pub(crate) fn merge(reported: Vec<ClientTraffic>, request: &ListClientsRequest, key: SortKey) -> Vec<ClientTraffic> {
     let mut sums: BTreeMap<(String, String), ClientTraffic> = BTreeMap::new();
     for client in busiest(reported, key, usize::MAX) {
         let name = (client.principal.clone(), client.client_id.clone());

@@ -14,14 +14,14 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
 
 /// The number of brokers that each node copies.
-pub const COPIES: usize = 2;
+pub(crate) const COPIES: usize = 2;
 const CALL_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a refusal, which lasts until an operator acts.
 const REFUSED_PAUSE: Duration = Duration::from_secs(60);
 
 /// Copies the broker at `place` behind this node, whichever that is at the time.
-pub async fn run(fan_out: Arc<FanOut>, place: usize) {
+pub(crate) async fn run(fan_out: Arc<FanOut>, place: usize) {
     let (me, quorum) = (fan_out.local.node, &fan_out.local.quorum);
     let mut updates = quorum.subscribe();
     loop {

@@ -4,7 +4,7 @@ use highwater_proto::admin::CounterSample;
 use highwater_telemetry::histogram::BOUNDS_US;
 use highwater_telemetry::traffic::{requests, totals};
 
-pub fn sample(at_ms: i64) -> CounterSample {
+pub(crate) fn sample(at_ms: i64) -> CounterSample {
     let totals = totals::read();
     let mut produce_buckets = requests::produce_latency().counts.to_vec();
     produce_buckets.truncate(produce_buckets.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1));
@@ -22,7 +22,7 @@ pub fn sample(at_ms: i64) -> CounterSample {
 
 /// Estimates a quantile as Prometheus does: durations are taken to be spread evenly inside a bucket, and those beyond
 /// the last bound count as that bound. Returns `None` for empty buckets.
-pub fn quantile_ms(buckets: &[u64], quantile: f64) -> Option<f64> {
+pub(crate) fn quantile_ms(buckets: &[u64], quantile: f64) -> Option<f64> {
     let bound_ms = |bucket: usize| BOUNDS_US[bucket.min(BOUNDS_US.len() - 1)] as f64 / 1_000.0;
     let mut rank = buckets.iter().map(|count| *count as f64).sum::<f64>() * quantile;
     for (bucket, count) in buckets.iter().map(|count| *count as f64).enumerate() {

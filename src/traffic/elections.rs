@@ -12,7 +12,7 @@ const EXAMPLES_MAX: usize = 5;
 /// Planned elections come in batches. Those with one reason are listed as one if they follow within this time.
 const BATCH_GAP_MS: i64 = 2_000;
 
-pub struct Elections {
+pub(crate) struct Elections {
     /// By `controller` and `id`.
     kept: BTreeMap<(bool, u64), Election>,
     revision: u64,
@@ -20,22 +20,22 @@ pub struct Elections {
 
 impl Elections {
     /// `first_revision` must differ from the revisions of the node's earlier processes.
-    pub fn new(first_revision: u64) -> Elections {
+    pub(crate) fn new(first_revision: u64) -> Elections {
         Elections { kept: BTreeMap::new(), revision: first_revision }
     }
 
     /// Returns a number that grows with each change.
-    pub fn revision(&self) -> u64 {
+    pub(crate) fn revision(&self) -> u64 {
         self.revision
     }
 
-    pub fn all(&self) -> Vec<Election> {
+    pub(crate) fn all(&self) -> Vec<Election> {
         self.kept.values().cloned().collect()
     }
 
     /// Adds an election, or another node's report of a known one. Returns whether anything changed. All nodes end with
     /// the same report, in whatever order they get them.
-    pub fn merge(&mut self, election: Election) -> bool {
+    pub(crate) fn merge(&mut self, election: Election) -> bool {
         let key = (election.controller, election.id);
         if self.kept.get(&key).is_some_and(|known| rank(known) <= rank(&election)) {
             return false;
@@ -54,7 +54,7 @@ impl Elections {
     }
 
     /// Returns the newest elections first.
-    pub fn newest(&self, limit: usize) -> Vec<Election> {
+    pub(crate) fn newest(&self, limit: usize) -> Vec<Election> {
         let mut sorted = self.all();
         sorted.sort_by_key(|election| (election.at_ms, !election.controller, election.id));
         let mut listed: Vec<Election> = Vec::new();
@@ -91,7 +91,7 @@ fn join(batch: &mut Election, more: Election) {
 
 /// Describes the changes of leaders among the events of one Raft index, without a duration. Returns `None` if no
 /// leader changed, or if the time is not known. The first leader of a new partition is not an election.
-pub fn of_partitions(events: &[IndexedEvent]) -> Option<Election> {
+pub(crate) fn of_partitions(events: &[IndexedEvent]) -> Option<Election> {
     let mut election = Election::default();
     let (mut old_leaders, mut new_leaders, mut cause) = (BTreeSet::new(), BTreeSet::new(), None);
     for indexed in events {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
-pub struct FanOut {
+pub(crate) struct FanOut {
     pub local: Arc<LocalTraffic>,
     nodes: Nodes,
     /// The revision of each broker's elections that this node has merged. Bound: the registered brokers.
@@ -21,19 +21,19 @@ pub struct FanOut {
 
 /// The reports of all brokers that answered, this one included.
 #[derive(Default)]
-pub struct Reports {
+pub(crate) struct Reports {
     pub by_node: BTreeMap<BrokerId, NodeReport>,
     /// Brokers that are not fenced and did not answer.
     pub silent: Vec<i32>,
 }
 
 impl FanOut {
-    pub fn new(local: Arc<LocalTraffic>, nodes: Nodes) -> FanOut {
+    pub(crate) fn new(local: Arc<LocalTraffic>, nodes: Nodes) -> FanOut {
         FanOut { local, nodes, elections_revisions: Mutex::default() }
     }
 
     /// Asks all brokers side by side.
-    pub async fn ask_all(&self, request: NodeReportRequest) -> Reports {
+    pub(crate) async fn ask_all(&self, request: NodeReportRequest) -> Reports {
         let (image, me) = (self.local.quorum.image(), self.local.node);
         let report_of = |broker, request| async move {
             match broker == me {
@@ -54,7 +54,7 @@ impl FanOut {
 
     /// Asks another broker. If the request has `history`, this node's positions are filled in, and the samples and
     /// elections of the response are merged into this node's.
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         node: BrokerId,
         mut request: NodeReportRequest,

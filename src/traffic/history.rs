@@ -8,7 +8,7 @@ use super::thinning::{FINE_MS, HOUR_MS, slot_end, thin};
 use highwater_proto::admin::{CounterSample, CounterSeries, Rates, SeriesPosition, TrafficSample};
 use std::collections::BTreeMap;
 
-pub const FINE_STEP_MS: i64 = 1_000;
+pub(crate) const FINE_STEP_MS: i64 = 1_000;
 const COARSE_STEP_MS: i64 = 10_000;
 /// The present load is the mean over this time.
 const PRESENT_MS: i64 = 5_000;
@@ -21,20 +21,20 @@ const COPY_KEPT_MS: i64 = HOUR_MS + 600_000;
 /// A node, and the time at which its series began.
 type SeriesId = (i32, i64);
 
-pub struct History {
+pub(crate) struct History {
     own: SeriesId,
     /// Invariant: the times of a series ascend, and `own` is always there.
     series: BTreeMap<SeriesId, Vec<CounterSample>>,
 }
 
 impl History {
-    pub fn new(node: i32, first: CounterSample) -> History {
+    pub(crate) fn new(node: i32, first: CounterSample) -> History {
         let own = (node, first.at_ms);
         History { own, series: BTreeMap::from([(own, vec![first])]) }
     }
 
     /// Adds this node's totals. Returns whether they have changed.
-    pub fn record(&mut self, sample: CounterSample) -> bool {
+    pub(crate) fn record(&mut self, sample: CounterSample) -> bool {
         let samples = self.series.entry(self.own).or_default();
         match samples.last() {
             Some(last) if last.at_ms == sample.at_ms => return false,
@@ -50,13 +50,13 @@ impl History {
     }
 
     /// Thins out old samples, and drops the series that show nothing of the last hour.
-    pub fn prune(&mut self, now_ms: i64) {
+    pub(crate) fn prune(&mut self, now_ms: i64) {
         let own = self.own;
         self.series.retain(|id, samples| *id == own || newest_ms(samples) > now_ms - COPY_KEPT_MS);
         self.series.values_mut().for_each(|samples| thin(samples, now_ms, COARSE_STEP_MS, |sample| sample.at_ms));
     }
 
-    pub fn positions(&self) -> Vec<SeriesPosition> {
+    pub(crate) fn positions(&self) -> Vec<SeriesPosition> {
         let position = |((node, started_ms), samples): (&SeriesId, &Vec<CounterSample>)| SeriesPosition {
             node: *node,
             started_ms: *started_ms,
@@ -66,7 +66,7 @@ impl History {
     }
 
     /// Returns the samples that a node with these positions lacks.
-    pub fn after(&self, known: &[SeriesPosition], now_ms: i64) -> Vec<CounterSeries> {
+    pub(crate) fn after(&self, known: &[SeriesPosition], now_ms: i64) -> Vec<CounterSeries> {
         let known: BTreeMap<SeriesId, i64> = known.iter().map(|at| ((at.node, at.started_ms), at.at_ms)).collect();
         let recent = self.series.iter().filter(|(_, samples)| newest_ms(samples) > now_ms - HOUR_MS);
         let missing = recent.filter_map(|(id, samples)| {
@@ -78,7 +78,7 @@ impl History {
     }
 
     /// Takes over the samples that another node returned from [`History::after`].
-    pub fn merge(&mut self, received: Vec<CounterSeries>) {
+    pub(crate) fn merge(&mut self, received: Vec<CounterSeries>) {
         for series in received.into_iter().filter(|series| (series.node, series.started_ms) != self.own) {
             let samples = self.series.entry((series.node, series.started_ms)).or_default();
             for sample in series.samples {
@@ -95,13 +95,13 @@ impl History {
     }
 
     /// Returns the load in the seconds up to `end_ms`, of one node or of all.
-    pub fn present(&self, node: Option<i32>, end_ms: i64) -> TrafficSample {
+    pub(crate) fn present(&self, node: Option<i32>, end_ms: i64) -> TrafficSample {
         let first_ms = self.series.keys().map(|(_, started_ms)| *started_ms).min().unwrap_or(end_ms);
         self.between(node, (end_ms - PRESENT_MS).max(first_ms).min(end_ms - FINE_STEP_MS), end_ms)
     }
 
     /// Returns the step and the cluster's samples for `length_ms` up to `end_ms`.
-    pub fn past(&self, length_ms: i64, end_ms: i64) -> (i64, Vec<TrafficSample>) {
+    pub(crate) fn past(&self, length_ms: i64, end_ms: i64) -> (i64, Vec<TrafficSample>) {
         let step_ms = if length_ms <= FINE_MS { FINE_STEP_MS } else { COARSE_STEP_MS };
         let last_ms = slot_end(end_ms + 1, step_ms) - step_ms;
         let first_ms = self.series.keys().map(|(_, started_ms)| *started_ms).min().unwrap_or(end_ms);

@@ -19,7 +19,7 @@ const LISTED_SAMPLES_MAX: usize = 30;
 const DEFAULT_LIMIT: u32 = 50;
 
 #[derive(Default)]
-pub struct LagTrends {
+pub(crate) struct LagTrends {
     by_group: BTreeMap<Arc<str>, Trend>,
 }
 
@@ -39,7 +39,7 @@ struct Point {
 
 impl LagTrends {
     /// Adds a point for each measured group, and forgets the other groups.
-    pub fn record(&mut self, lags: &Lags, now_ms: i64) {
+    pub(crate) fn record(&mut self, lags: &Lags, now_ms: i64) {
         let mut former = std::mem::take(&mut self.by_group);
         for (group, total) in lags.furthest_groups(GROUPS_MAX, now_ms).0 {
             let mut trend = former.remove(group).unwrap_or_default();
@@ -55,7 +55,7 @@ impl LagTrends {
     }
 
     /// Selects from this coordinator's groups. Returns how many match, and all up to the end of the wanted page.
-    pub fn list(
+    pub(crate) fn list(
         &self,
         mut groups: Vec<GroupSummary>,
         lags: &Lags,
@@ -109,13 +109,13 @@ impl Trend {
 }
 
 /// Tells whether the request's `group` and `filter` allow this name.
-pub fn is_named(request: &ListLagsRequest, name: &str) -> bool {
+pub(crate) fn is_named(request: &ListLagsRequest, name: &str) -> bool {
     (request.group.is_empty() || request.group == name)
         && (request.filter.is_empty() || name.to_lowercase().contains(&request.filter.to_lowercase()))
 }
 
 /// Merges the lists of all coordinators into the wanted page. A group that moved meanwhile is listed once.
-pub fn page(mut groups: Vec<GroupTrend>, request: &ListLagsRequest) -> Vec<GroupTrend> {
+pub(crate) fn page(mut groups: Vec<GroupTrend>, request: &ListLagsRequest) -> Vec<GroupTrend> {
     groups.sort_by(|a, b| a.group.as_ref().map(order).cmp(&b.group.as_ref().map(order)));
     let mut seen = BTreeSet::new();
     groups.retain(|trend| trend.group.as_ref().is_some_and(|group| seen.insert(group.name.clone())));

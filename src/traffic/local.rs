@@ -24,12 +24,12 @@ use tokio::sync::watch;
 use tonic::Status;
 
 /// How long a request for history waits for news.
-pub const WAIT_MAX: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(20);
 /// How long measured sizes are used. The time grows with the replicas, so that their visits take a fixed share of it.
 const SIZES_FRESH: Duration = Duration::from_millis(200);
 const SIZES_FRESH_PER_REPLICA: Duration = Duration::from_micros(40);
 
-pub struct LocalTraffic {
+pub(crate) struct LocalTraffic {
     pub node: BrokerId,
     pub quorum: Quorum,
     pub partitions: LocalPartitions,
@@ -44,7 +44,7 @@ pub struct LocalTraffic {
 }
 
 impl LocalTraffic {
-    pub fn new(parts: &AdminParts) -> LocalTraffic {
+    pub(crate) fn new(parts: &AdminParts) -> LocalTraffic {
         let (node, now_ms) = (parts.config.node_id, clock::wall_ms());
         LocalTraffic {
             node,
@@ -61,7 +61,7 @@ impl LocalTraffic {
     }
 
     /// Computes the parts of a report that the request asks for, but for `history`.
-    pub async fn report(self: Arc<Self>, request: NodeReportRequest) -> Result<NodeReport, Status> {
+    pub(crate) async fn report(self: Arc<Self>, request: NodeReportRequest) -> Result<NodeReport, Status> {
         if !request.load && !request.topics && request.clients.is_none() && request.lags.is_none() {
             return Ok(NodeReport::default());
         }
@@ -107,7 +107,7 @@ impl LocalTraffic {
     }
 
     /// Adds the samples and elections that another node lacks to its report, after a wait for some if it asks for that.
-    pub async fn add_news(&self, request: &HistoryRequest, report: &mut NodeReport) {
+    pub(crate) async fn add_news(&self, request: &HistoryRequest, report: &mut NodeReport) {
         let mut news = self.news.subscribe();
         if !self.fill(request, report) && request.wait && tokio::time::timeout(WAIT_MAX, news.changed()).await.is_ok() {
             self.fill(request, report);
@@ -126,7 +126,7 @@ impl LocalTraffic {
     }
 
     /// Returns whether the totals have changed.
-    pub fn add_sample(&self, sample: CounterSample) -> bool {
+    pub(crate) fn add_sample(&self, sample: CounterSample) -> bool {
         let is_new = self.history.lock().record(sample);
         if is_new {
             self.news.send_replace(());
@@ -134,11 +134,11 @@ impl LocalTraffic {
         is_new
     }
 
-    pub fn add_series(&self, series: Vec<CounterSeries>) {
+    pub(crate) fn add_series(&self, series: Vec<CounterSeries>) {
         self.history.lock().merge(series);
     }
 
-    pub fn add_elections(&self, elections: impl IntoIterator<Item = Election>) {
+    pub(crate) fn add_elections(&self, elections: impl IntoIterator<Item = Election>) {
         for election in elections {
             if self.elections.lock().merge(election) {
                 self.news.send_replace(());
@@ -146,23 +146,23 @@ impl LocalTraffic {
         }
     }
 
-    pub fn add_reading(&self, reading: Option<Reading>) {
+    pub(crate) fn add_reading(&self, reading: Option<Reading>) {
         self.readings.lock().push(clock::now(), reading);
     }
 
-    pub fn add_lags(&self, lags: &Lags) {
+    pub(crate) fn add_lags(&self, lags: &Lags) {
         self.trends.lock().record(lags, clock::wall_ms());
     }
 
-    pub fn prune_history(&self) {
+    pub(crate) fn prune_history(&self) {
         self.history.lock().prune(clock::wall_ms());
     }
 
-    pub fn read_history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
+    pub(crate) fn read_history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
         read(&self.history.lock())
     }
 
-    pub fn newest_elections(&self, limit: usize) -> Vec<Election> {
+    pub(crate) fn newest_elections(&self, limit: usize) -> Vec<Election> {
         self.elections.lock().newest(limit)
     }
 }

@@ -14,7 +14,7 @@ use std::time::Instant;
 const READINGS_MAX: usize = 3;
 
 #[derive(Default)]
-pub struct Reading {
+pub(crate) struct Reading {
     /// The topics that ever had traffic here.
     pub topics: HashMap<TopicId, TopicTraffic>,
     /// By their serial numbers.
@@ -23,7 +23,7 @@ pub struct Reading {
 
 impl Reading {
     /// Visits all topics and connections of this node.
-    pub fn take() -> Reading {
+    pub(crate) fn take() -> Reading {
         let used = topics::read().into_iter().filter(|topic| topic.flow != Flow::default());
         Reading {
             topics: used.map(|topic| (topic.id, topic)).collect(),
@@ -34,11 +34,11 @@ impl Reading {
 
 /// The last readings, oldest first.
 #[derive(Default)]
-pub struct Readings(VecDeque<(Instant, Arc<Reading>)>);
+pub(crate) struct Readings(VecDeque<(Instant, Arc<Reading>)>);
 
 impl Readings {
     /// Adds a reading. `None` repeats the last one, for a node that had no traffic since.
-    pub fn push(&mut self, now: Instant, reading: Option<Reading>) {
+    pub(crate) fn push(&mut self, now: Instant, reading: Option<Reading>) {
         let reading = reading.map_or_else(|| self.window().last, Arc::new);
         if self.0.len() == READINGS_MAX {
             self.0.pop_front();
@@ -46,7 +46,7 @@ impl Readings {
         self.0.push_back((now, reading));
     }
 
-    pub fn window(&self) -> Window {
+    pub(crate) fn window(&self) -> Window {
         let (Some(first), Some(last)) = (self.0.front(), self.0.back()) else { return Window::default() };
         let seconds = last.0.saturating_duration_since(first.0).as_secs_f64();
         Window { first: first.1.clone(), last: last.1.clone(), seconds }
@@ -55,7 +55,7 @@ impl Readings {
 
 /// Two readings, and the time between them.
 #[derive(Default)]
-pub struct Window {
+pub(crate) struct Window {
     pub first: Arc<Reading>,
     pub last: Arc<Reading>,
     pub seconds: f64,
@@ -63,11 +63,11 @@ pub struct Window {
 
 impl Window {
     /// Returns the rate of a counter. A counter that has fallen began at zero again.
-    pub fn rate(&self, first: u64, last: u64) -> f64 {
+    pub(crate) fn rate(&self, first: u64, last: u64) -> f64 {
         if self.seconds > 0.0 { last.checked_sub(first).unwrap_or(last) as f64 / self.seconds } else { 0.0 }
     }
 
-    pub fn rates(&self, first: Flow, last: Flow) -> Rates {
+    pub(crate) fn rates(&self, first: Flow, last: Flow) -> Rates {
         Rates {
             bytes_in: self.rate(first.bytes_in, last.bytes_in),
             bytes_out: self.rate(first.bytes_out, last.bytes_out),
@@ -77,7 +77,7 @@ impl Window {
     }
 
     /// Returns the rates and last writes of topics, without sizes.
-    pub fn topics(&self) -> impl Iterator<Item = TopicShare> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = TopicShare> {
         // A topic that was deleted since the reading must not lend its figures to a new one of the same name.
         self.last.topics.values().filter(|topic| topics::name_of(topic.id).is_some()).map(|topic| {
             let first = self.first.topics.get(&topic.id).map(|topic| topic.flow).unwrap_or_default();
@@ -91,7 +91,7 @@ impl Window {
     }
 }
 
-pub fn add(sum: &mut Option<Rates>, more: Option<Rates>) {
+pub(crate) fn add(sum: &mut Option<Rates>, more: Option<Rates>) {
     let Some(more) = more else { return };
     let sum = sum.get_or_insert_default();
     sum.bytes_in += more.bytes_in;

@@ -24,7 +24,7 @@ struct Recorder {
 }
 
 /// Runs until the metadata log stops. Sleeps while no metadata changes.
-pub async fn run(local: Arc<LocalTraffic>) {
+pub(crate) async fn run(local: Arc<LocalTraffic>) {
     let mut updates = local.quorum.subscribe();
     let leadership = *local.quorum.leadership().borrow();
     let controller = leadership.leader.map(|leader| (leader.node, leadership.term));

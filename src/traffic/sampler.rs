@@ -15,7 +15,7 @@ const PRUNE_EVERY: u64 = 10;
 /// A timer may end a little before the wall clock has reached its second.
 const WAKE_LATE_MS: i64 = 5;
 
-pub async fn run(local: Arc<LocalTraffic>) {
+pub(crate) async fn run(local: Arc<LocalTraffic>) {
     let (mut had_traffic, mut recorded) = (false, Arc::<Lags>::default());
     local.add_reading(None);
     for tick in 1u64.. {

@@ -1,19 +1,19 @@
 //! Bounds a series of samples: all of the last minutes, and one for each slot of time before that.
 
-pub const HOUR_MS: i64 = 3_600_000;
+pub(crate) const HOUR_MS: i64 = 3_600_000;
 /// The longest history that callers get with every sample.
-pub const FINE_MS: i64 = 300_000;
+pub(crate) const FINE_MS: i64 = 300_000;
 /// Samples are kept this much longer, because a history ends a moment ago, and the clocks of nodes differ.
 const MARGIN_MS: i64 = 30_000;
 
 /// Returns the end of the slot that holds `at_ms`. A slot holds its end, and not its start.
-pub fn slot_end(at_ms: i64, slot_ms: i64) -> i64 {
+pub(crate) fn slot_end(at_ms: i64, slot_ms: i64) -> i64 {
     (at_ms.saturating_sub(1).div_euclid(slot_ms) + 1).saturating_mul(slot_ms)
 }
 
 /// Keeps the recent samples, the last one of each older slot, and the last one before the hour. Samples of totals
 /// therefore still give the exact amount of each slot.
-pub fn thin<T>(samples: &mut Vec<T>, now_ms: i64, slot_ms: i64, time_of: impl Fn(&T) -> i64) {
+pub(crate) fn thin<T>(samples: &mut Vec<T>, now_ms: i64, slot_ms: i64, time_of: impl Fn(&T) -> i64) {
     let slot = |at_ms: i64| match now_ms.saturating_sub(at_ms) {
         age if age > HOUR_MS + MARGIN_MS => i64::MIN,
         age if age > FINE_MS + MARGIN_MS => slot_end(at_ms, slot_ms),

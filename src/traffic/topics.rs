@@ -12,11 +12,11 @@ use std::sync::Arc;
 use tonic::Status;
 
 /// The figures of topics, by name.
-pub type Shares = HashMap<String, TopicShare>;
+pub(crate) type Shares = HashMap<String, TopicShare>;
 
 /// The sizes of the replicas on one node.
 #[derive(Default)]
-pub struct LocalSizes {
+pub(crate) struct LocalSizes {
     /// The bytes of all replicas.
     pub bytes: i64,
     /// The partitions that the node leads, without rates.
@@ -24,7 +24,7 @@ pub struct LocalSizes {
 }
 
 /// Visits every replica of this node. Blocks.
-pub fn measure(partitions: &LocalPartitions, now_ms: i64) -> LocalSizes {
+pub(crate) fn measure(partitions: &LocalPartitions, now_ms: i64) -> LocalSizes {
     let mut sizes = LocalSizes::default();
     for partition in partitions.all() {
         let status = partition.status();
@@ -45,7 +45,7 @@ pub fn measure(partitions: &LocalPartitions, now_ms: i64) -> LocalSizes {
     sizes
 }
 
-pub fn add(shares: &mut Shares, share: TopicShare) {
+pub(crate) fn add(shares: &mut Shares, share: TopicShare) {
     let Some(sum) = shares.get_mut(&share.name) else {
         shares.insert(share.name.clone(), share);
         return;
@@ -60,7 +60,7 @@ pub fn add(shares: &mut Shares, share: TopicShare) {
 type SortKey = fn(&Topic, &TopicShare) -> f64;
 
 /// Returns the key of the order that a request names; `None` for the order by name.
-pub fn sort_key(sort: &str) -> Result<Option<SortKey>, Status> {
+pub(crate) fn sort_key(sort: &str) -> Result<Option<SortKey>, Status> {
     let key: SortKey = match sort {
         "" | "name" => return Ok(None),
         "size" => |_, share| share.size_bytes as f64,
@@ -78,7 +78,7 @@ pub fn sort_key(sort: &str) -> Result<Option<SortKey>, Status> {
 }
 
 /// Returns the number of topics that match, and the wanted page of them. Only the partitions of that page are visited.
-pub fn page(
+pub(crate) fn page(
     image: &Image,
     shares: &Shares,
     silent: &[i32],
@@ -112,7 +112,7 @@ pub fn page(
 }
 
 /// Tells whether some partition has no leader, or a silent one.
-pub fn lacks_a_leader(topic: &Topic, silent: &[i32]) -> bool {
+pub(crate) fn lacks_a_leader(topic: &Topic, silent: &[i32]) -> bool {
     topic.partitions.iter().any(|partition| partition.leader.is_none_or(|leader| silent.contains(&leader.0)))
 }
 

@@ -73,7 +73,7 @@ impl Coordinator {
         self.shared.next_connection.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub fn peers(&self) -> &Peers {
+    pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }
 

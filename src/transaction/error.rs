@@ -56,7 +56,7 @@ impl TransactionError {
     }
 
     /// Whether the refusal is final, and a coordinator with a newer table might not give it.
-    pub fn rests_on_state(self) -> bool {
+    pub(crate) fn rests_on_state(self) -> bool {
         use TransactionError::*;
         matches!(self, Fenced | UnknownProducer | InvalidState | NotInTransaction | OldConnection | TooLarge)
     }

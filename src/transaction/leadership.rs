@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 /// The parts that all state partitions of a broker use.
-pub struct SharedParts {
+pub(crate) struct SharedParts {
     pub settings: Settings,
     pub quorum: Quorum,
     pub producer_ids: ProducerIdSource,
@@ -43,7 +43,7 @@ pub struct SharedParts {
 }
 
 /// The state partitions that this broker leads.
-pub struct LedPartitions {
+pub(crate) struct LedPartitions {
     shared: Arc<SharedParts>,
     tokio: Handle,
     partitions: RwLock<BTreeMap<TopicPartition, LedPartition>>,
@@ -57,16 +57,16 @@ struct LedPartition {
 }
 
 impl LedPartitions {
-    pub fn new(shared: Arc<SharedParts>) -> LedPartitions {
+    pub(crate) fn new(shared: Arc<SharedParts>) -> LedPartitions {
         LedPartitions { shared, tokio: Handle::current(), partitions: RwLock::default() }
     }
 
     /// Returns the partition once it is loaded in this leader epoch.
-    pub fn get(&self, id: TopicPartition, epoch: LeaderEpoch) -> Option<Arc<StatePartition>> {
+    pub(crate) fn get(&self, id: TopicPartition, epoch: LeaderEpoch) -> Option<Arc<StatePartition>> {
         self.partitions.read().get(&id).filter(|led| led.epoch == epoch)?.loaded.get().cloned()
     }
 
-    pub fn loaded(&self) -> Vec<Arc<StatePartition>> {
+    pub(crate) fn loaded(&self) -> Vec<Arc<StatePartition>> {
         self.partitions.read().values().filter_map(|led| led.loaded.get().cloned()).collect()
     }
 }

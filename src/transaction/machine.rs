@@ -17,26 +17,26 @@ const MARKERS_ONLY: ProducerEpoch = ProducerEpoch(i16::MAX);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
     /// While the transaction completes, this is the id and epoch of its markers.
-    pub producer: Producer,
+    pub(crate) producer: Producer,
     /// The producer id whose epochs were used up last.
-    pub previous_id: Option<ProducerId>,
+    pub(crate) previous_id: Option<ProducerId>,
     /// The producer id that takes over once the markers are written.
-    pub next_id: Option<ProducerId>,
+    pub(crate) next_id: Option<ProducerId>,
     /// The id and epoch that the producer still uses if it has not learned of the last change.
-    pub former: Option<(Producer, Change)>,
-    pub state: State,
+    pub(crate) former: Option<(Producer, Change)>,
+    pub(crate) state: State,
     /// The end of the latest transaction raised the epoch.
-    pub is_epoch_raised: bool,
-    pub timeout_ms: i32,
+    pub(crate) is_epoch_raised: bool,
+    pub(crate) timeout_ms: i32,
     /// Sorted, each once.
-    pub partitions: Vec<PartitionName>,
-    pub start_ms: i64,
-    pub update_ms: i64,
+    pub(crate) partitions: Vec<PartitionName>,
+    pub(crate) start_ms: i64,
+    pub(crate) update_ms: i64,
 }
 
 /// The reason why a producer's epoch changed, with its number in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// The producer asked for a new epoch (KIP-360).
     Initialized = 0,
     /// The producer ended its transaction (KIP-890).
@@ -46,7 +46,7 @@ pub enum Change {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Nothing changes. The request succeeds with this producer.
     Answer(Producer),
     /// Writes this record. The request succeeds with its [`Transaction::owner`].
@@ -59,17 +59,17 @@ pub enum Step {
     NeedProducerId,
 }
 
-pub type Decision = Result<Step, TransactionError>;
+pub(crate) type Decision = Result<Step, TransactionError>;
 
 /// The facts that a decision needs from outside.
 #[derive(Clone, Copy, Debug)]
-pub struct Given {
+pub(crate) struct Given {
     pub now_ms: i64,
     pub unused_id: Option<ProducerId>,
 }
 
 /// Decides InitProducerId. `caller` is set if a running producer wants a new epoch; a new producer fences all others.
-pub fn init(stored: Option<&Transaction>, caller: Option<Producer>, timeout_ms: i32, given: Given) -> Decision {
+pub(crate) fn init(stored: Option<&Transaction>, caller: Option<Producer>, timeout_ms: i32, given: Given) -> Decision {
     if let Some(stored) = stored {
         match (caller, stored.former) {
             (Some(caller), Some((former, Change::Initialized))) if caller == former => {
@@ -104,12 +104,12 @@ pub fn init(stored: Option<&Transaction>, caller: Option<Producer>, timeout_ms: 
 
 impl Transaction {
     /// Returns the id and epoch with which the producer goes on.
-    pub fn owner(&self) -> Producer {
+    pub(crate) fn owner(&self) -> Producer {
         self.next_id.map_or(self.producer, first_epoch)
     }
 
     /// Adds partitions. The first of them begins a transaction.
-    pub fn add(&self, producer: Producer, added: &[PartitionName], now_ms: i64) -> Decision {
+    pub(crate) fn add(&self, producer: Producer, added: &[PartitionName], now_ms: i64) -> Decision {
         self.check_owner(producer)?;
         if self.state.is_completing() {
             return Ok(Step::AwaitCompletion);
@@ -132,19 +132,19 @@ impl Transaction {
     }
 
     /// Returns the bytes that the partitions take in the record: 4 each, and the names of their topics.
-    pub fn partitions_bytes(&self) -> usize {
+    pub(crate) fn partitions_bytes(&self) -> usize {
         by_topic(&self.partitions).map(|(topic, numbers)| topic.len() + 4 * numbers.len()).sum()
     }
 
     /// Checks that an older client has added this partition. It never waits for a completing transaction, because a
     /// late batch of that transaction would then become part of the next one.
-    pub fn verify(&self, producer: Producer, partition: &PartitionName) -> Result<(), TransactionError> {
+    pub(crate) fn verify(&self, producer: Producer, partition: &PartitionName) -> Result<(), TransactionError> {
         self.check_owner(producer)?;
         if self.is_open_in(partition) { Ok(()) } else { Err(TransactionError::NotInTransaction) }
     }
 
     /// Decides EndTxn.
-    pub fn end(&self, end: End, given: Given) -> Decision {
+    pub(crate) fn end(&self, end: End, given: Given) -> Decision {
         match self.former.filter(|(former, _)| *former == end.producer) {
             // In any version of the request, because Flink repeats a commit from a new process.
             Some((_, Change::Ended)) => return self.repeat(end),
@@ -180,13 +180,13 @@ impl Transaction {
     }
 
     /// Returns the record that aborts this transaction, if it has been open for too long.
-    pub fn timed_out(&self, now_ms: i64) -> Option<Transaction> {
+    pub(crate) fn timed_out(&self, now_ms: i64) -> Option<Transaction> {
         let is_due = self.state == State::Ongoing && now_ms.saturating_sub(self.start_ms) > i64::from(self.timeout_ms);
         is_due.then(|| self.aborted(Some(self.producer), now_ms))
     }
 
     /// Returns the record that follows once all markers are written.
-    pub fn completed(&self, now_ms: i64) -> Transaction {
+    pub(crate) fn completed(&self, now_ms: i64) -> Transaction {
         assert!(self.state.is_completing(), "only a decided transaction completes");
         Transaction {
             producer: self.owner(),
@@ -200,7 +200,7 @@ impl Transaction {
     }
 
     /// Whether the id has been idle for so long that it may be forgotten.
-    pub fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
+    pub(crate) fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         !self.state.is_unfinished() && now_ms.saturating_sub(self.update_ms) >= expiration_ms
     }
 

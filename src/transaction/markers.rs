@@ -21,25 +21,25 @@ const LOGGED_ATTEMPT: u32 = 20;
 
 /// The leadership in which a coordinator acts.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Term {
+pub(crate) struct Term {
     /// The leader epoch of the state partition; Kafka calls it the coordinator epoch.
     pub epoch: LeaderEpoch,
     /// The index of an image that has this epoch.
     pub image_index: RaftIndex,
 }
 
-pub struct MarkerSender {
+pub(crate) struct MarkerSender {
     peers: Arc<Peers>,
     batcher: Batcher<Marker>,
 }
 
 impl MarkerSender {
-    pub fn new(peers: Arc<Peers>) -> MarkerSender {
+    pub(crate) fn new(peers: Arc<Peers>) -> MarkerSender {
         MarkerSender { batcher: Batcher::new(peers.clone()), peers }
     }
 
     /// Resolves once the high watermark of every partition covers its marker. Deleted partitions need none.
-    pub async fn write(&self, transaction: &Transaction, decision: Offset, term: Term) {
+    pub(crate) async fn write(&self, transaction: &Transaction, decision: Offset, term: Term) {
         let mut fields = WritableTxnMarker::default()
             .with_producer_id(transaction.producer.id.0.into())
             .with_producer_epoch(transaction.producer.epoch.0)

@@ -89,7 +89,7 @@ impl Coordinator {
     }
 
     /// Asks all coordinators for the transactional ids of these producers. An empty list means all producers.
-    pub async fn of_producers(&self, producers: &[ProducerId]) -> Listing {
+    pub(crate) async fn of_producers(&self, producers: &[ProducerId]) -> Listing {
         let image = self.peers().image();
         let Some(topic) = image.topic_by_name(TRANSACTIONS_TOPIC) else {
             return Listing { is_complete: true, ..Listing::default() };

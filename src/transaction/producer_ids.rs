@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, watch};
 
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct ProducerIdSource {
+pub(crate) struct ProducerIdSource {
     ids: ProducerIds,
     broker: BrokerId,
     broker_epoch: watch::Receiver<BrokerEpoch>,
@@ -23,7 +23,7 @@ pub struct ProducerIdSource {
 }
 
 impl ProducerIdSource {
-    pub fn new(
+    pub(crate) fn new(
         broker: BrokerId,
         broker_epoch: watch::Receiver<BrokerEpoch>,
         controller: Arc<dyn ControllerChannel>,
@@ -32,7 +32,7 @@ impl ProducerIdSource {
         Self { ids: ProducerIds::default(), broker, broker_epoch, controller, quorum }
     }
 
-    pub async fn next(&self) -> Option<ProducerId> {
+    pub(crate) async fn next(&self) -> Option<ProducerId> {
         self.ids.keep_from(self.quorum.image().mirrors.producer_id_base);
         self.ids.next(self.allocate()).await
     }

@@ -18,7 +18,7 @@ const TRANSACTION_VERSION_TAG: usize = 2;
 const FORMER_TAG: usize = 10_000;
 
 /// Encodes one batch. `None` is a tombstone.
-pub fn encode(records: &[(&str, Option<&Transaction>)], now_ms: i64) -> Result<ValidBatches, RecordError> {
+pub(crate) fn encode(records: &[(&str, Option<&Transaction>)], now_ms: i64) -> Result<ValidBatches, RecordError> {
     let mut batch = BatchBuilder::new();
     for (id, transaction) in records {
         batch.append(now_ms, Some(&encode_key(id)), transaction.map(encode_value).as_deref(), &[]);

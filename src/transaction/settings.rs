@@ -8,22 +8,22 @@ use highwater_platform::backoff::Backoff;
 use std::time::Duration;
 
 /// The key of a state record has a 2-byte length.
-pub const ID_BYTES_MAX: usize = i16::MAX as usize;
+pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
 /// The most ids that expire in one batch. Even with the longest ids it stays below a megabyte.
-pub const EXPIRED_AT_ONCE: usize = 25;
+pub(crate) const EXPIRED_AT_ONCE: usize = 25;
 
 /// How long a request waits for its state record to be committed.
-pub const COMMIT_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client's request waits for the previous transaction to complete.
-pub const COMPLETION_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const COMPLETION_WAIT: Duration = Duration::from_secs(2);
 /// How long another broker's verification waits in all. It is short, because the others in its request wait too.
-pub const BATCHED_WAIT: Duration = Duration::from_millis(100);
+pub(crate) const BATCHED_WAIT: Duration = Duration::from_millis(100);
 /// How long a leader tries to get a verification.
-pub const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
+pub(crate) const VERIFICATION_WAIT: Duration = Duration::from_secs(5);
 /// The pauses after failed attempts.
-pub const BACKOFF: Backoff = Backoff::from_millis(4, 256);
+pub(crate) const BACKOFF: Backoff = Backoff::from_millis(4, 256);
 
-pub struct Settings {
+pub(crate) struct Settings {
     pub timeout_ms_max: i64,
     pub timeout_interval: Duration,
     pub expiration_ms: i64,
@@ -35,7 +35,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of(configs: &BrokerConfigs) -> Settings {
+    pub(crate) fn of(configs: &BrokerConfigs) -> Settings {
         Settings {
             timeout_ms_max: configs.get(transaction::MAX_TIMEOUT_MS),
             timeout_interval: configs.get(transaction::TIMEOUT_CHECK_INTERVAL),

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// The clock, the log and the network. Golden scripts have their own.
-pub trait Environment: Send + Sync + 'static {
+pub(crate) trait Environment: Send + Sync + 'static {
     fn now_ms(&self) -> i64;
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
@@ -31,14 +31,14 @@ pub trait Environment: Send + Sync + 'static {
 }
 
 #[derive(Clone, Copy)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     /// A new id needs a table below this size. Known ids may add partitions up to twice the size.
     pub table_bytes: usize,
     /// The most bytes that the partitions of one transaction take in its record.
     pub partitions_bytes: usize,
 }
 
-pub struct StatePartition {
+pub(crate) struct StatePartition {
     environment: Arc<dyn Environment>,
     table: Mutex<Table>,
     bounds: Bounds,
@@ -51,7 +51,7 @@ pub struct StatePartition {
 
 impl StatePartition {
     /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
-    pub fn start(environment: Arc<dyn Environment>, table: Table, bounds: Bounds) -> Arc<StatePartition> {
+    pub(crate) fn start(environment: Arc<dyn Environment>, table: Table, bounds: Bounds) -> Arc<StatePartition> {
         let partition = Arc::new(StatePartition {
             environment,
             high_watermark: watch::Sender::new(table.end),
@@ -66,16 +66,16 @@ impl StatePartition {
         partition
     }
 
-    pub fn set_high_watermark(&self, offset: Offset) {
+    pub(crate) fn set_high_watermark(&self, offset: Offset) {
         self.high_watermark.send_replace(offset);
     }
 
     /// Fails all waiting requests, and stops sending markers.
-    pub fn retire(&self) {
+    pub(crate) fn retire(&self) {
         self.is_retired.send_replace(true);
     }
 
-    pub async fn init(
+    pub(crate) async fn init(
         self: &Arc<Self>,
         id: &str,
         caller: Option<Producer>,
@@ -92,7 +92,7 @@ impl StatePartition {
     }
 
     /// Adds partitions. `connection` is 0 if a leader asks for the producer.
-    pub async fn add(
+    pub(crate) async fn add(
         self: &Arc<Self>,
         id: &str,
         producer: Producer,
@@ -112,7 +112,12 @@ impl StatePartition {
         self.perform(id, wait, decide).await.map(drop)
     }
 
-    pub async fn end(self: &Arc<Self>, id: &str, end: End, wait: Duration) -> Result<Producer, TransactionError> {
+    pub(crate) async fn end(
+        self: &Arc<Self>,
+        id: &str,
+        end: End,
+        wait: Duration,
+    ) -> Result<Producer, TransactionError> {
         let decide = |table: &mut Table, given| {
             let entry = known(table, id)?;
             match entry.transaction.end(end, given)? {
@@ -129,7 +134,7 @@ impl StatePartition {
     }
 
     /// Tells for each partition whether it is part of the producer's open transaction.
-    pub async fn verify(
+    pub(crate) async fn verify(
         &self,
         id: &str,
         producer: Producer,
@@ -143,18 +148,18 @@ impl StatePartition {
     }
 
     /// Reads the table, with records that may not be committed yet.
-    pub fn inspect<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
+    pub(crate) fn inspect<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
         read(&self.table.lock())
     }
 
     /// Waits until the records below `end` are committed.
-    pub async fn committed(&self, end: Offset) -> Result<(), TransactionError> {
+    pub(crate) async fn committed(&self, end: Offset) -> Result<(), TransactionError> {
         self.while_leading(timeout(COMMIT_WAIT, self.reached(end))).await?.map_err(|_| TransactionError::NotAvailable)
     }
 
     /// Aborts the transactions that have been open for too long, and counts them. After a failed write, the next call
     /// tries again.
-    pub fn abort_timed_out(self: &Arc<Self>) -> u64 {
+    pub(crate) fn abort_timed_out(self: &Arc<Self>) -> u64 {
         let (mut table, now_ms) = (self.table.lock(), self.environment.now_ms());
         limits::TRANSACTIONAL_IDS.note_usage(table.bytes, self.bounds.table_bytes);
         let due = table.unfinished().filter_map(|(id, entry)| Some((id.clone(), entry.transaction.timed_out(now_ms)?)));
@@ -172,7 +177,7 @@ impl StatePartition {
     }
 
     /// Forgets the ids that have been idle for `expiration_ms`.
-    pub async fn expire(&self, expiration_ms: i64) -> Result<(), TransactionError> {
+    pub(crate) async fn expire(&self, expiration_ms: i64) -> Result<(), TransactionError> {
         let now_ms = self.environment.now_ms();
         let is_expired = |entry: &Entry| entry.transaction.is_expired(now_ms, expiration_ms);
         let ids: Vec<Arc<str>> = self

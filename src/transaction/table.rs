@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// A coordinator writes no batch near this size.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-pub struct Entry {
+pub(crate) struct Entry {
     pub transaction: Transaction,
     /// The offset of the record. It may not be committed yet.
     pub offset: Offset,
@@ -22,7 +22,7 @@ pub struct Entry {
 }
 
 #[derive(Default)]
-pub struct Table {
+pub(crate) struct Table {
     entries: BTreeMap<Arc<str>, Entry>,
     /// The ids that are open or completing. Most ids are idle, and the search for timeouts skips them.
     unfinished: BTreeSet<Arc<str>>,
@@ -36,7 +36,7 @@ pub struct Table {
 
 impl Table {
     /// Applies the record at `offset`. `None` is a tombstone.
-    pub fn apply(&mut self, offset: Offset, id: &str, transaction: Option<Transaction>) {
+    pub(crate) fn apply(&mut self, offset: Offset, id: &str, transaction: Option<Transaction>) {
         self.end = offset + 1;
         self.unfinished.remove(id);
         let old = self.entries.remove_entry(id);
@@ -59,31 +59,31 @@ impl Table {
         self.entries.insert(id, Entry { transaction, offset, connection });
     }
 
-    pub fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {
+    pub(crate) fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.connection = entry.connection.max(connection);
         }
     }
 
-    pub fn get(&self, id: &str) -> Option<&Entry> {
+    pub(crate) fn get(&self, id: &str) -> Option<&Entry> {
         self.entries.get(id)
     }
 
     /// Returns the offset that the high watermark must reach before a client may learn anything about `id`.
-    pub fn end_of(&self, id: &str) -> Offset {
+    pub(crate) fn end_of(&self, id: &str) -> Offset {
         self.get(id).map_or(self.end, |entry| entry.offset + 1)
     }
 
-    pub fn all(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Entry)> {
+    pub(crate) fn all(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Entry)> {
         self.entries.iter()
     }
 
-    pub fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
         self.unfinished.iter().filter_map(|id| self.entries.get_key_value(id))
     }
 
     /// Returns the ids without an unfinished transaction, beginning with the one that has been idle longest.
-    pub fn finished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
+    pub(crate) fn finished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
         self.finished.values().filter_map(|id| self.entries.get_key_value(id))
     }
 

@@ -79,7 +79,7 @@ impl State {
     }
 
     /// Whether the transaction is decided, but some of its markers may be missing.
-    pub fn is_completing(self) -> bool {
+    pub(crate) fn is_completing(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
 

@@ -170,7 +170,7 @@ pub fn encode_request<T: Request>(
 
 /// Returns 1 if tagged fields follow the correlation id, else 0. It is always 0 for ApiVersions, because the client
 /// does not know the server's versions before it has read that answer.
-pub fn response_header_version(key: i16, version: i16) -> Result<i16, CodecError> {
+fn response_header_version(key: i16, version: i16) -> Result<i16, CodecError> {
     match ApiKey::try_from(key) {
         Ok(api) => Ok(api.response_header_version(version)),
         // The protocol crate lacks the keys of streams groups.

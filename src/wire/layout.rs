@@ -2,7 +2,7 @@
 
 /// A field and the versions that have it. A tagged field stands among its struct's tagged fields, and not in line.
 #[derive(Debug)]
-pub struct Field {
+pub(crate) struct Field {
     pub name: &'static str,
     pub kind: Kind,
     pub since: i16,
@@ -11,14 +11,14 @@ pub struct Field {
 }
 
 impl Field {
-    pub const fn is_in(&self, version: i16) -> bool {
+    pub(crate) const fn is_in(&self, version: i16) -> bool {
         self.since <= version && version <= self.until
     }
 }
 
 /// The form of a field. Null is let through everywhere, because the decoder refuses it where it is not allowed.
 #[derive(Clone, Copy, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// This many bytes.
     Fixed(usize),
     /// A string: i16 or varint length.
@@ -33,14 +33,14 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the form of a field that may be null. Only a struct needs an extra byte for that.
-    pub const fn nullable(self) -> Kind {
+    pub(crate) const fn nullable(self) -> Kind {
         match self {
             Kind::Struct(fields) => Kind::Optional(fields),
             other => other,
         }
     }
 
-    pub const fn fields(self) -> &'static [Field] {
+    pub(crate) const fn fields(self) -> &'static [Field] {
         match self {
             Kind::Struct(fields) => fields,
             _ => panic!("only a struct has fields"),

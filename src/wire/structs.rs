@@ -76,7 +76,7 @@ macro_rules! structs {
 pub(crate) use structs;
 
 /// A value with an encoding in flexible versions.
-pub trait Value: Sized {
+pub(crate) trait Value: Sized {
     const KIND: Kind;
     fn put(&self, out: &mut Output, version: i16);
     /// Takes a value off `body`. No length reserves memory, and the guard has bounded the number of elements.
@@ -84,13 +84,13 @@ pub trait Value: Sized {
 }
 
 /// Returns the kind of the field that a function selects.
-pub const fn kind_of<Struct, T: Value>(_: fn(&Struct) -> &T) -> Kind {
+pub(crate) const fn kind_of<Struct, T: Value>(_: fn(&Struct) -> &T) -> Kind {
     T::KIND
 }
 
 /// An encoded message in pieces, so that records are passed on and not copied.
 #[derive(Default)]
-pub struct Output {
+pub(crate) struct Output {
     pieces: VecDeque<Bytes>,
     /// The bytes behind the last piece.
     tail: BytesMut,
@@ -98,7 +98,7 @@ pub struct Output {
 
 impl Output {
     /// Begins with the header of a response in a flexible version.
-    pub fn for_response(correlation_id: i32) -> Output {
+    pub(crate) fn for_response(correlation_id: i32) -> Output {
         let mut tail = BytesMut::with_capacity(256);
         tail.put_i32(correlation_id);
         // No tagged fields.
@@ -106,12 +106,12 @@ impl Output {
         Output { pieces: VecDeque::new(), tail }
     }
 
-    pub fn into_pieces(mut self) -> VecDeque<Bytes> {
+    pub(crate) fn into_pieces(mut self) -> VecDeque<Bytes> {
         self.pieces.push_back(self.tail.freeze());
         self.pieces
     }
 
-    pub fn put_varint(&mut self, mut value: usize) {
+    pub(crate) fn put_varint(&mut self, mut value: usize) {
         while value >= 0x80 {
             self.tail.put_u8(value.to_le_bytes()[0] | 0x80);
             value >>= 7;
@@ -254,7 +254,7 @@ fn take_varint(body: &mut impl Buf) -> Result<usize> {
     bail!("a varint has more than 32 bits")
 }
 
-pub fn skip_tagged_fields(body: &mut Bytes) -> Result<()> {
+pub(crate) fn skip_tagged_fields(body: &mut Bytes) -> Result<()> {
     for _ in 0..take_varint(body)? {
         let (_tag, size) = (take_varint(body)?, take_varint(body)?);
         ensure!(size <= body.len(), "a tagged field is cut off");

@@ -12,9 +12,9 @@ use tonic::Status;
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
-pub type Order = fn(&ClientInstance, &ClientInstance) -> Ordering;
+pub(crate) type Order = fn(&ClientInstance, &ClientInstance) -> Ordering;
 
-pub fn order(sort: &str) -> Result<Order, Status> {
+pub(crate) fn order(sort: &str) -> Result<Order, Status> {
     let order: Order = match sort {
         "" | "name" => |_, _| Ordering::Equal,
         "latency" => |a, b| b.latency_avg_ms.unwrap_or(-1.0).total_cmp(&a.latency_avg_ms.unwrap_or(-1.0)),
@@ -27,7 +27,7 @@ pub fn order(sort: &str) -> Result<Order, Status> {
 }
 
 /// Lists the clients of this broker that the request asks for.
-pub fn of_node(
+pub(crate) fn of_node(
     instances: &[Instance],
     node: BrokerId,
     request: &ListClientInstancesRequest,
@@ -43,7 +43,7 @@ pub fn of_node(
 }
 
 /// Keeps the newest entry of a client that several brokers know.
-pub fn merge(
+pub(crate) fn merge(
     lists: Vec<ListClientInstancesResponse>,
     request: &ListClientInstancesRequest,
     order: Order,

@@ -7,5 +7,5 @@
 //! ```
 
 mod instances;
-pub mod service;
+pub(crate) mod service;
 mod subscriptions;

@@ -14,7 +14,7 @@ use highwater_proto::rpc;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-pub struct ClientMetricsService {
+pub(crate) struct ClientMetricsService {
     pub parts: Arc<AdminParts>,
 }
 

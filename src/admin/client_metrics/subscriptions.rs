@@ -6,7 +6,7 @@ use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::configs::Configs;
 use highwater_proto::admin::MetricsSubscription;
 
-pub fn list(configs: &Configs) -> Vec<MetricsSubscription> {
+pub(crate) fn list(configs: &Configs) -> Vec<MetricsSubscription> {
     let subscriptions = configs.subscriptions().map(|(name, configs)| {
         let own = |name: &str| configs.get(name).map(String::as_str);
         MetricsSubscription {
@@ -20,7 +20,7 @@ pub fn list(configs: &Configs) -> Vec<MetricsSubscription> {
 }
 
 /// Returns the change that replaces all configs of a subscription. Without any config, the subscription is deleted.
-pub fn change(MetricsSubscription { name, metrics, interval_ms, matches }: MetricsSubscription) -> ConfigChange {
+pub(crate) fn change(MetricsSubscription { name, metrics, interval_ms, matches }: MetricsSubscription) -> ConfigChange {
     let joined = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
     let set = [
         (METRICS.name(), joined(metrics)),

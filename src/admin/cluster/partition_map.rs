@@ -9,7 +9,7 @@ const LIMIT_DEFAULT: usize = 500;
 const LIMIT_MAX: usize = 10_000;
 
 /// Lists at most `limit` partitions of users' topics. Partitions in trouble are chosen first.
-pub fn list(image: &Image, limit: u32) -> ListPartitionsResponse {
+pub(crate) fn list(image: &Image, limit: u32) -> ListPartitionsResponse {
     let limit = if limit == 0 { LIMIT_DEFAULT } else { (limit as usize).min(LIMIT_MAX) };
     let mut all = Vec::new();
     for topic in image.topics.values().filter(|topic| !is_internal(&topic.name)) {

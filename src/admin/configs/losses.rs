@@ -11,7 +11,7 @@ use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_platform::clock;
 
 /// Returns a sentence for each loss. `groups` asks the leaders; a node that is no broker has none.
-pub async fn of_unset(
+pub(crate) async fn of_unset(
     image: &Image,
     node: &NodeConfig,
     groups: Option<&Coordinator>,

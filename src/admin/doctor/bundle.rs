@@ -12,7 +12,7 @@ use std::borrow::Cow;
 const OVERRIDES_BYTES_MAX: usize = 4 << 20;
 
 /// Returns the broker's configs with their sources, and then those that are set on topics and groups.
-pub fn configs(image: &Image, node: &NodeConfig) -> String {
+pub(crate) fn configs(image: &Image, node: &NodeConfig) -> String {
     let mut text = format!("[broker {}]\n", node.node_id);
     let described = config_view::of_resource(image, node, &ConfigResource::Broker(node.node_id)).unwrap_or_default();
     for entry in entries(&described) {

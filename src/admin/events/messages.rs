@@ -12,7 +12,7 @@ use highwater_proto::admin::{self as proto, WatchResponse};
 const EVENTS_PER_MESSAGE: usize = 1_000;
 
 /// Returns the messages for the events of one index.
-pub fn messages(index: RaftIndex, events: Vec<proto::Event>) -> impl Iterator<Item = WatchResponse> {
+pub(crate) fn messages(index: RaftIndex, events: Vec<proto::Event>) -> impl Iterator<Item = WatchResponse> {
     let mut rest = events;
     let mut ended = false;
     std::iter::from_fn(move || {
@@ -27,7 +27,7 @@ pub fn messages(index: RaftIndex, events: Vec<proto::Event>) -> impl Iterator<It
 }
 
 /// Returns a message without events, which says that this node has reached `index`.
-pub fn progress(index: RaftIndex) -> WatchResponse {
+pub(crate) fn progress(index: RaftIndex) -> WatchResponse {
     WatchResponse { index: index.0, events: Vec::new(), partial: false, stale_ms: None }
 }
 
@@ -68,7 +68,7 @@ fn resource(resource: &ConfigResource) -> String {
 }
 
 /// Translates one event.
-pub fn event(indexed: &IndexedEvent) -> proto::Event {
+pub(crate) fn event(indexed: &IndexedEvent) -> proto::Event {
     let kind = match &indexed.event {
         Event::BrokerRegistered { broker, epoch, restarted } => {
             Kind::BrokerRegistered(proto::BrokerRegistered { broker: broker.0, epoch: epoch.0, restarted: *restarted })

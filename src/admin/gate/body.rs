@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the first message, and leaves a body with exactly that message. `None` stands for gRPC's limit of 4 MiB.
-pub async fn peek_message(body: &mut Body, bytes_max: Option<usize>) -> Result<Bytes, Status> {
+pub(crate) async fn peek_message(body: &mut Body, bytes_max: Option<usize>) -> Result<Bytes, Status> {
     let mut messages = Streaming::new_request(RawCodec, std::mem::take(body), None, bytes_max);
     let read = tokio::time::timeout(READ_TIMEOUT, messages.message()).await;
     let message = read.map_err(|_| Status::deadline_exceeded("the request did not arrive in time"))??;

@@ -54,7 +54,7 @@ impl Caller {
     }
 
     /// Refuses the caller unless it has the permission for records.
-    pub fn require_records(&self) -> Result<(), Status> {
+    pub(crate) fn require_records(&self) -> Result<(), Status> {
         let remedy = match self.credential {
             _ if self.reads_records => return Ok(()),
             Credential::Token => "make a token with `highwater security token NAME --role ROLE --records`".into(),
@@ -66,7 +66,7 @@ impl Caller {
 }
 
 /// The credentials that the port accepts.
-pub struct Callers {
+pub(crate) struct Callers {
     tokens: Option<Arc<ArcSwap<Tokens>>>,
     certificate_roles: BTreeMap<String, Grant>,
     anonymous_role: Option<Role>,
@@ -75,7 +75,7 @@ pub struct Callers {
 }
 
 impl Callers {
-    pub fn new(config: &NodeConfig, tls: Arc<NodeTls>) -> Result<Callers, String> {
+    pub(crate) fn new(config: &NodeConfig, tls: Arc<NodeTls>) -> Result<Callers, String> {
         let certificate_roles = parse_roles(config.kafka.text(CERTIFICATE_ROLES))?;
         let tokens_file = Some(config.kafka.text(TOKENS_FILE)).filter(|path| !path.is_empty());
         let has_credentials = tokens_file.is_some() || !certificate_roles.is_empty();
@@ -110,21 +110,26 @@ impl Callers {
         Ok(Callers { tokens, certificate_roles, anonymous_role, anonymous_reads_records, tls })
     }
 
-    pub fn anonymous_role(&self) -> Option<Role> {
+    pub(crate) fn anonymous_role(&self) -> Option<Role> {
         self.anonymous_role
     }
 
     /// Tells whether the port makes any difference between callers.
-    pub fn is_protected(&self) -> bool {
+    pub(crate) fn is_protected(&self) -> bool {
         self.tokens.is_some() || !self.certificate_roles.is_empty() || self.anonymous_role != Some(Role::Admin)
     }
 
-    pub fn takes_tokens(&self) -> bool {
+    pub(crate) fn takes_tokens(&self) -> bool {
         self.tokens.is_some()
     }
 
     /// Like [`Callers::identify`], but a visitor without credentials gets at most this role.
-    pub fn identify_at_most(&self, peer: &Peer, authorization: Option<&HeaderValue>, anonymous_max: Role) -> Caller {
+    pub(crate) fn identify_at_most(
+        &self,
+        peer: &Peer,
+        authorization: Option<&HeaderValue>,
+        anonymous_max: Role,
+    ) -> Caller {
         let caller = self.identify(peer, authorization);
         match caller.credential {
             Credential::None => Caller { role: caller.role.min(Some(anonymous_max)), ..caller },
@@ -133,7 +138,7 @@ impl Callers {
     }
 
     /// Identifies a caller by its token, or else by its certificate. A wrong token is never made up for.
-    pub fn identify(&self, peer: &Peer, authorization: Option<&HeaderValue>) -> Caller {
+    pub(crate) fn identify(&self, peer: &Peer, authorization: Option<&HeaderValue>) -> Caller {
         let nameless =
             |credential, role, reads_records| Caller { name: "anonymous".into(), credential, role, reads_records };
         if let (Some(tokens), Some(header)) = (&self.tokens, authorization) {

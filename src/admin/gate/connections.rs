@@ -25,7 +25,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The connections of one port. Cheap to clone.
 #[derive(Clone)]
-pub struct Connections {
+pub(crate) struct Connections {
     is_bounded: bool,
     table: Arc<Mutex<Table>>,
 }
@@ -39,11 +39,11 @@ struct Table {
 }
 
 impl Connections {
-    pub fn new(is_bounded: bool) -> Connections {
+    pub(crate) fn new(is_bounded: bool) -> Connections {
         Connections { is_bounded, table: Arc::default() }
     }
 
-    pub fn admit<S>(&self, peer: Peer, stream: S) -> io::Result<BoundedStream<S>> {
+    pub(crate) fn admit<S>(&self, peer: Peer, stream: S) -> io::Result<BoundedStream<S>> {
         let mut table = self.table.lock();
         table.last_id += 1;
         let id = table.last_id;
@@ -71,7 +71,7 @@ impl Connections {
 
 /// The connection of a request, as an extension of that request.
 #[derive(Clone)]
-pub struct ConnectionInfo {
+pub(crate) struct ConnectionInfo {
     pub peer: Peer,
     id: u64,
     table: Arc<Mutex<Table>>,
@@ -79,7 +79,7 @@ pub struct ConnectionInfo {
 
 impl ConnectionInfo {
     /// Lets the connection stay, because its caller has a role.
-    pub fn confirm(&self) {
+    pub(crate) fn confirm(&self) {
         if let Some((_, confirm)) = self.table.lock().pending.remove(&self.id) {
             let _ = confirm.send(());
         }
@@ -94,7 +94,7 @@ enum State {
 }
 
 /// A stream whose reads and writes fail once it has lost its place.
-pub struct BoundedStream<S> {
+pub(crate) struct BoundedStream<S> {
     stream: S,
     state: State,
     info: ConnectionInfo,

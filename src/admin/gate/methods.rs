@@ -33,14 +33,14 @@ type ObjectOf = Option<fn(&[u8]) -> Option<Value>>;
 const NO_FIELDS: ObjectOf = Some(|_| Some(json!({})));
 
 #[derive(Clone, Copy)]
-pub struct Method {
+pub(crate) struct Method {
     pub role: Role,
     pub effect: Effect,
     pub object: ObjectOf,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// A read that programs repeat all day. Only its refusals are audited.
     Routine,
     Read,
@@ -56,28 +56,28 @@ impl Method {
 }
 
 /// Tells whether the method of an audit line changes nothing.
-pub fn is_read(short_name: &str) -> bool {
+pub(crate) fn is_read(short_name: &str) -> bool {
     listed(short_name).is_some_and(|method| method.effect != Effect::Change)
 }
 
 /// Returns the rule for a path; `None` if the path is open to all. An unknown path needs the role admin.
-pub fn of(path: &str) -> Option<Method> {
+pub(crate) fn of(path: &str) -> Option<Method> {
     (!OPEN_PATHS.contains(&path))
         .then(|| listed(path).unwrap_or(Method { role: Admin, effect: Effect::Change, object: None }))
 }
 
 /// Tells whether a path needs the permission for records, besides its role.
-pub fn needs_records(path: &str) -> bool {
+pub(crate) fn needs_records(path: &str) -> bool {
     short_name(path).starts_with("Records/")
 }
 
 /// Returns the name under which the audit log shows a path, such as `Topics/Create`.
-pub fn short_name(path: &str) -> &str {
+pub(crate) fn short_name(path: &str) -> &str {
     path.strip_prefix(PACKAGE).unwrap_or(path)
 }
 
 /// Returns the path of a method such as `Topics/Create`.
-pub fn path(short_name: &str) -> String {
+pub(crate) fn path(short_name: &str) -> String {
     format!("{PACKAGE}{short_name}")
 }
 

@@ -8,7 +8,7 @@
 //! ```
 
 mod body;
-pub mod callers;
+mod callers;
 pub(super) mod connections;
 mod console_call;
 pub(super) mod methods;

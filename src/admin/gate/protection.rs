@@ -54,7 +54,7 @@ impl Protection {
         self.audit.clone()
     }
 
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.callers.is_protected()
     }
 }

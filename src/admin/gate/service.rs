@@ -23,17 +23,17 @@ const REFUSED_BYTES_MAX: usize = 2_048;
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Gate {
+pub(crate) struct Gate {
     pub protection: Protection,
     pub router: AdminRouter,
 }
 
 /// Checks the caller's role again. A streaming call uses this extension of its request to end when its token is revoked.
 #[derive(Clone)]
-pub struct Recheck(pub Arc<dyn Fn() -> Result<(), Status> + Send + Sync>);
+pub(crate) struct Recheck(pub Arc<dyn Fn() -> Result<(), Status> + Send + Sync>);
 
 impl Gate {
-    pub async fn serve(mut self, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    pub(crate) async fn serve(mut self, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
         let Some(connection) = request.extensions().get::<ConnectionInfo>().cloned() else {
             return Ok(router::refusal(&request, Status::internal("the request has no connection")));
         };

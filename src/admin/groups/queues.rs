@@ -19,10 +19,10 @@ use highwater_share::types::ShareStatistics;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Kafka's name of the group type.
-pub const SHARE: &str = "share";
+pub(crate) const SHARE: &str = "share";
 
 /// Returns this broker's partitions of one group, or its totals of all groups.
-pub fn local(parts: &AdminParts, group: Option<&str>) -> DescribeQueuesResponse {
+pub(crate) fn local(parts: &AdminParts, group: Option<&str>) -> DescribeQueuesResponse {
     let mut queues: BTreeMap<_, LedQueue> = BTreeMap::new();
     for led in parts.shares.get().map(|shares| shares.statistics(group)).unwrap_or_default() {
         let place = group.map(|_| (led.topic.clone(), led.partition.partition));
@@ -38,7 +38,7 @@ pub fn local(parts: &AdminParts, group: Option<&str>) -> DescribeQueuesResponse 
     DescribeQueuesResponse { queues: queues.into_values().collect() }
 }
 
-pub async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary], image: &Image) {
+pub(crate) async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary], image: &Image) {
     if groups.iter().all(|group| group.r#type != SHARE) {
         return;
     }
@@ -66,7 +66,7 @@ pub async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary], image:
     }
 }
 
-pub async fn add_to_description(
+pub(crate) async fn add_to_description(
     parts: &AdminParts,
     group: &mut DescribeGroupResponse,
     groups: &Coordinator,
@@ -117,7 +117,7 @@ async fn ask(
 
 /// Notes for a list what only the coordinator knows of its share groups: the waiting letters, and whether the lag covers
 /// all partitions.
-pub fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, image: &Image) {
+pub(crate) fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, image: &Image) {
     for group in listed.iter_mut().filter(|group| group.r#type == SHARE) {
         let Ok(states) = groups.share_states(&group.name) else { continue };
         let topics: BTreeSet<_> = states.iter().map(|(id, _)| id.topic).collect();
@@ -130,11 +130,11 @@ pub fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, image: &Ima
 }
 
 /// Counts the dead records without letters in the stored state; `None` unless this broker coordinates such a group.
-pub fn waiting_letters(groups: &Coordinator, group: &str) -> Option<BTreeMap<TopicPartition, u64>> {
+pub(crate) fn waiting_letters(groups: &Coordinator, group: &str) -> Option<BTreeMap<TopicPartition, u64>> {
     Some(groups.share_states(group).ok()?.into_iter().map(|(id, state)| (id, state.waiting_letters())).collect())
 }
 
-pub fn consent(give_up_dead_letters: bool) -> WaitingLetters {
+pub(crate) fn consent(give_up_dead_letters: bool) -> WaitingLetters {
     if give_up_dead_letters { WaitingLetters::GiveUp } else { WaitingLetters::Protect }
 }
 

@@ -68,7 +68,7 @@ impl Target {
     }
 }
 
-pub async fn reset(
+pub(crate) async fn reset(
     groups: &Coordinator,
     image: &Image,
     request: ResetOffsetsRequest,

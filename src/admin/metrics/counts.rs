@@ -11,10 +11,10 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 
 /// Counts by reason, with the label values of `telemetry::metrics`.
-pub type ByReason = BTreeMap<&'static str, u64>;
+pub(crate) type ByReason = BTreeMap<&'static str, u64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub elections: ByReason,
     pub fencings: ByReason,
     pub isr_shrinks: u64,
@@ -23,7 +23,7 @@ pub struct Totals {
 
 /// Shared counters; cheap to clone.
 #[derive(Clone, Default)]
-pub struct Counts {
+pub(crate) struct Counts {
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -35,7 +35,7 @@ struct Inner {
 }
 
 impl Counts {
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         self.inner.lock().totals.clone()
     }
 
@@ -97,7 +97,7 @@ fn fencing(reason: FenceReason) -> &'static str {
 }
 
 /// Counts events until `stop` turns true. Sleeps while no metadata changes.
-pub async fn follow(quorum: Quorum, counts: Counts, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn follow(quorum: Quorum, counts: Counts, mut stop: watch::Receiver<bool>) {
     let mut updates = quorum.subscribe();
     counts.begin_after(quorum.image().index);
     loop {

@@ -7,7 +7,7 @@ use highwater_replica::local_partitions::LocalPartitions;
 use highwater_telemetry::metrics as names;
 use highwater_telemetry::metrics_page::Page;
 
-pub fn write(page: &Page, examination: &FindProblemsResponse, local_partitions: &LocalPartitions) {
+pub(crate) fn write(page: &Page, examination: &FindProblemsResponse, local_partitions: &LocalPartitions) {
     for verdict in names::HEALTH.label.iter().flat_map(|label| label.values) {
         page.set_labeled(&names::HEALTH, verdict, u64::from(*verdict == examination.verdict().name()));
     }

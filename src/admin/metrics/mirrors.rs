@@ -5,7 +5,7 @@ use highwater_mirror::sync::copier::Copier;
 use highwater_telemetry::metrics as names;
 use highwater_telemetry::metrics_page::Page;
 
-pub fn write(page: &Page, copier: &Copier, image: &Image) {
+pub(crate) fn write(page: &Page, copier: &Copier, image: &Image) {
     let progress = copier.engine.progress();
     for link in image.mirrors.links.keys() {
         let label = [link.as_str()];

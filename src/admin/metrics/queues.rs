@@ -7,7 +7,7 @@ use highwater_telemetry::metrics_page::Page;
 use std::cmp::Reverse;
 
 /// Lists the `partitions_max` share partitions with the most unfinished records.
-pub fn write(page: &Page, shares: Option<&Shares>, image: &Image, partitions_max: usize) {
+pub(crate) fn write(page: &Page, shares: Option<&Shares>, image: &Image, partitions_max: usize) {
     let totals = shares.map(Shares::totals).unwrap_or_default();
     page.set_labeled(&names::SHARE_DELIVERIES, "accepted", totals.accepted);
     page.set_labeled(&names::SHARE_DELIVERIES, "released", totals.released);

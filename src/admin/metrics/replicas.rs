@@ -10,7 +10,7 @@ use highwater_telemetry::metrics_page::Page;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-pub fn write(page: &Page, local_partitions: &LocalPartitions, topics_max: usize) {
+pub(crate) fn write(page: &Page, local_partitions: &LocalPartitions, topics_max: usize) {
     let (partitions, now) = (local_partitions.all(), clock::now());
     let mut sizes: HashMap<&str, u64> = HashMap::new();
     let mut lags: BTreeMap<BrokerId, FollowerLag> = BTreeMap::new();

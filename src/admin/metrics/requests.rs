@@ -8,7 +8,7 @@ use highwater_telemetry::traffic::requests::{self, Api, Stage};
 use highwater_telemetry::traffic::totals;
 use highwater_wire::{apis, error_code};
 
-pub fn write(page: &Page) {
+pub(crate) fn write(page: &Page) {
     write_totals(page);
     Api::all().for_each(|api| write_api(page, api));
     write_stages(page);

@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// The label of everything that is not listed. No topic and no principal can have this name.
-pub const REST: &str = "(other)";
+pub(crate) const REST: &str = "(other)";
 
-pub struct TopTraffic {
+pub(crate) struct TopTraffic {
     pub topics_max: usize,
     /// Bytes and records in, bytes and records out.
     topics: Mutex<TopList<Arc<str>, 4>>,
@@ -25,7 +25,7 @@ pub struct TopTraffic {
 }
 
 impl TopTraffic {
-    pub fn new(configs: &BrokerConfigs) -> TopTraffic {
+    pub(crate) fn new(configs: &BrokerConfigs) -> TopTraffic {
         let (topics_max, clients_max) = (configs.get(METRICS_TOPICS_MAX), configs.get(METRICS_CLIENTS_MAX));
         TopTraffic {
             topics_max,
@@ -35,7 +35,7 @@ impl TopTraffic {
         }
     }
 
-    pub fn write(&self, page: &Page, image: &Image) {
+    pub(crate) fn write(&self, page: &Page, image: &Image) {
         self.write_topics(page, image);
         self.write_clients(page);
     }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// A silent source must not hold up a command that works without it.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub async fn impose(links: &Links, link: &Link, topics: &[String]) -> Result<(), String> {
+pub(crate) async fn impose(links: &Links, link: &Link, topics: &[String]) -> Result<(), String> {
     let no_authorizer = "the source has no ACLs; stop its producers, and leave out --deny-writes";
     let bans = read(links, link).await?.ok_or(no_authorizer)?;
     bans.impose(topics).await.map_err(|error| match error.is_denial() {
@@ -22,7 +22,7 @@ pub async fn impose(links: &Links, link: &Link, topics: &[String]) -> Result<(),
 
 /// Lifts this cluster's bans from those of the topics that are neither promoted nor being promoted. Returns sentences
 /// for the operator. They mention a source that cannot be asked only if a ban `is_expected`.
-pub async fn release(links: &Links, link: &Link, topics: &[String], mut is_expected: bool) -> Vec<String> {
+pub(crate) async fn release(links: &Links, link: &Link, topics: &[String], mut is_expected: bool) -> Vec<String> {
     let released = timeout(RELEASE_TIMEOUT, lift_unneeded(links, link, topics, &mut is_expected)).await;
     match released.unwrap_or_else(|_| Err("the source did not respond".into())) {
         Ok(sentences) => sentences,

@@ -18,7 +18,7 @@ struct Chosen {
     is_whole_link: bool,
 }
 
-pub async fn pause(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+pub(crate) async fn pause(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
     let chosen = Chosen::find(links, &request.name, &request.topics).await?;
     let mut response = chosen.change(links, |link, topics| MirrorChange::Pause { link, topics }).await?;
     if chosen.has_promotion() {
@@ -27,7 +27,7 @@ pub async fn pause(links: &Links, request: ChangeMirrorRequest) -> Result<Change
     Ok(response)
 }
 
-pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+pub(crate) async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
     let chosen = Chosen::find(links, &request.name, &request.topics).await?;
     let mut gaps = Vec::new();
     for (name, (_, topic)) in chosen.topics.iter().filter(|(_, (_, topic))| is_mirror(topic)) {
@@ -75,7 +75,7 @@ pub async fn resume(links: &Links, request: ChangeMirrorRequest) -> Result<Chang
     Ok(response)
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     links: &Links,
     turns: &Semaphore,
     request: DeleteMirrorRequest,

@@ -22,7 +22,7 @@ type LogRanges = BTreeMap<TopicPartition, Range<Offset>>;
 
 /// Returns one sentence for each topic with records that the source was not just seen to have. `turns` bounds
 /// the comparisons on this node.
-pub async fn losses(links: &Links, turns: &Semaphore, link: &Link, copies: &LinkTopics) -> Vec<String> {
+pub(crate) async fn losses(links: &Links, turns: &Semaphore, link: &Link, copies: &LinkTopics) -> Vec<String> {
     let here = ranges_here(links, copies).await;
     let (mut asked, mut ids) = (Vec::new(), Vec::new());
     for (name, (topic, mirror)) in copies {

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use tonic::Status;
 
 /// Topics of a link by their names.
-pub type LinkTopics = BTreeMap<String, (TopicId, Arc<MirrorTopic>)>;
+pub(crate) type LinkTopics = BTreeMap<String, (TopicId, Arc<MirrorTopic>)>;
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Links {
+pub(crate) struct Links {
     pub parts: Arc<AdminParts>,
     pub copier: Copier,
     pub groups: GroupsService,
@@ -26,22 +26,22 @@ pub struct Links {
 }
 
 impl Links {
-    pub fn image(&self) -> Arc<Image> {
+    pub(crate) fn image(&self) -> Arc<Image> {
         self.parts.image()
     }
 
-    pub async fn change(&self, change: MirrorChange) -> Result<(), Status> {
+    pub(crate) async fn change(&self, change: MirrorChange) -> Result<(), Status> {
         self.parts.submit_one(Intent::ChangeMirrors(vec![change])).await
     }
 }
 
-pub fn find(image: &Image, name: &str) -> Result<Arc<Link>, Status> {
+pub(crate) fn find(image: &Image, name: &str) -> Result<Arc<Link>, Status> {
     let missing = || Status::not_found(format!("there is no link '{name}'; `highwater mirror status` lists the links"));
     image.mirrors.links.get(name).cloned().ok_or_else(missing)
 }
 
 /// Returns the named topics of a link, or all of them if there are no names.
-pub fn topics(image: &Image, link: &str, names: &[String]) -> Result<LinkTopics, Status> {
+pub(crate) fn topics(image: &Image, link: &str, names: &[String]) -> Result<LinkTopics, Status> {
     find(image, link)?;
     if names.is_empty() {
         let all = image.mirrors.topics_of(link);
@@ -56,6 +56,6 @@ pub fn topics(image: &Image, link: &str, names: &[String]) -> Result<LinkTopics,
     named.collect()
 }
 
-pub fn ids(topics: &LinkTopics) -> Vec<TopicId> {
+pub(crate) fn ids(topics: &LinkTopics) -> Vec<TopicId> {
     topics.values().map(|(id, _)| *id).collect()
 }

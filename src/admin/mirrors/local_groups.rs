@@ -13,7 +13,7 @@ use tonic::{Code, Request, Status};
 const GROUPS_AT_ONCE: usize = 16;
 
 /// Returns the names of all groups. Fails if some may be missing.
-pub async fn names(groups: &GroupsService) -> Result<Vec<String>, Status> {
+pub(crate) async fn names(groups: &GroupsService) -> Result<Vec<String>, Status> {
     let listed = groups.list(Request::new(ListGroupsRequest::default())).await?.into_inner();
     if listed.incomplete || !listed.silent_brokers.is_empty() {
         return Err(Status::unavailable("some groups have no coordinator in this cluster right now; retry"));
@@ -22,7 +22,7 @@ pub async fn names(groups: &GroupsService) -> Result<Vec<String>, Status> {
 }
 
 /// Describes the groups in their order. A group that does not exist has no offsets and no members.
-pub async fn describe(groups: &GroupsService, names: &[String]) -> Vec<Result<DescribeGroupResponse, Status>> {
+pub(crate) async fn describe(groups: &GroupsService, names: &[String]) -> Vec<Result<DescribeGroupResponse, Status>> {
     let mut described = Vec::with_capacity(names.len());
     for names in names.chunks(GROUPS_AT_ONCE) {
         described.extend(join_all(Vec::from_iter(names.iter().map(|name| describe_one(groups, name)))).await);
@@ -41,7 +41,7 @@ async fn describe_one(groups: &GroupsService, name: &str) -> Result<DescribeGrou
 }
 
 /// Resets one offset of a group without members. Returns the new offset, which lies within the log.
-pub async fn reset(
+pub(crate) async fn reset(
     groups: &GroupsService,
     name: &str,
     (topic, partition): (&str, i32),

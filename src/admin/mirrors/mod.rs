@@ -18,7 +18,7 @@ mod links;
 mod local_groups;
 mod promotion;
 mod reversal;
-pub mod service;
+pub(crate) mod service;
 mod settings;
 mod setup;
 mod status;

@@ -18,12 +18,12 @@ use tonic::Status;
 
 /// The source's ends must stand still for this long. Otherwise a running producer could be overlooked between two writes.
 const STILL_TIME: Duration = Duration::from_secs(1);
-pub const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const COORDINATOR_WAIT: Duration = Duration::from_secs(30);
 /// The most groups that get a warning of their own.
 const GROUP_WARNINGS_MAX: usize = 100;
 
-pub struct Promotion<'a> {
+pub(crate) struct Promotion<'a> {
     pub links: &'a Links,
     pub link: &'a Link,
     pub topics: &'a LinkTopics,
@@ -33,7 +33,7 @@ pub struct Promotion<'a> {
 
 impl Promotion<'_> {
     /// Returns warnings. After a failure the topics are mirroring again.
-    pub async fn run(&self) -> Result<Vec<String>, CutoverError> {
+    pub(crate) async fn run(&self) -> Result<Vec<String>, CutoverError> {
         let (engine, ids) = (&self.links.copier.engine, links::ids(self.topics));
         loop {
             let time_left = self.deadline.saturating_duration_since(Instant::now()).max(STILL_TIME);
@@ -127,7 +127,7 @@ impl Promotion<'_> {
 }
 
 /// Makes the last copy of the offsets of the groups that this node coordinates.
-pub async fn copy_offsets(
+pub(crate) async fn copy_offsets(
     links: &Links,
     request: CopyMirrorOffsetsRequest,
 ) -> Result<CopyMirrorOffsetsResponse, Status> {

@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Offsets by topic and partition.
 type Stretches = BTreeMap<(String, i32), Range<Offset>>;
 
-pub struct Reversal<'a> {
+pub(crate) struct Reversal<'a> {
     pub links: &'a Links,
     pub link: &'a str,
     pub plan: &'a ReversePlan,
@@ -41,7 +41,7 @@ pub struct Reversal<'a> {
 }
 
 #[derive(Default)]
-pub struct Losses {
+pub(crate) struct Losses {
     /// This cluster's own records behind the common end.
     tails: Stretches,
     /// The oldest records, which the other cluster has deleted.
@@ -65,7 +65,7 @@ struct Overrun {
 
 impl Reversal<'_> {
     /// Adds the losses to the report: as errors where the operator has not consented. Changes nothing.
-    pub async fn measure(&self, report: &mut Report) -> Result<Losses, Status> {
+    pub(crate) async fn measure(&self, report: &mut Report) -> Result<Losses, Status> {
         let losses = retried(|| self.losses()).await?;
         for topic in topics_of(&losses.tails) {
             let (count, offsets) = describe(&losses.tails, topic);
@@ -117,7 +117,7 @@ impl Reversal<'_> {
     }
 
     /// Cuts off the named tails of topics that are read-only now. Returns once their leaders have done so.
-    pub async fn finish(&self, named: &Losses, report: &mut Report) -> Result<(), Status> {
+    pub(crate) async fn finish(&self, named: &Losses, report: &mut Report) -> Result<(), Status> {
         let left = |status: Status| {
             let state = "the topics are read-only mirrors now, but the command did not finish; repeat it";
             Status::new(status.code(), format!("{state}: {}", status.message()))

@@ -22,7 +22,7 @@ const COMPARISONS_MAX: usize = 4;
 /// Promotions and failovers that one node runs at a time. They outlive their calls.
 const TAKEOVERS_MAX: usize = 16;
 
-pub struct MirrorsService {
+pub(crate) struct MirrorsService {
     links: Links,
     comparisons: Semaphore,
     metadata_comparisons: Semaphore,
@@ -91,7 +91,7 @@ impl Mirrors for MirrorsService {
 }
 
 impl MirrorsService {
-    pub fn new(parts: Arc<AdminParts>) -> MirrorsService {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> MirrorsService {
         let groups = GroupsService { parts: parts.clone() };
         let transactions = TransactionsService { parts: parts.clone() };
         let links = Links { copier: parts.mirror_copier.clone(), parts, groups, transactions };

@@ -5,7 +5,7 @@ use highwater_mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP
 use highwater_proto::admin::MirrorSettings;
 use tonic::Status;
 
-pub fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status> {
+pub(crate) fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status> {
     let MirrorSettings { source, topics, exclude_topics, groups, credentials, skip_acls, replication_factor } = given;
     if source.is_empty() {
         return Err(Status::invalid_argument("name the source's bootstrap servers with --source HOST:PORT"));
@@ -30,7 +30,7 @@ pub fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status
     Ok((settings, selection))
 }
 
-pub fn encode(settings: &LinkSettings) -> MirrorSettings {
+pub(crate) fn encode(settings: &LinkSettings) -> MirrorSettings {
     MirrorSettings {
         source: settings.bootstrap.clone(),
         topics: settings.topics.clone(),
@@ -43,7 +43,7 @@ pub fn encode(settings: &LinkSettings) -> MirrorSettings {
 }
 
 /// Returns a link's settings with the given ones in their place.
-pub fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSettings {
+pub(crate) fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSettings {
     let stored = encode(stored);
     let either = |given: Vec<String>, stored| if given.is_empty() { stored } else { given };
     MirrorSettings {
@@ -58,7 +58,7 @@ pub fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSettings {
 }
 
 /// Returns the topics that `reverse` may take. Settings without a pattern select all that are not excluded.
-pub fn reversible(settings: &MirrorSettings) -> Result<Selection, Status> {
+pub(crate) fn reversible(settings: &MirrorSettings) -> Result<Selection, Status> {
     let topics = if settings.topics.is_empty() { vec![".*".into()] } else { settings.topics.clone() };
     let excluded = settings.exclude_topics.iter().map(|pattern| (EXCLUDE_TOPICS.to_string(), pattern.clone()));
     let options = excluded.chain([(UNDERSCORED_TOPICS.to_string(), "true".to_string())]).collect();

@@ -20,7 +20,7 @@ use tonic::Status;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub async fn check(links: &Links, request: CreateMirrorRequest, creates: bool) -> Result<MirrorReport, Status> {
+pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: bool) -> Result<MirrorReport, Status> {
     let CreateMirrorRequest { name, settings, replace } = request;
     let (settings, selection) = settings::decode(settings.unwrap_or_default())?;
     if settings.topics.is_empty() {
@@ -57,7 +57,7 @@ pub async fn check(links: &Links, request: CreateMirrorRequest, creates: bool) -
     Ok(encode(report))
 }
 
-pub async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<MirrorReport, Status> {
+pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<MirrorReport, Status> {
     let ReverseMirrorRequest { name, topics, settings, cut_tail: cuts_tail, cut_head: cuts_head } = request;
     let (engine, image) = (&links.copier.engine, links.parts.current_image().await?);
     let given = settings.unwrap_or_default();

@@ -20,7 +20,10 @@ const NODE_CALL: CallTerms = CallTerms::wait(BRIEF_WAIT.saturating_mul(3));
 /// The progress of partitions by link, topic and number, as their leaders report it.
 type Reported<'a> = BTreeMap<(&'a str, &'a str, i32), &'a MirrorPartition>;
 
-pub async fn of_cluster(links: &Links, request: DescribeMirrorsRequest) -> Result<DescribeMirrorsResponse, Status> {
+pub(crate) async fn of_cluster(
+    links: &Links,
+    request: DescribeMirrorsRequest,
+) -> Result<DescribeMirrorsResponse, Status> {
     let image = links.image();
     let described = match request.name.as_str() {
         "" => Vec::from_iter(image.mirrors.links.values().cloned()),
@@ -46,7 +49,7 @@ pub async fn of_cluster(links: &Links, request: DescribeMirrorsRequest) -> Resul
 }
 
 /// Returns the partitions that this node leads, the groups that it coordinates, and its problems.
-pub fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirrorsResponse {
+pub(crate) fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirrorsResponse {
     let (copier, image) = (&links.copier, links.image());
     let progress = copier.engine.progress();
     let names = image.mirrors.links.keys().filter(|name| request.name.is_empty() || request.name == **name);
@@ -87,7 +90,7 @@ pub fn of_node(links: &Links, request: &DescribeMirrorsRequest) -> DescribeMirro
 }
 
 /// Returns the groups that have offsets in these topics, or in any if there are no names.
-pub fn groups(all: &BTreeMap<String, GroupProgress>, topics: &[String]) -> Vec<MirrorGroup> {
+pub(crate) fn groups(all: &BTreeMap<String, GroupProgress>, topics: &[String]) -> Vec<MirrorGroup> {
     let topics = BTreeSet::from_iter(topics);
     let groups = all.iter().filter_map(|(name, progress)| {
         let counts = |topic: &String| topics.is_empty() || topics.contains(topic);

@@ -18,7 +18,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub async fn promote(links: Links, request: PromoteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+pub(crate) async fn promote(links: Links, request: PromoteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
     let image = links.parts.current_image().await?;
     let link = links::find(&image, &request.name)?;
     let was_interrupted = image.mirrors.topics_of(&link.name).any(|(_, topic)| topic.state == MirrorState::Promoting);
@@ -122,7 +122,7 @@ async fn promoted_anyway(links: &Links, topics: &LinkTopics, error: CutoverError
     }
 }
 
-pub async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
+pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
     let image = links.parts.current_image().await?;
     let (link, topics) = (links::find(&image, &request.name)?, unpromoted(&image, &request.name, &request.topics)?);
     if topics.is_empty() {

@@ -6,7 +6,7 @@ use highwater_proto::admin::MirrorPartition;
 ///
 /// The estimate counts bytes, because the network and the throttle limit those, and topics have records of different
 /// sizes. A partition that has copied nothing yet gets the average size.
-pub fn estimate(partitions: &[&MirrorPartition]) -> Option<i64> {
+pub(crate) fn estimate(partitions: &[&MirrorPartition]) -> Option<i64> {
     let sizes = Vec::from_iter(partitions.iter().map(|one| one.record_bytes).filter(|bytes| *bytes > 0.0));
     let usual_bytes = if sizes.is_empty() { 1.0 } else { sizes.iter().sum::<f64>() / sizes.len() as f64 };
     let (mut left, mut copied, mut written, mut has_average) = (0.0, 0.0, 0.0, false);
@@ -27,7 +27,7 @@ pub fn estimate(partitions: &[&MirrorPartition]) -> Option<i64> {
 }
 
 /// Returns the time left of a part of a link. The parts share its bandwidth, so none takes longer than the whole.
-pub fn of_part(partitions: &[&MirrorPartition], whole_ms: Option<i64>) -> Option<i64> {
+pub(crate) fn of_part(partitions: &[&MirrorPartition], whole_ms: Option<i64>) -> Option<i64> {
     estimate(partitions).into_iter().chain(whole_ms).min()
 }
 

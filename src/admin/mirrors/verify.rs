@@ -5,7 +5,7 @@
 //! FindDifferences ─→ records: on the partition's leader, its batches and ends, or its keys
 //! ```
 
-pub mod metadata;
+pub(crate) mod metadata;
 mod offsets;
 mod outcome;
-pub mod records;
+pub(crate) mod records;

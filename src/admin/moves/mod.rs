@@ -10,4 +10,4 @@
 mod removal;
 pub(super) mod service;
 mod survey;
-pub mod topic;
+pub(crate) mod topic;

@@ -25,7 +25,7 @@ use tonic::{Request, Status};
 
 const STOP_CALL: CallTerms = CallTerms::wait(Duration::from_secs(20));
 
-pub struct Removal {
+pub(crate) struct Removal {
     pub parts: Arc<AdminParts>,
     pub brokers: BrokersService,
     pub cluster: ClusterService,
@@ -34,7 +34,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    pub async fn plan(&self, image: &Image, broker: i32) -> Result<MovePlan, Status> {
+    pub(crate) async fn plan(&self, image: &Image, broker: i32) -> Result<MovePlan, Status> {
         let targets = threads::blocking(|| targets(image, BrokerId(broker)))?;
         let partitions: Vec<_> = targets.iter().map(|(id, _)| *id).collect();
         let survey = Survey::take(image, &*self.parts.replicas, &self.examiner, &partitions).await;
@@ -44,18 +44,18 @@ impl Removal {
     }
 
     /// Moves replicas first, so that a broker that cannot be removed is not drained for nothing.
-    pub async fn begin(&self, broker: i32) -> Result<(), Status> {
+    pub(crate) async fn begin(&self, broker: i32) -> Result<(), Status> {
         self.brokers.move_away(Request::new(MoveAwayRequest { broker })).await?;
         self.set_draining(broker, true).await?;
         // This moves the partitions that changed or were created between the two calls.
         self.brokers.move_away(Request::new(MoveAwayRequest { broker })).await.map(drop)
     }
 
-    pub async fn set_draining(&self, broker: i32, draining: bool) -> Result<(), Status> {
+    pub(crate) async fn set_draining(&self, broker: i32, draining: bool) -> Result<(), Status> {
         self.brokers.set_draining(Request::new(SetDrainingRequest { broker, draining })).await.map(drop)
     }
 
-    pub async fn stop(&self, broker: i32) -> Result<StopBrokerResponse, Status> {
+    pub(crate) async fn stop(&self, broker: i32) -> Result<StopBrokerResponse, Status> {
         // A broker of release 0.4 does not check this itself.
         let asked = CanStopRequest { node: broker, allow_downtime: false };
         require_can_stop(broker, self.brokers.can_stop(Request::new(asked)).await?.get_ref())?;
@@ -67,7 +67,7 @@ impl Removal {
             .await?)
     }
 
-    pub async fn finish(&self, broker: i32) -> Result<FinishRemovalResponse, Status> {
+    pub(crate) async fn finish(&self, broker: i32) -> Result<FinishRemovalResponse, Status> {
         self.brokers.unregister(Request::new(UnregisterBrokerRequest { broker, force: false })).await?;
         self.hand_vote_over(broker).await.map_err(|status| {
             let left = format!("broker {broker} is unregistered, but still a member of the quorum");

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status};
 const WISHES_MAX: usize = 10_000;
 
 #[derive(Clone)]
-pub struct MovesService {
+pub(crate) struct MovesService {
     parts: Arc<AdminParts>,
     tier: TierService,
     removal: Arc<Removal>,
@@ -87,7 +87,12 @@ impl Moves for MovesService {
 }
 
 impl MovesService {
-    pub fn new(parts: Arc<AdminParts>, brokers: BrokersService, tier: TierService, examiner: Arc<Examiner>) -> Self {
+    pub(crate) fn new(
+        parts: Arc<AdminParts>,
+        brokers: BrokersService,
+        tier: TierService,
+        examiner: Arc<Examiner>,
+    ) -> Self {
         let (cluster, voters) = (ClusterService { parts: parts.clone() }, QuorumService { parts: parts.clone() });
         let removal = Arc::new(Removal { parts: parts.clone(), brokers, cluster, voters, examiner });
         MovesService { parts, tier, removal }

@@ -15,10 +15,10 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 /// Partitions with their wanted replicas.
-pub type Targets = Vec<(TopicPartition, Vec<BrokerId>)>;
+pub(crate) type Targets = Vec<(TopicPartition, Vec<BrokerId>)>;
 
 #[derive(Default)]
-pub struct Survey {
+pub(crate) struct Survey {
     /// The bytes of the in-sync replicas that have just responded.
     pub sizes: BTreeMap<(TopicPartition, BrokerId), u64>,
     /// Brokers that are not fenced, but do not respond or have no space.
@@ -28,7 +28,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    pub async fn take(
+    pub(crate) async fn take(
         image: &Image,
         replicas: &dyn ReplicaStates,
         examiner: &Arc<Examiner>,
@@ -58,7 +58,7 @@ impl Survey {
     }
 
     /// Tells whether a move to `target` would drop a copy, and keep none that is known to be whole.
-    pub fn risks_last_copy(&self, image: &Image, id: TopicPartition, target: &[BrokerId]) -> bool {
+    pub(crate) fn risks_last_copy(&self, image: &Image, id: TopicPartition, target: &[BrokerId]) -> bool {
         let Some(partition) = image.partition(id) else { return false };
         // A fenced broker's replica can rejoin the ISR without a write. A new one proves its disk by copying.
         let is_untested = |broker: &BrokerId| !image.is_alive(*broker) && partition.replicas.contains(broker);
@@ -67,7 +67,7 @@ impl Survey {
     }
 
     /// Describes the moves to `targets`. `loads` counts the replicas that the brokers have now.
-    pub fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
+    pub(crate) fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
         let mut plan = MovePlan { bytes: Some(0), ..MovePlan::default() };
         let (mut gains, mut hasher, mut leaderless) = (BTreeMap::<BrokerId, i64>::new(), DefaultHasher::new(), 0);
         let mut awaited = BTreeSet::new();

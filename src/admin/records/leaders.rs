@@ -6,7 +6,7 @@ use std::error::Error;
 use tonic::Status;
 
 /// `silence` is the text for no response.
-pub fn failure(error: &CallError, silence: &str) -> Status {
+pub(crate) fn failure(error: &CallError, silence: &str) -> Status {
     let broker = error.node;
     match &error.cause {
         Cause::NoAddress(_) => Status::unavailable(format!("broker {broker} has no valid admin address")),
@@ -26,7 +26,7 @@ pub fn failure(error: &CallError, silence: &str) -> Status {
 }
 
 /// Like [`failure`], for a record that was sent on. After a broken connection, its outcome is unknown.
-pub fn send_failure(error: CallError) -> Status {
+pub(crate) fn send_failure(error: CallError) -> Status {
     const UNKNOWN: &str = "the record may or may not be stored";
     let failure = failure(&error, &format!("broker {} did not respond; {UNKNOWN}", error.node));
     match &error.cause {

@@ -24,7 +24,7 @@ const SCAN_TIME: Duration = Duration::from_millis(400);
 const SCAN_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// Runs blocking work of the service, [`THREADS_MAX`] pieces at a time.
-pub struct Workers(Arc<Semaphore>);
+pub(crate) struct Workers(Arc<Semaphore>);
 
 impl Default for Workers {
     fn default() -> Workers {
@@ -33,7 +33,7 @@ impl Default for Workers {
 }
 
 impl Workers {
-    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    pub(crate) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
         let turn = self.0.clone().acquire_owned().await.map_err(|_| stopping())?;
         let thread = threads::spawn_blocking(move || {
             // The thread holds the turn, because the caller may give up meanwhile.
@@ -45,7 +45,7 @@ impl Workers {
 }
 
 /// Reads and merges the pages of `partitions`. Blocks.
-pub fn read(hosted: &LocalPartitions, topic: TopicId, partitions: &[i32], query: &Query) -> Page {
+pub(crate) fn read(hosted: &LocalPartitions, topic: TopicId, partitions: &[i32], query: &Query) -> Page {
     let (began, mut page) = (clock::now(), Page::default());
     for (done, &index) in partitions.iter().enumerate() {
         if began.elapsed() > SCAN_TIME_MAX {

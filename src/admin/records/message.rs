@@ -11,7 +11,7 @@ const HEADER_KEY_BYTES_MAX: usize = 1_024;
 const HEADERS_BYTES_MIN: usize = 64 << 10;
 
 /// Without `field_bytes_max` nothing is cut but the headers beyond [`WHOLE_HEADERS_MAX`].
-pub fn of(partition: i32, record: &record::Record<'_>, field_bytes_max: Option<usize>) -> Record {
+pub(crate) fn of(partition: i32, record: &record::Record<'_>, field_bytes_max: Option<usize>) -> Record {
     let (field_bytes_max, headers_max, key_bytes_max) = match field_bytes_max {
         Some(bytes) => (bytes, HEADERS_MAX, HEADER_KEY_BYTES_MAX),
         None => (usize::MAX, WHOLE_HEADERS_MAX, usize::MAX),

@@ -16,4 +16,4 @@ mod page;
 mod query;
 mod scan;
 mod send;
-pub mod service;
+pub(crate) mod service;

@@ -14,7 +14,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const PROBLEMS_MAX: usize = 20;
 
 #[derive(Default)]
-pub struct Page {
+pub(crate) struct Page {
     records: Vec<Record>,
     /// The encoded size of `records`.
     bytes: usize,
@@ -28,7 +28,7 @@ pub struct Page {
 
 impl Page {
     /// Returns the page of partitions that cannot be read now. Their cursors stay, so a later call continues there.
-    pub fn unread(query: &Query, partitions: &[i32], reason: &str) -> Page {
+    pub(crate) fn unread(query: &Query, partitions: &[i32], reason: &str) -> Page {
         let cursor = |partition: &i32| match query.start_of(*partition) {
             Start::Offset(offset) => Some((*partition, offset)),
             Start::Time(_) => None,
@@ -43,29 +43,29 @@ impl Page {
         page
     }
 
-    pub fn is_full(&self, query: &Query) -> bool {
+    pub(crate) fn is_full(&self, query: &Query) -> bool {
         self.records.len() >= query.limit || self.bytes >= PAGE_BYTES
     }
 
     /// Returns the time that a further record must come before to get onto this page; `None` while there is space.
-    pub fn cutoff_ms(&self, query: &Query) -> Option<i64> {
+    pub(crate) fn cutoff_ms(&self, query: &Query) -> Option<i64> {
         let times = self.is_full(query).then(|| self.records.iter().map(|record| record.timestamp_ms))?;
         if query.forward { times.max() } else { times.min() }
     }
 
-    pub fn push(&mut self, record: Record) {
+    pub(crate) fn push(&mut self, record: Record) {
         self.bytes += record.encoded_len();
         self.records.push(record);
     }
 
-    pub fn add_problem(&mut self, problem: String) {
+    pub(crate) fn add_problem(&mut self, problem: String) {
         if self.problems.len() < PROBLEMS_MAX {
             self.problems.push(problem);
         }
     }
 
     /// Adds the page of other partitions. Cursors move back to the records that no longer fit.
-    pub fn merge(&mut self, query: &Query, other: Page) {
+    pub(crate) fn merge(&mut self, query: &Query, other: Page) {
         self.started_at.extend(other.started_at);
         self.ended_at.extend(other.ended_at);
         self.more |= other.more;
@@ -90,7 +90,7 @@ impl Page {
         }
     }
 
-    pub fn of_response(query: &Query, response: ListRecordsResponse) -> Page {
+    pub(crate) fn of_response(query: &Query, response: ListRecordsResponse) -> Page {
         let ListRecordsResponse { records, older, newer, more, scanned, problems } = response;
         let by_partition = |cursors: Vec<RecordCursor>| -> BTreeMap<i32, i64> {
             cursors.into_iter().map(|cursor| (cursor.partition, cursor.offset)).collect()
@@ -101,7 +101,7 @@ impl Page {
         Page { records, bytes, started_at, ended_at, more, scanned, problems }
     }
 
-    pub fn into_response(self, query: &Query) -> ListRecordsResponse {
+    pub(crate) fn into_response(self, query: &Query) -> ListRecordsResponse {
         let listed = |cursors: BTreeMap<i32, i64>| -> Vec<RecordCursor> {
             cursors.into_iter().map(|(partition, offset)| RecordCursor { partition, offset }).collect()
         };

@@ -14,7 +14,7 @@ const SEARCH_BYTES_MAX: usize = 1_024;
 /// A cursor beyond the end of any log. JavaScript's numbers hold it exactly.
 const LOG_END: i64 = (1 << 53) - 1;
 
-pub struct Query {
+pub(crate) struct Query {
     pub forward: bool,
     pub limit: usize,
     /// `None` for a whole record.
@@ -26,7 +26,7 @@ pub struct Query {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub(crate) enum Start {
     /// An offset outside of the log stands for the nearer end of the log.
     Offset(i64),
     /// The place before the first record at or after this time, in milliseconds since 1970.
@@ -34,7 +34,7 @@ pub enum Start {
 }
 
 impl Query {
-    pub fn of(request: &ListRecordsRequest) -> Result<Query, Status> {
+    pub(crate) fn of(request: &ListRecordsRequest) -> Result<Query, Status> {
         let offsets = request.cursors.iter().map(|cursor| cursor.offset);
         if offsets.chain(request.offset).chain(request.time_ms).any(|number| number < 0) {
             return Err(Status::invalid_argument("an offset or a time cannot be negative"));
@@ -58,19 +58,19 @@ impl Query {
         })
     }
 
-    pub fn start_of(&self, partition: i32) -> Start {
+    pub(crate) fn start_of(&self, partition: i32) -> Start {
         self.cursors.get(&partition).map_or(self.start, |offset| Start::Offset(*offset))
     }
 
     /// Tells whether the search finds its text in the record, before any cut. Without a search, all records match.
-    pub fn matches(&self, record: &Record<'_>) -> bool {
+    pub(crate) fn matches(&self, record: &Record<'_>) -> bool {
         let Some(search) = &self.search else { return true };
         let headers = record.headers().flat_map(|(key, value)| [Some(key.as_bytes()), value]);
         [record.key, record.value].into_iter().chain(headers).flatten().any(|bytes| search.is_match(bytes))
     }
 
     /// Tells whether a record of `time_ms` is listed before one of `other_ms` from another partition.
-    pub fn comes_before(&self, time_ms: i64, other_ms: i64) -> bool {
+    pub(crate) fn comes_before(&self, time_ms: i64, other_ms: i64) -> bool {
         if self.forward { time_ms < other_ms } else { time_ms > other_ms }
     }
 }

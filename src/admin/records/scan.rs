@@ -15,13 +15,13 @@ use std::ops::{ControlFlow, Range};
 use std::time::Instant;
 
 /// The bytes that one read asks for. A larger batch is still read whole.
-pub const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 /// A batch that decompresses to more is skipped, and the page says so.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Reads in a row that may bring nothing because retention or compaction changes the log at that moment.
 const RETRIES_MAX: u32 = 100;
 
-pub struct Scan<'a> {
+pub(crate) struct Scan<'a> {
     pub query: &'a Query,
     pub partition: i32,
     /// From the log start to the last stable offset.
@@ -38,7 +38,7 @@ pub struct Scan<'a> {
 type Stop = ControlFlow<i64>;
 
 impl Scan<'_> {
-    pub fn page_from(&self, start: i64) -> Page {
+    pub(crate) fn page_from(&self, start: i64) -> Page {
         let start = start.min(self.readable.end).max(self.readable.start);
         let (mut page, mut cursor) = (Page::default(), start);
         let scanned = match self.query.forward {

@@ -26,7 +26,7 @@ const LEADERSHIP_CHECK_EVERY: Duration = Duration::from_millis(10);
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the partition that Kafka's Java client would choose: by the key, or else any that has a leader.
-pub fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
+pub(crate) fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
     let chosen = match key {
         Some(key) => partition_of(key, topic.partitions.len().max(1)),
         None => {
@@ -39,7 +39,7 @@ pub fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
 }
 
 /// Builds the record's batch and checks it by the topic's rules. Blocks, because the topic may ask for compression.
-pub fn prepare(request: &SendRecordRequest, rules: ProduceRules) -> Prepared {
+pub(crate) fn prepare(request: &SendRecordRequest, rules: ProduceRules) -> Prepared {
     let headers: Vec<_> = request.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref())).collect();
     let (mut builder, now_ms) = (BatchBuilder::new(), clock::wall_ms());
     builder.append(now_ms, request.key.as_deref(), request.value.as_deref(), &headers);
@@ -47,7 +47,7 @@ pub fn prepare(request: &SendRecordRequest, rules: ProduceRules) -> Prepared {
 }
 
 /// Appends the batch on this node, and returns its offset once all in-sync replicas have it.
-pub async fn append(hosted: &LocalPartitions, id: TopicPartition, batch: &ValidBatches) -> Result<i64, Status> {
+pub(crate) async fn append(hosted: &LocalPartitions, id: TopicPartition, batch: &ValidBatches) -> Result<i64, Status> {
     let began = clock::now();
     let outcome = loop {
         let partition = hosted.get(id).ok_or(PartitionError::NotHosted);

@@ -30,7 +30,7 @@ const LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
 const WHOLE_CALLS_MAX: usize = 4;
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub struct RecordsService {
+pub(crate) struct RecordsService {
     parts: Arc<AdminParts>,
     topic_rules: TopicRules,
     workers: Workers,
@@ -82,7 +82,7 @@ impl Records for RecordsService {
 }
 
 impl RecordsService {
-    pub fn new(parts: Arc<AdminParts>) -> RecordsService {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> RecordsService {
         RecordsService {
             parts,
             topic_rules: TopicRules::default(),

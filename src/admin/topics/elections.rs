@@ -13,7 +13,7 @@ use tonic::Status;
 /// Partitions in one request.
 const PARTITIONS_MAX: usize = 50_000;
 
-pub async fn elect(parts: &AdminParts, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Status> {
+pub(crate) async fn elect(parts: &AdminParts, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Status> {
     let image = parts.image();
     let topic = errors::find_topic(&image, &request.topic)?;
     let asked = asked(topic, request.partitions)?;

@@ -17,7 +17,7 @@ use tonic::Status;
 const REPLICAS_WAIT: Duration = Duration::from_secs(12);
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(15));
 
-pub async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {
+pub(crate) async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {
     if request.before_offset.is_some_and(|offset| offset < 0) {
         return Err(Status::invalid_argument("the offset is negative; leave it out to delete all records"));
     }

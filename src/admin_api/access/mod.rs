@@ -5,5 +5,5 @@
 //! ```
 
 pub mod acl_message;
-pub mod names;
+pub(crate) mod names;
 pub mod sentence;

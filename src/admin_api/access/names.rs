@@ -3,9 +3,9 @@
 use highwater_metadata::access::acl::{Operation, ResourceType};
 
 /// All values of an enum, each with its name.
-pub struct Names<T: 'static>(pub &'static [(T, &'static str)]);
+pub(crate) struct Names<T: 'static>(pub &'static [(T, &'static str)]);
 
-pub const OPERATIONS: Names<Operation> = Names(&[
+pub(crate) const OPERATIONS: Names<Operation> = Names(&[
     (Operation::Read, "read"),
     (Operation::Write, "write"),
     (Operation::Create, "create"),
@@ -22,7 +22,7 @@ pub const OPERATIONS: Names<Operation> = Names(&[
     (Operation::All, "all"),
 ]);
 
-pub const RESOURCE_TYPES: Names<ResourceType> = Names(&[
+pub(crate) const RESOURCE_TYPES: Names<ResourceType> = Names(&[
     (ResourceType::Topic, "topic"),
     (ResourceType::Group, "group"),
     (ResourceType::Cluster, "cluster"),
@@ -32,11 +32,11 @@ pub const RESOURCE_TYPES: Names<ResourceType> = Names(&[
 ]);
 
 impl<T: Copy + PartialEq> Names<T> {
-    pub fn name(&self, value: T) -> &'static str {
+    pub(crate) fn name(&self, value: T) -> &'static str {
         self.0.iter().find(|(known, _)| *known == value).map_or("unknown", |(_, name)| name)
     }
 
-    pub fn parse(&self, word: &str) -> Result<T, String> {
+    pub(crate) fn parse(&self, word: &str) -> Result<T, String> {
         let found = self.0.iter().find(|(_, name)| name.eq_ignore_ascii_case(word));
         found.map(|(value, _)| *value).ok_or_else(|| {
             let names: Vec<&str> = self.0.iter().map(|(_, name)| *name).collect();

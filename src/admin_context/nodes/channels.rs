@@ -20,7 +20,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Asks the node at a cluster address for its admin address. The image has only those of brokers.
 pub type AdminAddressLookup = Arc<dyn Fn(String) -> BoxFuture<String, Status> + Send + Sync>;
 
-pub struct Channels {
+pub(crate) struct Channels {
     quorum: Quorum,
     connector: Connector,
     admin_address_of: AdminAddressLookup,
@@ -36,22 +36,22 @@ enum KnownAddress {
 }
 
 impl Channels {
-    pub fn new(quorum: Quorum, connector: Connector, admin_address_of: AdminAddressLookup) -> Channels {
+    pub(crate) fn new(quorum: Quorum, connector: Connector, admin_address_of: AdminAddressLookup) -> Channels {
         Channels { quorum, connector, admin_address_of, open: Mutex::default() }
     }
 
     /// Returns the brokers and the members of the quorum.
-    pub fn known_nodes(&self) -> BTreeSet<BrokerId> {
+    pub(crate) fn known_nodes(&self) -> BTreeSet<BrokerId> {
         let members = self.quorum.status().members.into_iter().map(|member| member.node.node);
         self.quorum.image().brokers.keys().copied().chain(members).collect()
     }
 
-    pub fn is_fenced(&self, node: BrokerId) -> bool {
+    pub(crate) fn is_fenced(&self, node: BrokerId) -> bool {
         self.quorum.image().brokers.get(&node).is_some_and(|broker| broker.fenced)
     }
 
     /// Returns a channel that connects when it is first used.
-    pub async fn get(&self, node: BrokerId, any_release: bool) -> Result<Channel, Cause> {
+    pub(crate) async fn get(&self, node: BrokerId, any_release: bool) -> Result<Channel, Cause> {
         let unknown = || Cause::NoAddress(Status::not_found("the cluster has no such node"));
         let known = self.address(node, any_release).ok_or_else(unknown)?;
         let kept = self.open.lock().get(&node).filter(|(address, _)| *address == known).cloned();
@@ -78,7 +78,7 @@ impl Channels {
     }
 
     /// Makes the next call connect again. Calls that are under way go on.
-    pub fn close(&self, node: BrokerId) {
+    pub(crate) fn close(&self, node: BrokerId) {
         self.open.lock().remove(&node);
     }
 

@@ -6,7 +6,7 @@ use highwater_platform::address::host_and_port;
 use highwater_proto::admin::DescribeGroupResponse;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn add(answer: &mut DescribeGroupResponse, group: &Description) {
+pub(crate) fn add(answer: &mut DescribeGroupResponse, group: &Description) {
     answer.not_ready_reason = group.plan.obstacle.as_ref().map(|obstacle| obstacle.detail().to_string());
     let names = |tasks: &BTreeSet<Task>| {
         let mut names = Vec::new();

@@ -14,7 +14,7 @@ use tonic::Status;
 /// A deep check downloads the whole partition. The connection's keep-alive notices a leader that is gone.
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(7 * 86_400));
 
-pub async fn run(
+pub(crate) async fn run(
     cluster: TierCluster,
     request: RepairTierRequest,
     progress: Progress<RepairTierResponse>,

@@ -14,13 +14,13 @@ use highwater_tier::error::TierError;
 use std::ops::Range;
 
 /// Whether this cluster has got its bucket by a restore or a claim.
-pub fn exists(image: &Image) -> bool {
+pub(crate) fn exists(image: &Image) -> bool {
     image.tiers.bucket.inherited_checkpoint > 0
 }
 
 /// Returns the revisions that the restores of this cluster and of its ancestors have skipped. Those of a restore are
 /// known while its first checkpoint is kept.
-pub async fn abandoned_revisions(
+pub(crate) async fn abandoned_revisions(
     bucket: &Bucket,
     image: &Image,
     id: TopicPartition,

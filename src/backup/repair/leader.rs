@@ -50,7 +50,7 @@ struct Mended {
     problems: Vec<String>,
 }
 
-pub async fn run(cluster: TierCluster, request: RepairPartitionRequest) -> Result<RepairTierResponse, Status> {
+pub(crate) async fn run(cluster: TierCluster, request: RepairPartitionRequest) -> Result<RepairTierResponse, Status> {
     let partition = copies::hosted(&cluster, &request.topic, request.partition)?;
     let objects = cluster.local.objects(partition.id)?;
     let store = objects.remote.bucket.store().clone();

@@ -7,7 +7,7 @@
 //!
 //! A repair only adds objects, and commits a manifest as an upload does. So it may be interrupted at any point.
 
-pub mod all;
+pub(crate) mod all;
 mod former_owner;
-pub mod leader;
+pub(crate) mod leader;
 mod sources;

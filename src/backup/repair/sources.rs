@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// The offsets on the disks of a partition's replicas.
 #[derive(Default)]
-pub struct Sources {
+pub(crate) struct Sources {
     held: Vec<(BrokerId, Range<Offset>)>,
     /// The reasons why the records of some replicas are unknown.
     pub unknown: Vec<String>,
@@ -16,13 +16,13 @@ pub struct Sources {
 
 /// Offsets, and a replica that has all of them.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Piece {
+pub(crate) struct Piece {
     pub offsets: Range<Offset>,
     pub source: Option<BrokerId>,
 }
 
 impl Sources {
-    pub async fn ask(cluster: &TierCluster, topic: &str, partition: i32) -> Sources {
+    pub(crate) async fn ask(cluster: &TierCluster, topic: &str, partition: i32) -> Sources {
         let replicas = cluster.parts.image().partition_by_name(topic, partition).map(|view| view.replicas.to_vec());
         let mut sources = Sources::default();
         for node in replicas.unwrap_or_default() {
@@ -37,13 +37,13 @@ impl Sources {
     }
 
     /// Leaves out a replica whose upload has failed.
-    pub fn give_up(&mut self, node: BrokerId, reason: String) {
+    pub(crate) fn give_up(&mut self, node: BrokerId, reason: String) {
         self.held.retain(|(holder, _)| *holder != node);
         self.unknown.push(reason);
     }
 
     /// Splits `wanted` into pieces. Only copies that go on up to `needed_end` count.
-    pub fn pieces(&self, wanted: Range<Offset>, needed_end: Offset) -> Vec<Piece> {
+    pub(crate) fn pieces(&self, wanted: Range<Offset>, needed_end: Offset) -> Vec<Piece> {
         let usable = || self.held.iter().filter(|(_, held)| held.end >= needed_end);
         let (mut pieces, mut from) = (Vec::new(), wanted.start);
         while from < wanted.end {

@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Returns the groups whose offsets were refused, with the reasons.
-pub async fn restore(
+pub(crate) async fn restore(
     cluster: &TierCluster,
     offsets: Vec<TopicOffsets>,
     progress: &Progress<RestoreResponse>,
@@ -87,7 +87,7 @@ fn next_round(
     round
 }
 
-pub async fn commit_here(
+pub(crate) async fn commit_here(
     cluster: &TierCluster,
     request: RestoreOffsetsRequest,
 ) -> Result<RestoreOffsetsResponse, Status> {

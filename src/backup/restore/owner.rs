@@ -19,7 +19,7 @@ const WATCH_MAX: Duration = Duration::from_secs(120);
 const WATCH_POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OwnerState {
+pub(crate) enum OwnerState {
     /// Holds the evidence.
     Running(String),
     /// No node of the owner is at its addresses, or the bucket is a copy.
@@ -28,7 +28,7 @@ pub enum OwnerState {
 }
 
 /// With `may_wait`, waits for the next checkpoint of an owner whose last one is recent.
-pub async fn look(
+pub(crate) async fn look(
     cluster: &TierCluster,
     source: &Source,
     may_wait: bool,
@@ -85,7 +85,7 @@ fn is_loopback(address: &str) -> bool {
 }
 
 impl OwnerState {
-    pub fn warning(&self, source: &Source) -> Option<String> {
+    pub(crate) fn warning(&self, source: &Source) -> Option<String> {
         const CONSEQUENCE: &str = "This restore takes the bucket away from it: its uploads and backups stop, and it \
                                    loses the records that this cluster deletes in the bucket. For a drill, give \
                                    --read-only";

@@ -16,7 +16,7 @@ use highwater_tier::checkpoint::supplement::SavedConfigs;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
-pub struct Plan {
+pub(crate) struct Plan {
     /// The facts to restore. The topics have the configs that they are created with.
     pub contents: Contents,
     pub findings: Findings,
@@ -25,7 +25,7 @@ pub struct Plan {
 
 impl Plan {
     /// `contents` is the part of `checkpoint` that is restored.
-    pub async fn of(
+    pub(crate) async fn of(
         cluster: &TierCluster,
         checkpoint: &Checkpoint,
         mut contents: Contents,
@@ -74,7 +74,7 @@ impl Plan {
     }
 
     /// Refuses damage that the operator has not accepted.
-    pub fn check_damage(&self, request: &RestoreRequest) -> Result<(), Status> {
+    pub(crate) fn check_damage(&self, request: &RestoreRequest) -> Result<(), Status> {
         if self.findings.damaged_objects == 0 || request.allow_damage {
             return Ok(());
         }

@@ -14,7 +14,7 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the reason why some partitions are not served, or else an empty text. `topic` is empty for all topics. With
 /// `needs_healthy_nodes`, a leader also must have no problem with the bucket.
-pub async fn wait(
+pub(crate) async fn wait(
     cluster: &TierCluster,
     topic: &str,
     needs_healthy_nodes: bool,

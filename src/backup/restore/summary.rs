@@ -11,7 +11,7 @@ use highwater_text::words::{counted, named, size};
 use highwater_tier::checkpoint::contents::{SavedTopic, Secrets};
 use std::collections::BTreeSet;
 
-pub fn of_cluster(
+pub(crate) fn of_cluster(
     url: &str,
     source: &Source,
     plan: &Plan,
@@ -31,7 +31,7 @@ pub fn of_cluster(
 }
 
 /// Describes the topics of a plan.
-pub fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummary {
+pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummary {
     let (contents, time_ms) = (&plan.contents, source.checkpoint.header.time_ms);
     let expired = &plan.findings.expired;
     let expired_bytes = expired.values().copied().fold(0, u64::saturating_add);
@@ -75,7 +75,7 @@ pub fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummary {
 }
 
 /// Returns the warning about topics whose uploads were stopped.
-pub fn stopped_uploads(topics: &[SavedTopic]) -> Option<String> {
+pub(crate) fn stopped_uploads(topics: &[SavedTopic]) -> Option<String> {
     let stopped = topics.iter().filter(|topic| topic.configs.get(COPY_DISABLE.name()).is_some_and(|on| on == "true"));
     let stopped: Vec<&str> = stopped.map(|topic| topic.name.as_str()).collect();
     (!stopped.is_empty()).then(|| {

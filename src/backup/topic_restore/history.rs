@@ -16,7 +16,7 @@ use highwater_tier::checkpoint::contents::SavedTopic;
 const CHECKPOINTS_MAX: usize = 120;
 
 /// Returns warnings that name the older checkpoints with records that `topic`, from `source`, lacks.
-pub async fn warnings(bucket: &Bucket, source: &Source, topic: &SavedTopic) -> Vec<String> {
+pub(crate) async fn warnings(bucket: &Bucket, source: &Source, topic: &SavedTopic) -> Vec<String> {
     let older: Vec<u64> = source.listing.iter().rev().map(|kept| kept.number).filter(|n| *n < source.number).collect();
     let mut earlier_topics: Vec<(TopicId, String)> = Vec::new();
     // Retention removes some records all the time, so the largest step is the likeliest mistake.

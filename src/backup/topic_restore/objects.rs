@@ -33,7 +33,7 @@ struct PartitionCopy {
 type Object = (ObjectId, ObjectKind, Option<SegmentRef>);
 
 /// Returns the topic with its new id and the entries of the copy, and the segments that failed their checksums.
-pub async fn run(
+pub(crate) async fn run(
     bucket: &Bucket,
     source: &SavedTopic,
     target: TopicId,

@@ -8,12 +8,12 @@ use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 /// Returns a text such as "12 moves with 3.5 GiB to copy".
-pub fn work(moves: u32, bytes: i64) -> String {
+pub(crate) fn work(moves: u32, bytes: i64) -> String {
     let noun = plural(moves as usize, "move");
     format!("{} {noun} with {} to copy", amounts::thousands(moves.into()), amounts::bytes(bytes))
 }
 
-pub fn status(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
+pub(crate) fn status(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
     let DescribeBalanceResponse { enabled, applying, state, moves_left, bytes_left, recent, .. } = described;
     if format == Format::Json {
         return output::json(&json!({
@@ -39,7 +39,7 @@ pub fn status(described: &DescribeBalanceResponse, format: Format) -> anyhow::Re
     table.print()
 }
 
-pub fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
+pub(crate) fn plan(described: &DescribeBalanceResponse, format: Format) -> anyhow::Result<()> {
     let DescribeBalanceResponse { enabled, planned, planned_moves, planned_bytes, brokers, remarks, .. } = described;
     if format == Format::Json {
         return output::json(&json!({

@@ -25,7 +25,7 @@ use tonic::{Code, Response, Status};
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Args)]
-pub struct CanStop {
+pub(crate) struct CanStop {
     /// A broker, or a node that is only a controller
     node: i32,
     /// Keep asking until the node can stop, for at most this time, such as 10m
@@ -36,7 +36,7 @@ pub struct CanStop {
     allow_downtime: bool,
 }
 
-pub async fn run(command: CanStop, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(command: CanStop, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let CanStop { node, wait, allow_downtime } = command;
     let (began, wait) = (Instant::now(), Duration::from_millis(wait.unwrap_or(0).unsigned_abs()));
     let mut told = Vec::new();
@@ -82,7 +82,7 @@ pub async fn run(command: CanStop, access: &ClusterAccess, format: Format) -> an
 }
 
 /// Asks once. Connects each time, because nodes restart while a script waits.
-pub async fn ask(access: &ClusterAccess, node: i32, allow_downtime: bool) -> Result<CanStopResponse, Status> {
+pub(crate) async fn ask(access: &ClusterAccess, node: i32, allow_downtime: bool) -> Result<CanStopResponse, Status> {
     let one_line = |error: anyhow::Error| error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
     let channel = access.admin().await.map_err(|error| Status::unavailable(one_line(error)))?;
     match BrokersClient::new(channel.clone()).can_stop(CanStopRequest { node, allow_downtime }).await {

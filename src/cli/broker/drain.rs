@@ -11,7 +11,7 @@ use tokio::time::sleep;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Drains the broker, and returns when other replicas lead all its partitions. After Ctrl-C the broker stays drained.
-pub async fn and_wait(brokers: &mut BrokersClient, broker: i32, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn and_wait(brokers: &mut BrokersClient, broker: i32, format: Format) -> anyhow::Result<()> {
     let total = leaders(brokers, broker).await?;
     brokers.set_draining(SetDrainingRequest { broker, draining: true }).await.map_err(call_error)?;
     let mut left = leaders(brokers, broker).await?;

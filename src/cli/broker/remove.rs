@@ -18,7 +18,7 @@ use tonic::Code;
 const FAILURES_MAX: u32 = 10;
 
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Remove {
+pub(crate) struct Remove {
     pub broker: i32,
     /// Stop the broker's process once it is empty, instead of waiting for you to do so
     #[arg(long)]
@@ -37,7 +37,7 @@ pub struct Remove {
     pub cancel: bool,
 }
 
-pub async fn run(remove: Remove, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(remove: Remove, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let (broker, mut brokers) = (remove.broker, access.brokers().await?);
     // Move replicas first, so that a broker that cannot be removed is not drained for nothing.
     match brokers.move_away(MoveAwayRequest { broker }).await {
@@ -140,13 +140,13 @@ fn ask_to_stop_process(broker: i32) -> String {
     )
 }
 
-pub async fn summaries(brokers: &mut BrokersClient) -> anyhow::Result<Vec<BrokerSummary>> {
+pub(crate) async fn summaries(brokers: &mut BrokersClient) -> anyhow::Result<Vec<BrokerSummary>> {
     let answer = brokers.list(ListBrokersRequest {}).await.map_err(call_error)?;
     Ok(answer.into_inner().brokers)
 }
 
 /// Returns the moves to and from a broker.
-pub async fn reassignments(access: &ClusterAccess, broker: i32) -> anyhow::Result<Vec<Reassignment>> {
+pub(crate) async fn reassignments(access: &ClusterAccess, broker: i32) -> anyhow::Result<Vec<Reassignment>> {
     let request = ListReassignmentsRequest { topic: None, broker: Some(broker) };
     Ok(access.reassignments().await?.list(request).await.map_err(call_error)?.into_inner().reassignments)
 }

@@ -7,7 +7,7 @@ use highwater_proto::admin::{DescribeClusterRequest, StopBrokerRequest};
 use tonic::Code;
 
 /// Asks the broker to stop cleanly, unless the metadata quorum would lose its majority.
-pub async fn stop_process(access: &ClusterAccess, broker: i32) -> anyhow::Result<()> {
+pub(crate) async fn stop_process(access: &ClusterAccess, broker: i32) -> anyhow::Result<()> {
     let verdict = can_stop::ask(access, broker, false).await.map_err(call_error)?;
     ensure!(
         verdict.can_stop,

@@ -11,13 +11,13 @@ use std::time::Duration;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Tells whether the node is a member of the quorum that does not answer, as an interrupted removal leaves it.
-pub async fn is_left_over(access: &ClusterAccess, node: i32) -> anyhow::Result<bool> {
+pub(crate) async fn is_left_over(access: &ClusterAccess, node: i32) -> anyhow::Result<bool> {
     let report = report(&mut access.quorum().await?).await?;
     Ok(members_of(&report, node).next().is_some() && members_of(&report, node).all(|member| is_silent(&report, member)))
 }
 
 /// Removes the node from the quorum once its process has ended.
-pub async fn hand_over(access: &ClusterAccess, node: i32) -> anyhow::Result<VoteOutcome> {
+pub(crate) async fn hand_over(access: &ClusterAccess, node: i32) -> anyhow::Result<VoteOutcome> {
     // Connect again each time, because the node that answered last may be the one that stops.
     let report = vote::wait_until_silent(node, || async { report(&mut access.quorum().await?).await }).await?;
     let cluster = access.cluster().await?.describe(DescribeClusterRequest::default()).await.map_err(call_error)?;

@@ -7,7 +7,7 @@ use highwater_text::amounts;
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 
-pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow::Result<()> {
+pub(crate) fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
         return output::json(&json::of(list));
     }
@@ -38,7 +38,7 @@ pub fn print_list(list: &ListClientInstancesResponse, format: Format) -> anyhow:
     Ok(())
 }
 
-pub fn print_instance(one: &ClientInstance, format: Format) -> anyhow::Result<()> {
+pub(crate) fn print_instance(one: &ClientInstance, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
         let metrics = json!({ "metrics": json::list(&one.metrics), "omitted_metrics": one.omitted_metrics });
         return output::json(&json::with(one, metrics));
@@ -73,7 +73,7 @@ pub fn print_instance(one: &ClientInstance, format: Format) -> anyhow::Result<()
     Ok(())
 }
 
-pub fn print_subscriptions(subscriptions: &[MetricsSubscription], format: Format) -> anyhow::Result<()> {
+pub(crate) fn print_subscriptions(subscriptions: &[MetricsSubscription], format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
         return output::json(&json!({ "subscriptions": json::list(subscriptions) }));
     }

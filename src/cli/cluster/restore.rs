@@ -13,7 +13,7 @@ use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
-pub struct Restore {
+pub(crate) struct Restore {
     /// Show the checkpoint, look for its objects, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -128,7 +128,7 @@ impl Restore {
     }
 }
 
-pub async fn run(restore: Restore, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(restore: Restore, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let mut client = access.tier().await?;
     let mut planned = call(&mut client, restore.request(), format).await?;
     if !planned.is_checked {

@@ -14,7 +14,7 @@ use std::time::Duration;
 const CONFIRMATION_TIMEOUT_MS: u64 = 5_000;
 
 /// Prints the status. Fails afterwards if the node has no quorum, so that no script takes an old view for the present.
-pub async fn run(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let channel = access.admin().await?;
     let mut cluster = describe(channel.clone()).await?;
     let examining = tokio::spawn(doctor::health(channel.clone()));

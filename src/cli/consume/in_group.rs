@@ -36,7 +36,7 @@ struct Offsets {
 }
 
 impl GroupConsumer {
-    pub async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         self.run_until(std::future::pending()).await
     }
 

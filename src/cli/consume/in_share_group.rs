@@ -28,7 +28,7 @@ const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Acknowledgement {
+pub(crate) enum Acknowledgement {
     /// The record is done
     #[default]
     Accept,
@@ -38,7 +38,7 @@ pub enum Acknowledgement {
     Reject,
 }
 
-pub struct ShareConsumer {
+pub(crate) struct ShareConsumer {
     pub metadata: Metadata,
     pub member: ShareMember,
     pub printer: Printer,
@@ -48,7 +48,7 @@ pub struct ShareConsumer {
 
 impl ShareConsumer {
     /// Consumes until the end or a signal. Then leaves the group, also after a failure.
-    pub async fn run(mut self) -> anyhow::Result<()> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         self.member.check_served().await?;
         let consumed = self.consume(&mut Interrupt::catch()?).await;
         // If this fails, the group drops the member when its session ends.

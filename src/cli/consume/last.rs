@@ -18,7 +18,11 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 type Newest = VecDeque<(usize, ReceivedRecord)>;
 
 /// Returns the newest `count` records of all `partitions` together, and the offsets at which later records begin.
-pub async fn find(metadata: &Metadata, partitions: &[usize], count: usize) -> anyhow::Result<(Newest, Positions)> {
+pub(crate) async fn find(
+    metadata: &Metadata,
+    partitions: &[usize],
+    count: usize,
+) -> anyhow::Result<(Newest, Positions)> {
     let each = partitions.iter().map(|&partition| of_partition(metadata, partition, count));
     let mut each = stream::iter(each).buffered(PARTITIONS_AT_ONCE);
     let (mut newest, mut ends) = (Newest::new(), Vec::new());

@@ -35,7 +35,7 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn new(format: Format, key_separator: Option<String>, max: Option<u64>) -> Printer {
+    pub(crate) fn new(format: Format, key_separator: Option<String>, max: Option<u64>) -> Printer {
         let (is_terminal, left) = (io::stdout().is_terminal(), max.unwrap_or(u64::MAX));
         let progress = watch::Sender::new(Progress::default());
         Printer { layout: None, progress, format, key_separator, is_terminal, left, lines: Vec::new() }
@@ -50,7 +50,7 @@ impl Printer {
     }
 
     /// Returns how many records may still be printed.
-    pub fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         self.left
     }
 
@@ -67,7 +67,7 @@ impl Printer {
     }
 
     /// Prints the first records, up to the size of a piece. Returns their number.
-    pub async fn print_piece(&mut self, partition: usize, records: &[ReceivedRecord]) -> anyhow::Result<usize> {
+    pub(crate) async fn print_piece(&mut self, partition: usize, records: &[ReceivedRecord]) -> anyhow::Result<usize> {
         let mut count = 0;
         while count < records.len() && self.lines.len() < PIECE_BYTES && self.add(partition, &records[count]) {
             count += 1;
@@ -77,7 +77,7 @@ impl Printer {
     }
 
     /// Queues a record's line. Returns false if enough records are printed.
-    pub fn add(&mut self, partition: usize, record: &ReceivedRecord) -> bool {
+    pub(crate) fn add(&mut self, partition: usize, record: &ReceivedRecord) -> bool {
         let Some(left) = self.left.checked_sub(1) else { return false };
         self.left = left;
         self.progress.send_modify(|progress| progress.records += 1);
@@ -103,7 +103,7 @@ impl Printer {
     }
 
     /// Writes on another thread, so that a full pipe does not keep the command from seeing a signal.
-    pub async fn flush(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn flush(&mut self) -> anyhow::Result<()> {
         let lines = std::mem::take(&mut self.lines);
         if !lines.is_empty() {
             let write = move || io::stdout().write_all(&lines).and_then(|()| io::stdout().flush());

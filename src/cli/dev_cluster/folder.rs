@@ -32,7 +32,7 @@ pub struct Ports {
 
 impl Ports {
     /// Returns the ports of node `node` (from 1), with `base` as node 1's Kafka port.
-    pub fn of(base: u16, node: u16) -> Option<Ports> {
+    fn of(base: u16, node: u16) -> Option<Ports> {
         let kafka = node.checked_sub(1)?.checked_mul(STRIDE)?.checked_add(base)?;
         let replica = kafka.checked_add(3)?;
         Some(Ports { kafka, cluster: kafka + 1, admin: kafka + 2, replica })
@@ -116,7 +116,7 @@ impl ClusterFile {
     }
 
     /// Returns the text of the node's `highwater.toml`.
-    pub fn node_config(&self, node: u16, data: &Path, secure: Option<SecureConfig>) -> anyhow::Result<String> {
+    fn node_config(&self, node: u16, data: &Path, secure: Option<SecureConfig>) -> anyhow::Result<String> {
         let data = data.to_str().with_context(|| format!("{} is not UTF-8", data.display()))?;
         let ports = self.ports(node);
         let roles = if node <= self.controllers() { r#"["broker", "controller"]"# } else { r#"["broker"]"# };
@@ -206,7 +206,7 @@ impl Folder {
     pub fn log(&self, node: u16) -> PathBuf {
         self.node(node).join("log")
     }
-    pub fn data(&self, node: u16) -> PathBuf {
+    fn data(&self, node: u16) -> PathBuf {
         self.node(node).join("data")
     }
 

@@ -42,12 +42,12 @@ pub fn add_node(root: &Path, node: u16) -> anyhow::Result<()> {
 }
 
 /// The parts of a node's configuration that make it secure.
-pub struct SecureConfig {
+pub(crate) struct SecureConfig {
     pub network_sections: String,
     pub broker_configs: BTreeMap<String, String>,
 }
 
-pub fn config(root: &Path, node: u16) -> anyhow::Result<SecureConfig> {
+pub(crate) fn config(root: &Path, node: u16) -> anyhow::Result<SecureConfig> {
     let security = SecurityFolder::open(&folder(root))?;
     let files = security.node_folder(node.into());
     // Version 0.2.0 wrote no revocation list.

@@ -28,7 +28,7 @@ const ROOT: &str = "highwater-bundle";
 const NODES_AT_ONCE: usize = 8;
 
 /// Returns the given path, or else one with the time in it. Fails if the file exists.
-pub fn unused_path(given: Option<PathBuf>) -> anyhow::Result<PathBuf> {
+pub(crate) fn unused_path(given: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let time = times::shown(clock::wall_ms()).replace(['-', ':'], "").replace(' ', "-");
     let path = given.unwrap_or_else(|| format!("{ROOT}-{time}.tar.gz").into());
     ensure!(!disk::exists(&path), "{} exists already; give --bundle the name of a new file", path.display());
@@ -36,7 +36,7 @@ pub fn unused_path(given: Option<PathBuf>) -> anyhow::Result<PathBuf> {
 }
 
 /// `channel` leads to the node that has examined the cluster.
-pub async fn write(
+pub(crate) async fn write(
     path: &Path,
     access: &ClusterAccess,
     channel: Option<AdminChannel>,

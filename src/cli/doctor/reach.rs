@@ -27,7 +27,7 @@ const BROKER_RESOURCE: i8 = 4;
 /// Docker and Podman make one of these files in each container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
-pub async fn findings(access: &ClusterAccess, report: &FindProblemsResponse) -> Vec<Finding> {
+pub(crate) async fn findings(access: &ClusterAccess, report: &FindProblemsResponse) -> Vec<Finding> {
     if report.listeners.is_empty() {
         return Vec::new();
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of dialling one advertised address.
 #[derive(Clone, Debug)]
-pub enum Reach {
+pub(crate) enum Reach {
     /// The broker that advertises the address answers there.
     Right,
     /// The port is open, but these credentials cannot find out who answers.
@@ -24,7 +24,7 @@ pub enum Reach {
 
 /// The responses of the bootstrap addresses.
 #[derive(Default)]
-pub struct Bootstrap {
+pub(crate) struct Bootstrap {
     /// The addresses that a client is sent to.
     pub leads_to: BTreeSet<String>,
     pub of_other_clusters: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Bootstrap {
 
 type Dialled<'a> = (&'a AdvertisedListener, Reach);
 
-pub fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> {
+pub(crate) fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> {
     let mut by_name: BTreeMap<&str, Vec<&Dialled<'_>>> = BTreeMap::new();
     dialled.iter().for_each(|one| by_name.entry(one.0.name.as_str()).or_default().push(one));
     let works = |all: &Vec<&Dialled<'_>>| all.iter().all(|(_, reach)| matches!(reach, Reach::Right | Reach::Open));

@@ -76,7 +76,7 @@ impl Watcher {
         anyhow::bail!("no node sends events\n  {}\n{}", failures.join("\n  "), watcher.access.settings.advice())
     }
 
-    pub fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.access.admin[self.at]
     }
 

@@ -9,7 +9,7 @@ use clap::Args;
 use highwater_config::share::DEAD_LETTER_TOPIC;
 
 #[derive(Debug, Args)]
-pub struct Config {
+pub(crate) struct Config {
     #[command(subcommand)]
     command: Command<GroupName>,
     /// Remove the dead-letter topic without asking for confirmation, even if that gives up waiting letters
@@ -17,7 +17,7 @@ pub struct Config {
     yes: bool,
 }
 
-pub async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Some(group) = group_losing_its_topic(&command) else {
         ensure!(!yes, "--yes applies only to a change that removes {DEAD_LETTER_TOPIC}; leave it out");
         return dynamic_configs::run(command, access, format).await;

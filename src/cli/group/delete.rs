@@ -9,14 +9,14 @@ use serde_json::json;
 use tonic::Code;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     name: String,
     /// Give up dead letters that are not written yet, without asking for confirmation
     #[arg(long)]
     yes: bool,
 }
 
-pub async fn run(Delete { name, yes }: Delete, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(Delete { name, yes }: Delete, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let mut groups = access.groups().await?;
     let request =
         |give_up_dead_letters| DeleteGroupRequest { name: name.clone(), local_only: false, give_up_dead_letters };

@@ -8,7 +8,7 @@ use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, GroupL
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
 
-pub async fn run(name: String, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(name: String, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let request = DescribeGroupRequest { name, local_only: false };
     let mut groups = access.groups().await?;
     let group = groups.describe(request).await.map_err(call_error)?.into_inner();

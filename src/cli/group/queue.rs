@@ -6,7 +6,7 @@ use highwater_proto::admin::{DescribeGroupResponse, GroupPartition, GroupSummary
 use highwater_text::amounts::{self, thousands};
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.
-pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
+pub(crate) fn groups(groups: &[GroupSummary]) -> Option<Table> {
     let mut table = Table::new(&["share group", "waiting", "locked", "redelivered", "dead", "letters to write"]);
     for group in groups {
         let Some(queue) = &group.queue else { continue };
@@ -17,7 +17,7 @@ pub fn groups(groups: &[GroupSummary]) -> Option<Table> {
 }
 
 /// Returns the lines that follow the group's state in a description.
-pub fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String> {
+pub(crate) fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String> {
     let [waiting, locked, redelivered, dead, archiving] =
         known(queue).map(|count| count.map_or_else(|| "unknown".to_string(), thousands));
     let oldest = group.lag.filter(|lag| lag.records > 0).as_ref().and_then(group_lag::age);
@@ -48,7 +48,7 @@ pub fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String
     lines
 }
 
-pub fn partitions(group: &DescribeGroupResponse) -> Table {
+pub(crate) fn partitions(group: &DescribeGroupResponse) -> Table {
     let readers = |row: &GroupPartition| {
         let assigned = group.members.iter().flat_map(|member| &member.assignment);
         assigned.filter(|topic| topic.topic == row.topic && topic.partitions.contains(&row.partition)).count()

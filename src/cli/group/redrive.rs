@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Each record is appended to its topic as a new record, so ALL consumers of that topic get it a second time. To avoid
 that, send the records --to a topic that only this group reads. Its workers must have subscribed to that topic before.
 
@@ -54,7 +54,7 @@ const FETCH_BYTES_MAX: i32 = 4 << 20;
 const STEP_LETTERS_MAX: usize = 500;
 
 #[derive(Debug, Args)]
-pub struct Redrive {
+pub(crate) struct Redrive {
     /// The share group
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
@@ -82,7 +82,7 @@ pub struct Redrive {
     execute: bool,
 }
 
-pub async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Redrive { name: group, to, dead_letter_topic, max, trust_topic, skip_refused, execute, .. } = redrive;
     let mut broker = AnyBroker::new(access.bootstrap.clone(), access.settings.clone(), TOPIC_DEADLINE);
     let topic = match dead_letter_topic {

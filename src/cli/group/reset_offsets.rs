@@ -10,7 +10,7 @@ use highwater_text::times;
 use serde_json::json;
 use tonic::Code;
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 The group must have no members: stop its consumers first. Nothing is changed without --execute.
 
 Examples:
@@ -20,7 +20,7 @@ Examples:
   highwater group reset-offsets shop --all-topics --to-datetime 2026-11-21T19:00:00Z --execute";
 
 #[derive(Debug, Args)]
-pub struct ResetOffsets {
+pub(crate) struct ResetOffsets {
     /// The group
     name: String,
     /// Reset this topic, or only some of its partitions; may be repeated
@@ -104,7 +104,7 @@ fn selection(text: &str) -> Result<TopicSelection, String> {
     Ok(TopicSelection { topic: topic.to_string(), partitions })
 }
 
-pub async fn run(reset: ResetOffsets, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(reset: ResetOffsets, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let request = ResetOffsetsRequest {
         name: reset.name.clone(),
         to: reset.to.to(),

@@ -24,7 +24,7 @@ const DECOMPRESSED_MAX: usize = 256 << 20;
 /// Each batch is a line with the fields of Kafka's DumpLogSegments. `position` is where it begins in its file, and
 /// `isvalid` says whether its CRC and its length are right. Damaged bytes are named and stepped over.
 #[derive(Debug, Args)]
-pub struct Dump {
+pub(crate) struct Dump {
     #[arg(required = true, value_name = "FILE")]
     pub(super) files: Vec<PathBuf>,
     /// Print the records of each batch too, with keys, values and headers
@@ -38,7 +38,7 @@ pub struct Dump {
     max: Option<u64>,
 }
 
-pub fn run(dump: Dump, format: Format) -> anyhow::Result<()> {
+pub(crate) fn run(dump: Dump, format: Format) -> anyhow::Result<()> {
     let from = Offset(dump.offset.unwrap_or(0));
     let left = dump.max.unwrap_or(u64::MAX);
     let mut printer = Printer { out: output::many_lines(), format, with_records: dump.records, from, left };

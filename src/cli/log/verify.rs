@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// How often the progress is printed while one file is read.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-pub fn run(files: &[PathBuf], format: Format) -> anyhow::Result<()> {
+pub(crate) fn run(files: &[PathBuf], format: Format) -> anyhow::Result<()> {
     let (mut checked, mut wrong) = (0, 0);
     let mut printed = Ok(());
     let mut report = |report: FileReport| {

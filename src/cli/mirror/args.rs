@@ -22,7 +22,7 @@ pub struct Mirror {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// List missing permissions and everything that would not carry over; changes nothing
     Check(NewLink),
     /// Check a source, and begin to copy it
@@ -87,7 +87,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Args)]
-pub struct NewLink {
+pub(crate) struct NewLink {
     /// A name for the link
     pub name: String,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub struct NewLink {
 }
 
 #[derive(Debug, Args)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// The source's bootstrap servers
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     source: Vec<String>,
@@ -120,7 +120,7 @@ pub struct Settings {
 }
 
 #[derive(Debug, Args)]
-pub struct Target {
+pub(crate) struct Target {
     /// The link
     pub name: String,
     /// Only these topics [default: all]
@@ -129,7 +129,7 @@ pub struct Target {
 }
 
 #[derive(Debug, Args)]
-pub struct Verify {
+pub(crate) struct Verify {
     #[command(flatten)]
     pub target: Target,
     /// Give a running link this time to copy what the source had when the command began; at most 5m
@@ -138,7 +138,7 @@ pub struct Verify {
 }
 
 #[derive(Debug, Args)]
-pub struct Promote {
+pub(crate) struct Promote {
     #[command(flatten)]
     pub target: Target,
     /// Stop the source's producers by an ACL there that denies writes to the topics
@@ -162,7 +162,7 @@ fn timeout_ms(text: &str) -> Result<i64, String> {
 }
 
 impl Settings {
-    pub fn message(&self) -> MirrorSettings {
+    pub(crate) fn message(&self) -> MirrorSettings {
         MirrorSettings {
             source: self.source.clone(),
             topics: self.topic_patterns.clone(),

@@ -6,7 +6,7 @@ use highwater_proto::admin::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use tonic::Status;
 
 /// Returns a client without a deadline of its own, because checks and promotions wait for the source.
-pub async fn client(access: &ClusterAccess) -> anyhow::Result<MirrorsClient<AdminChannel>> {
+pub(crate) async fn client(access: &ClusterAccess) -> anyhow::Result<MirrorsClient<AdminChannel>> {
     for address in &access.admin {
         if matches!(access.probe(address).await, Ok((_, true)))
             && let Ok(channel) = access.stream_channel(address).await
@@ -21,13 +21,13 @@ fn with_limit(channel: AdminChannel) -> MirrorsClient<AdminChannel> {
     MirrorsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     access: &ClusterAccess,
     request: DescribeMirrorsRequest,
 ) -> anyhow::Result<DescribeMirrorsResponse> {
     Ok(with_limit(access.admin().await?).describe(request).await.map_err(mirror_error)?.into_inner())
 }
 
-pub fn mirror_error(status: Status) -> anyhow::Error {
+pub(crate) fn mirror_error(status: Status) -> anyhow::Error {
     call_error_or_upgrade(status, "the node runs a release without links; upgrade all nodes first")
 }

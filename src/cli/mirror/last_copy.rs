@@ -7,7 +7,7 @@ use highwater_proto::admin::{DescribeMirrorsRequest, MirrorState};
 
 /// Asks before `highwater topic delete` removes a mirror whose link does not see its source's records now. If the links
 /// cannot be asked it only warns, because deleting is the way out of a full disk.
-pub async fn confirm_deletion(access: &ClusterAccess, name: &str, yes: bool) -> anyhow::Result<()> {
+pub(crate) async fn confirm_deletion(access: &ClusterAccess, name: &str, yes: bool) -> anyhow::Result<()> {
     let links = match calls::describe(access, DescribeMirrorsRequest::default()).await {
         Ok(described) => described.links,
         Err(error) => {
@@ -33,7 +33,7 @@ pub async fn confirm_deletion(access: &ClusterAccess, name: &str, yes: bool) -> 
 }
 
 /// Warns if the source has records behind the promotion, because nothing reports them once the link is deleted.
-pub async fn warn_of_later_records(access: &ClusterAccess, link: &str, topics: &[String]) {
+pub(crate) async fn warn_of_later_records(access: &ClusterAccess, link: &str, topics: &[String]) {
     let request = DescribeMirrorsRequest { name: link.into(), topics: topics.to_vec(), with_partitions: true };
     let link = calls::describe(access, request).await.unwrap_or_default().links.pop().unwrap_or_default();
     for topic in link.topics.iter().filter(|topic| topic.state() == MirrorState::Promoted) {

@@ -7,7 +7,7 @@ use highwater_text::words::{counted, named};
 use serde_json::{Value, json};
 
 /// Prints a report, and fails if it has an error. `success` begins the last line of a report without one.
-pub fn findings(link: &str, report: &MirrorReport, success: &str, format: Format) -> anyhow::Result<()> {
+pub(crate) fn findings(link: &str, report: &MirrorReport, success: &str, format: Format) -> anyhow::Result<()> {
     let MirrorReport { source_cluster_id, topics, groups, findings } = report;
     if format == Format::Json {
         let findings = findings.iter().map(|finding| json::with(finding, json!({ "severity": severity(finding) })));
@@ -44,7 +44,7 @@ fn severity(finding: &MirrorFinding) -> &'static str {
 }
 
 /// `verb` says what happened to the topics, such as "paused".
-pub fn change(link: &str, changed: &ChangeMirrorResponse, verb: &str, format: Format) -> anyhow::Result<()> {
+pub(crate) fn change(link: &str, changed: &ChangeMirrorResponse, verb: &str, format: Format) -> anyhow::Result<()> {
     let ChangeMirrorResponse { topics, warnings, lag_records } = changed;
     if format == Format::Json {
         return output::json(&json::with(changed, json!({ "link": link })));
@@ -59,6 +59,6 @@ pub fn change(link: &str, changed: &ChangeMirrorResponse, verb: &str, format: Fo
     self::warnings(warnings)
 }
 
-pub fn warnings(warnings: &[String]) -> anyhow::Result<()> {
+pub(crate) fn warnings(warnings: &[String]) -> anyhow::Result<()> {
     warnings.iter().try_for_each(|warning| output::line(format!("warning: {warning}")))
 }

@@ -10,7 +10,7 @@ use highwater_proto::admin::{
 use highwater_text::amounts;
 use serde_json::{Value, json};
 
-pub async fn run(
+pub(crate) async fn run(
     access: &ClusterAccess,
     name: String,
     topics: Vec<String>,
@@ -36,7 +36,7 @@ pub async fn run(
 }
 
 /// Returns for example "12,345 records (3s) behind, 1m 05s left".
-pub fn summary(lag: MirrorLag) -> String {
+pub(crate) fn summary(lag: MirrorLag) -> String {
     match (lag.records, lag.time_left_ms) {
         (None, _) => "lag unknown".into(),
         (Some(0), _) if let Some(ms @ 10_000..) = lag.ms => format!("in sync {}", amounts::ago(ms)),

@@ -21,7 +21,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_secs(90);
 const UNKNOWN_OUTCOME: &str = "the node did not respond, so the outcome is unknown; see `highwater mirror status`";
 
-pub async fn promote(access: &ClusterAccess, promote: Promote, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn promote(access: &ClusterAccess, promote: Promote, format: Format) -> anyhow::Result<()> {
     let Promote { target, deny_writes, allow_active_groups, timeout_ms } = promote;
     let timeout_ms = u32::try_from(timeout_ms.max(1)).unwrap_or(u32::MAX);
     let (name, topics) = (target.name.clone(), target.topics.clone());
@@ -39,7 +39,7 @@ pub async fn promote(access: &ClusterAccess, promote: Promote, format: Format) -
     report::change(&target.name, promoted.get_ref(), "promoted", format)
 }
 
-pub async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn fail_over(access: &ClusterAccess, target: Target, yes: bool, format: Format) -> anyhow::Result<()> {
     warn_of_differences(access, &target).await;
     if !yes {
         let state = progress(access, &target).await?;

@@ -47,7 +47,7 @@ struct Verification<'a> {
     next_line: RefCell<Option<Instant>>,
 }
 
-pub async fn run(access: &ClusterAccess, verify: Verify, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(access: &ClusterAccess, verify: Verify, format: Format) -> anyhow::Result<()> {
     let Verify { target: Target { name, topics }, wait_ms } = verify;
     let (has_bar, wait) =
         (format == Format::Table && io::stdout().is_terminal(), Duration::from_millis(wait_ms.into()));

@@ -18,16 +18,16 @@ use x509_parser::extensions::ParsedExtension;
 
 const AUTHORITY_DAYS: u16 = 3_650;
 /// Only the certificates of nodes have a name in this domain. It is never looked up.
-pub const NODE_DOMAIN: &str = "highwater.internal";
+pub(crate) const NODE_DOMAIN: &str = "highwater.internal";
 
 /// A certificate and its private key, as PEM.
-pub struct Certified {
+pub(crate) struct Certified {
     pub certificate: String,
     pub key: String,
 }
 
 /// A certificate that this CA has signed.
-pub struct Issued {
+pub(crate) struct Issued {
     pub name: String,
     pub is_node: bool,
     serial: Vec<u8>,
@@ -35,19 +35,19 @@ pub struct Issued {
 
 impl Issued {
     /// Returns the serial number as OpenSSL prints it.
-    pub fn serial(&self) -> String {
+    pub(crate) fn serial(&self) -> String {
         self.serial.iter().map(|byte| format!("{byte:02X}")).collect()
     }
 }
 
-pub struct Authority {
+pub(crate) struct Authority {
     pub certificate: String,
     der: Vec<u8>,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    pub fn generate() -> anyhow::Result<Certified> {
+    pub(crate) fn generate() -> anyhow::Result<Certified> {
         // The random part keeps the authorities of two clusters apart in one trust store.
         let mut params = params(&format!("Highwater CA {:.8}", secret::generate()?), Vec::new(), AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -56,7 +56,7 @@ impl Authority {
         Ok(Certified { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
-    pub fn load(Certified { certificate, key }: Certified) -> anyhow::Result<Authority> {
+    pub(crate) fn load(Certified { certificate, key }: Certified) -> anyhow::Result<Authority> {
         let key = KeyPair::from_pem(&key).context("ca.key holds no private key")?;
         let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok().context("ca.pem is not PEM")?;
         let parsed = pem.parse_x509().ok().context("ca.pem holds no certificate")?;
@@ -66,18 +66,18 @@ impl Authority {
         Ok(Authority { issuer, der: pem.contents.clone(), certificate })
     }
 
-    pub fn node(&self, id: i32, hosts: &[String], days: u16) -> anyhow::Result<Certified> {
+    pub(crate) fn node(&self, id: i32, hosts: &[String], days: u16) -> anyhow::Result<Certified> {
         let names = [hosts, &[format!("node-{id}.{NODE_DOMAIN}")]].concat();
         self.sign(params(&format!("node-{id}"), names, days)?, vec![ServerAuth, ClientAuth])
     }
 
     /// Issues a certificate that can pass neither as a server nor as a node, whichever name it has.
-    pub fn client(&self, name: &str, days: u16) -> anyhow::Result<Certified> {
+    pub(crate) fn client(&self, name: &str, days: u16) -> anyhow::Result<Certified> {
         self.sign(params(name, Vec::new(), days)?, vec![ClientAuth])
     }
 
     /// Reads the first certificate of a PEM text, and checks that this CA has issued it.
-    pub fn recognize(&self, text: &str) -> anyhow::Result<Issued> {
+    pub(crate) fn recognize(&self, text: &str) -> anyhow::Result<Issued> {
         let der = CertificateDer::from_pem_slice(text.as_bytes()).ok().context("the file holds no certificate")?;
         let (certificate, ca) = (parse(&der)?, parse(&self.der)?);
         ensure!(certificate.verify_signature(Some(ca.public_key())).is_ok(), "the CA of this folder has not signed it");
@@ -88,7 +88,7 @@ impl Authority {
     }
 
     /// Returns the PEM text `lists` with these certificates on this CA's list. Lists of other CAs stay as they are.
-    pub fn revoke(&self, lists: &str, certificates: &[Issued]) -> anyhow::Result<String> {
+    pub(crate) fn revoke(&self, lists: &str, certificates: &[Issued]) -> anyhow::Result<String> {
         let (now, ca) = (OffsetDateTime::from_unix_timestamp(clock::wall_ms() / 1_000)?, parse(&self.der)?);
         let mut revoked: BTreeMap<_, _> = certificates.iter().map(|one| (one.serial.clone(), now)).collect();
         let mut others = String::new();

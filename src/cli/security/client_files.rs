@@ -5,7 +5,7 @@ use super::files::{NewFolder, quoted};
 const MECHANISM: &str = "SCRAM-SHA-512";
 
 #[derive(Clone, Copy)]
-pub enum ClientLogin<'a> {
+pub(crate) enum ClientLogin<'a> {
     Password {
         user: &'a str,
         password: &'a str,
@@ -15,7 +15,7 @@ pub enum ClientLogin<'a> {
 }
 
 #[derive(Clone)]
-pub struct ClientFiles<'a> {
+pub(crate) struct ClientFiles<'a> {
     pub folder: &'a NewFolder,
     pub bootstrap: String,
     pub admin: String,
@@ -26,7 +26,7 @@ pub struct ClientFiles<'a> {
 type Settings = Vec<(&'static str, String)>;
 
 impl ClientFiles<'_> {
-    pub fn write(&self, ca: &str) -> anyhow::Result<()> {
+    pub(crate) fn write(&self, ca: &str) -> anyhow::Result<()> {
         self.folder.write("ca.pem", ca)?;
         if let ClientLogin::Password { password, .. } = self.login {
             self.folder.write("password", &format!("{password}\n"))?;
@@ -38,7 +38,7 @@ impl ClientFiles<'_> {
     }
 
     /// Returns the files' text without the secrets, because terminals and build logs keep their output.
-    pub fn printable(&self) -> String {
+    pub(crate) fn printable(&self) -> String {
         let mut masked = self.clone();
         masked.token = self.token.map(|_| "(see the file)");
         if let ClientLogin::Password { password, .. } = &mut masked.login {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// A folder that was new or empty. Invariant: its path is absolute and UTF-8, so that settings can name its files.
 pub struct NewFolder {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
 }
 
 impl NewFolder {
@@ -20,7 +20,7 @@ impl NewFolder {
         Ok(NewFolder { path })
     }
 
-    pub fn write(&self, name: &str, text: &str) -> anyhow::Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let path = self.path.join(name);
         let written = private::create_file(&path, text.as_bytes()).and_then(|_| disk::sync_dir(&self.path));
         written.with_context(|| format!("cannot write {}", path.display()))
@@ -33,11 +33,11 @@ pub fn read_text(path: &Path) -> anyhow::Result<String> {
 }
 
 /// Replaces a file that the commands keep up to date.
-pub fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     private::replace_file(path, text.as_bytes()).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Returns the text as a string literal that is valid in TOML and in Python.
-pub fn quoted(text: impl ToString) -> String {
+pub(crate) fn quoted(text: impl ToString) -> String {
     serde_json::Value::String(text.to_string()).to_string()
 }

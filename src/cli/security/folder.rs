@@ -11,22 +11,22 @@ use highwater_platform::disk;
 use highwater_security::sasl::{keys, users_file};
 use std::path::{Path, PathBuf};
 
-pub const CERTIFICATE_DAYS: u16 = 730;
-pub const CRL: &str = "crl.pem";
+pub(crate) const CERTIFICATE_DAYS: u16 = 730;
+pub(crate) const CRL: &str = "crl.pem";
 /// The folder with a copy of each certificate, by which it can be revoked later.
-pub const ISSUED: &str = "issued";
+pub(crate) const ISSUED: &str = "issued";
 const PLAN: &str = "plan.json";
 const TOKENS: &str = "admin-tokens";
 const DELEGATION_KEY: &str = "delegation-token.key";
 
-pub struct SecurityFolder {
+pub(crate) struct SecurityFolder {
     pub root: PathBuf,
     pub plan: Plan,
 }
 
 impl SecurityFolder {
     /// Writes a new folder. Also returns the first user's settings for printing. `grant` is that of the user's token.
-    pub fn init(dir: &Path, plan: Plan, days: u16, grant: Grant) -> anyhow::Result<(SecurityFolder, String)> {
+    pub(crate) fn init(dir: &Path, plan: Plan, days: u16, grant: Grant) -> anyhow::Result<(SecurityFolder, String)> {
         let new = NewFolder::create(dir)?;
         let ca = Authority::generate()?;
         let password = secret::generate()?;
@@ -47,38 +47,38 @@ impl SecurityFolder {
         Ok((this, printable))
     }
 
-    pub fn open(dir: &Path) -> anyhow::Result<SecurityFolder> {
+    pub(crate) fn open(dir: &Path) -> anyhow::Result<SecurityFolder> {
         let path = dir.join(PLAN);
         let text = read_text(&path).context("this needs a folder that `highwater security init` wrote (--dir)")?;
         let plan = serde_json::from_str(&text).with_context(|| path.display().to_string())?;
         Ok(SecurityFolder { root: dir.canonicalize()?, plan })
     }
 
-    pub fn node_folder(&self, id: i32) -> PathBuf {
+    pub(crate) fn node_folder(&self, id: i32) -> PathBuf {
         self.root.join(format!("node-{id}"))
     }
 
-    pub fn client_folder(&self, name: &str) -> PathBuf {
+    pub(crate) fn client_folder(&self, name: &str) -> PathBuf {
         self.root.join("clients").join(name)
     }
 
     /// Returns the folder in which a node's configuration expects its files.
-    pub fn installed_folder(&self, id: i32) -> PathBuf {
+    pub(crate) fn installed_folder(&self, id: i32) -> PathBuf {
         self.plan.install_dir.clone().unwrap_or_else(|| self.node_folder(id))
     }
 
-    pub fn delegation_key(&self) -> anyhow::Result<String> {
+    pub(crate) fn delegation_key(&self) -> anyhow::Result<String> {
         Ok(read_text(&self.root.join(DELEGATION_KEY))?.trim().to_string())
     }
 
     /// Returns the tokens file, and its copies in the nodes' folders.
-    pub fn token_files(&self) -> Vec<PathBuf> {
+    pub(crate) fn token_files(&self) -> Vec<PathBuf> {
         let copies = self.plan.nodes.iter().map(|node| self.node_folder(node.id).join(TOKENS));
         std::iter::once(self.root.join(TOKENS)).chain(copies.filter(|path| disk::exists(path))).collect()
     }
 
     /// Writes the files of a new node, or new files for a known one.
-    pub fn issue_node(&mut self, id: i32, hosts: Vec<String>, out: &Path, days: u16) -> anyhow::Result<()> {
+    pub(crate) fn issue_node(&mut self, id: i32, hosts: Vec<String>, out: &Path, days: u16) -> anyhow::Result<()> {
         match self.plan.nodes.iter_mut().find(|node| node.id == id) {
             Some(_) if hosts.is_empty() => {}
             Some(known) => known.hosts = hosts,
@@ -89,7 +89,7 @@ impl SecurityFolder {
     }
 
     /// Writes a client's credentials and settings, and returns the settings for printing.
-    pub fn write_client(
+    pub(crate) fn write_client(
         &self,
         name: &str,
         out: &Path,
@@ -135,7 +135,7 @@ impl SecurityFolder {
     }
 
     /// Returns the text of `crl.pem`, or an empty list if the folder has none yet.
-    pub fn revocation_lists(&self) -> anyhow::Result<String> {
+    pub(crate) fn revocation_lists(&self) -> anyhow::Result<String> {
         let path = self.root.join(CRL);
         if disk::exists(&path) { read_text(&path) } else { self.authority()?.revoke("", &[]) }
     }

@@ -10,10 +10,10 @@
 
 pub mod args;
 mod authority;
-pub mod client_files;
+pub(crate) mod client_files;
 pub mod files;
-pub mod folder;
+pub(crate) mod folder;
 pub mod plan;
 mod revocation;
-pub mod secret;
+pub(crate) mod secret;
 mod token_files;

@@ -27,7 +27,7 @@ const CONTROLLERS_MAX: usize = 5;
 
 /// The choices of `security init`, which later commands read again.
 #[derive(Serialize, Deserialize)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub user: String,
     pub port: u16,
     /// The folder that holds a node's files on its machine; `None` if they stay where they are written.
@@ -39,7 +39,7 @@ pub struct Plan {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Node {
+pub(crate) struct Node {
     pub id: i32,
     /// The names in the certificate. The node advertises the first.
     pub hosts: Vec<String>,
@@ -66,7 +66,7 @@ impl Node {
     }
 
     /// Returns the sections for TLS and the listeners. `folder` holds the node's files.
-    pub fn network_sections(&self, folder: &Path, has_crl: bool) -> String {
+    pub(crate) fn network_sections(&self, folder: &Path, has_crl: bool) -> String {
         let crl = if has_crl { format!("crl = {}\n", quoted(folder.join("crl.pem").display())) } else { String::new() };
         let [certificate, key, ca] = ["node.pem", "node.key", "ca.pem"].map(|name| quoted(folder.join(name).display()));
         let mut text = format!(
@@ -89,7 +89,7 @@ impl Node {
 
 impl Plan {
     /// Adds a node, with the first ports that are free on its host.
-    pub fn add(&mut self, id: i32, hosts: Vec<String>) -> anyhow::Result<()> {
+    pub(crate) fn add(&mut self, id: i32, hosts: Vec<String>) -> anyhow::Result<()> {
         ensure!(self.node(id).is_err(), "node {id} is given twice");
         let is_free =
             |port: &u16| !self.nodes.iter().any(|node| node.hosts.first() == hosts.first() && node.port == *port);
@@ -99,16 +99,16 @@ impl Plan {
         Ok(())
     }
 
-    pub fn node(&self, id: i32) -> anyhow::Result<&Node> {
+    pub(crate) fn node(&self, id: i32) -> anyhow::Result<&Node> {
         self.nodes.iter().find(|node| node.id == id).with_context(|| format!("node {id} has no certificate"))
     }
 
-    pub fn addresses(&self, port: Port) -> String {
+    pub(crate) fn addresses(&self, port: Port) -> String {
         self.nodes.iter().map(|node| node.address(port)).collect::<Vec<_>>().join(",")
     }
 
     /// Returns the broker configs that turn on logins, ACLs and the protection of the admin port.
-    pub fn broker_configs(&self, folder: &Path, delegation_key: &str) -> BTreeMap<String, String> {
+    pub(crate) fn broker_configs(&self, folder: &Path, delegation_key: &str) -> BTreeMap<String, String> {
         let file = |name| folder.join(name).display().to_string();
         let configs = [
             (acl::AUTHORIZER, "standard".into()),
@@ -123,7 +123,7 @@ impl Plan {
     }
 
     /// Returns a node's whole `highwater.toml`.
-    pub fn node_config(&self, node: &Node, folder: &Path, delegation_key: &str) -> String {
+    pub(crate) fn node_config(&self, node: &Node, folder: &Path, delegation_key: &str) -> String {
         let odd_count = (self.initial_nodes.clamp(1, CONTROLLERS_MAX) - 1) | 1;
         let controllers = || self.nodes.iter().take(odd_count);
         let is_controller = controllers().any(|controller| controller.id == node.id);

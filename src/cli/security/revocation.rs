@@ -8,7 +8,7 @@ use highwater_platform::disk;
 use std::path::{Path, PathBuf};
 
 /// Returns all client certificates that the folder has issued for this name.
-pub fn certificates_of(folder: &SecurityFolder, name: &str) -> anyhow::Result<Vec<Issued>> {
+pub(crate) fn certificates_of(folder: &SecurityFolder, name: &str) -> anyhow::Result<Vec<Issued>> {
     let copies = folder.root.join(ISSUED);
     let entries = if disk::exists(&copies) { disk::list(&copies)? } else { Vec::new() };
     let paths = entries.into_iter().map(|entry| copies.join(entry.name));
@@ -24,12 +24,12 @@ pub fn certificates_of(folder: &SecurityFolder, name: &str) -> anyhow::Result<Ve
     Ok(found)
 }
 
-pub fn certificate_in(folder: &SecurityFolder, path: &Path) -> anyhow::Result<Issued> {
+pub(crate) fn certificate_in(folder: &SecurityFolder, path: &Path) -> anyhow::Result<Issued> {
     folder.authority()?.recognize(&read_text(path)?).with_context(|| format!("cannot revoke {}", path.display()))
 }
 
 /// Writes the new list to the folder and to the nodes' folders in it. Returns the path of the first.
-pub fn revoke(folder: &SecurityFolder, certificates: &[Issued]) -> anyhow::Result<PathBuf> {
+pub(crate) fn revoke(folder: &SecurityFolder, certificates: &[Issued]) -> anyhow::Result<PathBuf> {
     let path = folder.root.join(CRL);
     let lists = folder.authority()?.revoke(&folder.revocation_lists()?, certificates);
     let lists = lists.with_context(|| format!("cannot extend {}", path.display()))?;

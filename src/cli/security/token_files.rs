@@ -8,7 +8,7 @@ use highwater_platform::disk;
 use std::path::{Path, PathBuf};
 
 /// Makes a token, adds its hash to each file, and returns the token.
-pub fn issue(paths: &[PathBuf], name: &str, grant: Grant) -> anyhow::Result<String> {
+pub(crate) fn issue(paths: &[PathBuf], name: &str, grant: Grant) -> anyhow::Result<String> {
     // The prefix lets people and secret scanners recognize a token.
     let token = format!("hwt_{}", secret::generate()?);
     let mut texts = Vec::new();
@@ -21,7 +21,7 @@ pub fn issue(paths: &[PathBuf], name: &str, grant: Grant) -> anyhow::Result<Stri
     Ok(token)
 }
 
-pub fn revoke(paths: &[PathBuf], name: &str) -> anyhow::Result<()> {
+pub(crate) fn revoke(paths: &[PathBuf], name: &str) -> anyhow::Result<()> {
     let mut was_found = false;
     for path in paths {
         if let (others, true) = lines_without(path, name)? {

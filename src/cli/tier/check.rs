@@ -7,7 +7,7 @@ use anyhow::ensure;
 use highwater_proto::admin::{TierProblem, VerifyTierRequest, VerifyTierResponse};
 
 /// Returns the totals, and all problems.
-pub async fn run(
+pub(crate) async fn run(
     request: VerifyTierRequest,
     access: &ClusterAccess,
     format: Format,

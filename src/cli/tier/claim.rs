@@ -11,7 +11,7 @@ use highwater_proto::admin::{TakeBucketRequest, TakeBucketResponse};
 use serde_json::json;
 
 #[derive(Debug, Args)]
-pub struct Claim {
+pub(crate) struct Claim {
     /// Only show what the claim would lose; exit code 1 if it would need --accept-loss
     #[arg(long, conflicts_with_all = ["yes", "accept_loss"])]
     dry_run: bool,
@@ -23,7 +23,7 @@ pub struct Claim {
     yes: bool,
 }
 
-pub async fn run(claim: Claim, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(claim: Claim, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Claim { dry_run, accept_loss, yes } = claim;
     let outlook = call(access, TakeBucketRequest { dry_run: true, accept_loss: false }).await?;
     let is_refused = !outlook.refusal.is_empty() && !accept_loss;

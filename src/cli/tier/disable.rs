@@ -17,7 +17,12 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-pub async fn run(topic: String, wait: Option<Duration>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    topic: String,
+    wait: Option<Duration>,
+    access: &ClusterAccess,
+    format: Format,
+) -> anyhow::Result<()> {
     let request = DisableTierRequest { topic: topic.clone() };
     let mut stream = access.tier().await?.disable(request).await.map_err(call_error)?.into_inner();
     let (mut progress, mut last) = (StepProgress::new(format), DisableTierResponse::default());
@@ -51,7 +56,7 @@ pub async fn run(topic: String, wait: Option<Duration>, access: &ClusterAccess, 
 
 /// Names the records that a change of configs would delete by turning the tiering off, and asks unless `is_trial`.
 /// Without a terminal, the change itself must agree to the deletion.
-pub async fn confirm_deletion(
+pub(crate) async fn confirm_deletion(
     access: &ClusterAccess,
     topic: &str,
     set: &HashMap<String, String>,

@@ -6,7 +6,10 @@ use tonic::Code;
 
 /// Returns the partitions with their disks; none if the topic is not tiered, or does not exist. A node of release 0.4
 /// tells no disks.
-pub async fn describe(access: &ClusterAccess, topic: &str) -> anyhow::Result<Vec<(TierPartition, Vec<TierDisk>)>> {
+pub(crate) async fn describe(
+    access: &ClusterAccess,
+    topic: &str,
+) -> anyhow::Result<Vec<(TierPartition, Vec<TierDisk>)>> {
     let request = DescribeTierRequest { topic: topic.to_string(), with_disks: true };
     let described = match access.tier().await?.describe(request).await {
         Ok(described) => described.into_inner(),

@@ -13,7 +13,7 @@ use highwater_text::words::counted;
 use serde_json::json;
 
 #[derive(Debug, Args)]
-pub struct Repair {
+pub(crate) struct Repair {
     /// Repair only this topic
     topic: Option<String>,
     /// Download all records, and so also find damage inside of objects
@@ -27,7 +27,7 @@ pub struct Repair {
     yes: bool,
 }
 
-pub async fn run(repair: Repair, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(repair: Repair, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Repair { topic, deep, skip_lost, yes } = repair;
     let request = RepairTierRequest { topic: topic.unwrap_or_default(), deep, skip: Vec::new() };
     let mut total = RepairTierResponse::default();

@@ -8,7 +8,7 @@ use highwater_proto::admin::{DescribeTierRequest, DescribeTierResponse, TierLog,
 use highwater_text::amounts;
 use serde_json::{Value, json};
 
-pub async fn run(topic: Option<String>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(topic: Option<String>, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let request = DescribeTierRequest { topic: topic.clone().unwrap_or_default(), with_disks: false };
     let status = access.tier().await?.describe(request).await.map_err(call_error)?.into_inner();
     if format == Format::Json {

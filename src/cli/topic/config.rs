@@ -14,7 +14,7 @@ use highwater_proto::admin::configs_client::ConfigsClient;
 const DELETING_CONFIGS: [&str; 3] = [RETENTION_MS.name(), RETENTION_BYTES.name(), CLEANUP_POLICY.name()];
 
 #[derive(Debug, Args)]
-pub struct Config {
+pub(crate) struct Config {
     #[command(subcommand)]
     command: Command<TopicName>,
     /// Unset retention or cleanup.policy without asking for confirmation, even if the inherited values delete records
@@ -22,7 +22,7 @@ pub struct Config {
     yes: bool,
 }
 
-pub async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     match &command {
         Command::Unset { target, names, .. } if names.iter().any(|name| DELETING_CONFIGS.contains(&name.as_str())) => {
             let (topic, unset) = (&target.topic, names.clone());

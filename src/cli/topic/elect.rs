@@ -11,7 +11,7 @@ use highwater_proto::admin::{
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
-pub struct Elect {
+pub(crate) struct Elect {
     name: String,
     /// Elect a leader only for this partition; may be repeated [default: all partitions that need an election]
     #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(0..))]
@@ -25,7 +25,7 @@ pub struct Elect {
     yes: bool,
 }
 
-pub async fn run(elect: Elect, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(elect: Elect, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Elect { name, mut partition, unclean, yes } = elect;
     let mut topics = access.topics().await?;
     if unclean {

@@ -8,7 +8,7 @@ use highwater_text::amounts;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-pub async fn run(include_internal: bool, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(include_internal: bool, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let channel = access.admin().await?;
     let mut topics = TopicsClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let found = topics.list(ListTopicsRequest { include_internal }).await.map_err(call_error)?.into_inner().topics;

@@ -12,7 +12,7 @@ use highwater_text::amounts;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-pub async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: Format) -> anyhow::Result<()> {
     let topic = request.topic.clone();
     let plan = access.moves().await?.describe_topic_plan(request).await.map_err(failure)?.into_inner();
     if format == Format::Json {
@@ -35,7 +35,7 @@ pub async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: For
 }
 
 /// Begins the moves of the partitions `numbers`, and returns how many were asked for.
-pub async fn begin(
+pub(crate) async fn begin(
     access: &ClusterAccess,
     request: &MoveTopicRequest,
     numbers: &[i32],

@@ -9,7 +9,7 @@ use highwater_proto::admin::PurgeTopicRequest;
 use serde_json::json;
 
 #[derive(Debug, Args)]
-pub struct Purge {
+pub(crate) struct Purge {
     name: String,
     /// Purge only this partition; may be repeated [default: all]
     #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
@@ -22,7 +22,7 @@ pub struct Purge {
     yes: bool,
 }
 
-pub async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Purge { name, partition: partitions, before_offset, yes } = purge;
     let deleted_below = |partition: i32| {
         (partitions.is_empty() || partitions.contains(&partition)).then_some(before_offset.unwrap_or(i64::MAX))

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Args)]
-pub struct Reassign {
+pub(crate) struct Reassign {
     name: String,
     /// Move only this partition [default: all, with each of the brokers as preferred leader in turn]
     #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(0..))]
@@ -46,7 +46,7 @@ pub struct Reassign {
     no_wait: bool,
 }
 
-pub async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn run(reassign: Reassign, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Reassign { name, partition, replicas, replication_factor, dry_run, status, cancel, no_wait } = reassign;
     let mut client = access.reassignments().await?;
     let partitions = partitions(access, &name).await?;

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 const ROUND_ROBIN: &str = "roundrobin";
 const COOPERATIVE: &str = "cooperative-sticky";
 /// The strategies that this client offers, the preferred one first.
-pub const NAMES: [&str; 3] = ["range", ROUND_ROBIN, COOPERATIVE];
+pub(crate) const NAMES: [&str; 3] = ["range", ROUND_ROBIN, COOPERATIVE];
 
 /// Returns the partitions of each member. `partitions` holds the number of partitions of each topic.
 ///
 /// The cooperative strategy aims at the round-robin result. It leaves out each partition that another member still
 /// owns. That member gives it up and joins again, and the next round assigns it (KIP-429).
-pub fn assign(
+pub(crate) fn assign(
     strategy: &str,
     members: &BTreeMap<String, Subscription>,
     partitions: &BTreeMap<String, usize>,

@@ -14,7 +14,11 @@ pub struct Acquired {
 
 impl Acquired {
     /// Keeps the records within `ranges`. The other records of the same batches belong to other members.
-    pub fn new(partition: usize, mut records: Vec<ReceivedRecord>, mut ranges: Vec<AcquiredRecords>) -> Acquired {
+    pub(crate) fn new(
+        partition: usize,
+        mut records: Vec<ReceivedRecord>,
+        mut ranges: Vec<AcquiredRecords>,
+    ) -> Acquired {
         ranges.sort_by_key(|range| range.first_offset);
         records.retain_mut(|record| {
             let range = ranges.get(ranges.partition_point(|range| range.last_offset < record.offset));
@@ -26,7 +30,7 @@ impl Acquired {
     }
 
     /// Acknowledges the first `count` records with the type `kind`, and the gaps around them as gaps.
-    pub fn acknowledgements(&self, count: usize, kind: i8) -> Vec<AcknowledgementBatch> {
+    pub(crate) fn acknowledgements(&self, count: usize, kind: i8) -> Vec<AcknowledgementBatch> {
         let last = self.records.get(count).map_or(i64::MAX, |record| record.offset - 1);
         let mut offsets = self.records.iter().take(count).map(|record| record.offset).peekable();
         let mut batches: Vec<AcknowledgementBatch> = Vec::new();

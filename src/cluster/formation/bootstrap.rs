@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// Asks each address for its node id, this node's own too, and replaces `found`. Does nothing without addresses.
 ///
 /// Fails while one is silent and none belongs to a cluster, because the silent one may have the lowest id or the cluster.
-pub async fn identify(
+pub(crate) async fn identify(
     node: &ClusterMember,
     addresses: &[String],
     found: &mut BTreeMap<BrokerId, String>,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The state of a listed controller, by its answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerState {
+pub(crate) enum PeerState {
     /// No valid answer, with the reason.
     Silent(String),
     Empty(DirectoryId),
@@ -15,7 +15,7 @@ pub enum PeerState {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub(crate) enum Decision {
     /// Ask these nodes, in this order, to join.
     Join(Vec<BrokerId>),
     Initialize(Vec<RaftNodeId>),
@@ -27,7 +27,7 @@ pub enum Decision {
 ///
 /// Two nodes never initialize two clusters. Only the lowest listed id does so, and only while *every* listed controller
 /// answers that it is empty. A controller that is down could hold the cluster, so the others wait for it.
-pub fn decide(me: RaftNodeId, listed: bool, peers: &BTreeMap<BrokerId, PeerState>) -> Decision {
+pub(crate) fn decide(me: RaftNodeId, listed: bool, peers: &BTreeMap<BrokerId, PeerState>) -> Decision {
     let mut clusters: Vec<ClusterId> = peers
         .values()
         .filter_map(|state| match state {

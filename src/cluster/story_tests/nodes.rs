@@ -27,15 +27,16 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
+#[allow(unreachable_pub, reason = "the integration tests share this file")]
 #[path = "../../../tests/support/ports.rs"]
 mod ports;
 
 /// Far longer than any step takes, also on a busy machine.
-pub const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-pub const SESSION: Duration = Duration::from_millis(1_500);
+pub(crate) const SESSION: Duration = Duration::from_millis(1_500);
 
-pub struct Running {
+pub(crate) struct Running {
     pub node: ClusterMember,
     channel: Channel,
     runtime: Runtime,
@@ -47,7 +48,7 @@ fn address(ports: &ports::Ports, number: i32) -> String {
     format!("127.0.0.1:{}", i32::from(ports.first) + number)
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     folders: tempfile::TempDir,
     controllers: Vec<(BrokerId, String)>,
     moved: BTreeMap<i32, String>,
@@ -57,29 +58,29 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(count: i32, session: Duration) -> Cluster {
+    pub(crate) fn new(count: i32, session: Duration) -> Cluster {
         let ports = ports::Ports::reserve();
         let controllers = (1..=count).map(|id| (BrokerId(id), address(&ports, id))).collect();
         let folders = tempfile::tempdir().unwrap();
         Cluster { folders, controllers, moved: BTreeMap::new(), session, nodes: BTreeMap::new(), ports }
     }
 
-    pub fn address(&self, id: i32) -> String {
+    pub(crate) fn address(&self, id: i32) -> String {
         let listed = || self.controllers.iter().find(|(node, _)| node.0 == id).unwrap().1.clone();
         self.moved.get(&id).cloned().unwrap_or_else(listed)
     }
 
     /// Gives the node another address from its next start on. `controllers` does not list that address.
-    pub fn relocate(&mut self, id: i32) {
+    pub(crate) fn relocate(&mut self, id: i32) {
         self.moved.insert(id, address(&self.ports, 50 + id));
     }
 
-    pub fn voters(&self, id: i32) -> Vec<i32> {
+    pub(crate) fn voters(&self, id: i32) -> Vec<i32> {
         let members = self.nodes[&id].node.quorum.status().members;
         members.iter().filter(|m| m.voter).map(|m| m.node.node.0).collect()
     }
 
-    pub fn change_voters(&self, id: i32, change: VoterChange) -> Result<VoterOutcome, VoterError> {
+    pub(crate) fn change_voters(&self, id: i32, change: VoterChange) -> Result<VoterOutcome, VoterError> {
         let running = &self.nodes[&id];
         running.runtime.block_on(voters::change(&running.channel, change, DEADLINE)).unwrap()
     }
@@ -112,7 +113,7 @@ impl Cluster {
     }
 
     /// Starts a node on its folder; `folder` names it, and with it the directory id.
-    pub fn start(&mut self, id: i32, folder: u32) {
+    pub(crate) fn start(&mut self, id: i32, folder: u32) {
         let dir = self.folders.path().join(format!("{id}-{folder}"));
         let me = RaftNodeId {
             node: BrokerId(id),
@@ -125,17 +126,17 @@ impl Cluster {
         self.nodes.insert(id, Running { node, channel, runtime, _stop: stop });
     }
 
-    pub fn kill(&mut self, id: i32) {
+    pub(crate) fn kill(&mut self, id: i32) {
         let running = self.nodes.remove(&id).unwrap();
         drop((running.node, running.channel));
         running.runtime.shutdown_timeout(Duration::from_secs(5));
     }
 
-    pub fn image(&self, id: i32) -> Arc<Image> {
+    pub(crate) fn image(&self, id: i32) -> Arc<Image> {
         self.nodes[&id].node.quorum.image()
     }
 
-    pub fn wait(&self, what: &str, mut met: impl FnMut(&Cluster) -> bool) -> Duration {
+    pub(crate) fn wait(&self, what: &str, mut met: impl FnMut(&Cluster) -> bool) -> Duration {
         let start = clock::now();
         while !met(self) {
             let waited = clock::now() - start;
@@ -147,7 +148,7 @@ impl Cluster {
         took
     }
 
-    pub fn wait_all_unfenced(&self, count: usize) -> Duration {
+    pub(crate) fn wait_all_unfenced(&self, count: usize) -> Duration {
         self.wait("every broker is registered and unfenced", |cluster| {
             cluster.nodes.keys().all(|id| {
                 let image = cluster.image(*id);
@@ -156,7 +157,7 @@ impl Cluster {
         })
     }
 
-    pub fn controller(&self) -> i32 {
+    pub(crate) fn controller(&self) -> i32 {
         let mut found = None;
         self.wait("there is a controller", |cluster| {
             found = cluster.nodes.iter().find(|(_, n)| n.node.leadership().is_controller).map(|(id, _)| *id);
@@ -165,7 +166,7 @@ impl Cluster {
         found.unwrap()
     }
 
-    pub fn submit(&self, id: i32, intent: Intent) -> Result<IntentAnswer, SubmitError> {
+    pub(crate) fn submit(&self, id: i32, intent: Intent) -> Result<IntentAnswer, SubmitError> {
         let running = &self.nodes[&id];
         running.runtime.block_on(running.channel.submit(intent, DEADLINE))
     }
@@ -261,7 +262,7 @@ fn registration(me: RaftNodeId, config: &NodeConfig) -> BrokerRegistration {
     }
 }
 
-pub fn create(name: &str, partitions: i32) -> Intent {
+pub(crate) fn create(name: &str, partitions: i32) -> Intent {
     let topic = TopicIntent {
         name: name.into(),
         partitions,

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 const REASON: &str = "this node has a node_id, so Kafka's variables do not configure it";
 
-pub fn apply(environment: &BTreeMap<String, String>, own: &mut FlatKeys, findings: &mut Findings) {
+pub(crate) fn apply(environment: &BTreeMap<String, String>, own: &mut FlatKeys, findings: &mut Findings) {
     let mut settings = Settings::default();
     for (name, variable, value) in variables::named(environment) {
         settings.set(&name, value, variable);

@@ -7,7 +7,7 @@ use super::stores;
 use crate::tls::SecurityProtocol;
 use std::collections::BTreeSet;
 
-pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings, is_secured: bool) {
+pub(crate) fn write(t: &mut Translation<'_>, endpoints: &Endpoints, listeners: &ListenerSettings, is_secured: bool) {
     let inter_broker = endpoints.inter_broker.as_ref();
     let (of_controllers, of_brokers) =
         (endpoints.controller_protocol, inter_broker.map(|one| one.protocol).unwrap_or_default());

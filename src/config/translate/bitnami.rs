@@ -25,11 +25,11 @@ const PREFIXES: [&str; 14] = [
 ];
 const ORIGIN: &str = "the default of Bitnami's image";
 
-pub fn is_own(variable: &str) -> bool {
+pub(crate) fn is_own(variable: &str) -> bool {
     variable == "ALLOW_PLAINTEXT_LISTENER" || PREFIXES.iter().any(|prefix| variable.starts_with(prefix))
 }
 
-pub fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, findings: &mut Findings) {
+pub(crate) fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, findings: &mut Findings) {
     // Files for the other images often have KAFKA_KRAFT_MODE or the like, and must not get Bitnami's default user.
     let is_sign = |variable: &String| {
         variable.starts_with("KAFKA_CFG_") || is_own(variable) && !variable.starts_with("KAFKA_KRAFT_")
@@ -99,7 +99,7 @@ fn with_files(environment: &BTreeMap<String, String>, findings: &mut Findings) -
 }
 
 /// Returns the protocols of the listeners for clients, in capitals.
-pub fn protocols_in_use(settings: &Settings) -> Vec<String> {
+pub(crate) fn protocols_in_use(settings: &Settings) -> Vec<String> {
     let controllers = settings.get("controller.listener.names").unwrap_or("CONTROLLER");
     let listeners = settings.get("listeners").or(settings.get("advertised.listeners")).unwrap_or("PLAINTEXT://");
     let names = items(listeners).filter_map(|url| Some(url.split_once("://")?.0));

@@ -17,7 +17,7 @@ const WITHOUT_MINIMUM: [&str; 9] = [
     "replica.fetch.wait.max.ms",
 ];
 
-pub fn write(t: &mut Translation<'_>) {
+pub(crate) fn write(t: &mut Translation<'_>) {
     adapt(t);
     for (name, Setting { value, origin }) in std::mem::take(&mut t.settings.by_name) {
         match broker::normalise(&name, &value) {
@@ -41,7 +41,7 @@ pub fn write(t: &mut Translation<'_>) {
 }
 
 /// Tells whether a class is Kafka's own, and does what Highwater does without a setting.
-pub fn is_standard_class(class: &str) -> bool {
+pub(crate) fn is_standard_class(class: &str) -> bool {
     let name = class.strip_prefix("org.apache.kafka.common.security.").and_then(|rest| rest.rsplit('.').next());
     let standard = [
         "PlainServerCallbackHandler",

@@ -8,14 +8,14 @@ use highwater_platform::{address, network};
 use std::net::IpAddr;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Address {
+pub(crate) struct Address {
     /// Empty for all interfaces.
     pub host: String,
     pub port: u16,
 }
 
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// In lower case, as Highwater names listeners.
     pub name: String,
     pub protocol: SecurityProtocol,
@@ -24,12 +24,12 @@ pub struct Endpoint {
 }
 
 /// A controller from `controller.quorum.voters`, or without an id from `controller.quorum.bootstrap.servers`.
-pub struct Voter {
+pub(crate) struct Voter {
     pub id: Option<String>,
     pub address: Address,
 }
 
-pub struct Endpoints {
+pub(crate) struct Endpoints {
     /// Empty on a node that is only a controller.
     pub clients: Vec<Endpoint>,
     pub inter_broker: Option<Endpoint>,
@@ -42,7 +42,7 @@ pub struct Endpoints {
 }
 
 impl Address {
-    pub fn new(host: &str, port: u16) -> Address {
+    pub(crate) fn new(host: &str, port: u16) -> Address {
         Address { host: host.to_string(), port }
     }
 
@@ -53,24 +53,24 @@ impl Address {
         }
     }
 
-    pub fn is_wildcard(&self) -> bool {
+    pub(crate) fn is_wildcard(&self) -> bool {
         self.host.is_empty() || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
-    pub fn has_host_of(&self, other: &Address) -> bool {
+    pub(crate) fn has_host_of(&self, other: &Address) -> bool {
         self.host.eq_ignore_ascii_case(&other.host) || self.is_loopback() && other.is_loopback()
     }
 
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         address::host_and_port(&self.host, self.port)
     }
 
     /// Returns the address to listen on, for a port that others know as `advertised`. Java takes IPv4 for `localhost`.
-    pub fn bind_text(&self, advertised: &Address) -> String {
+    pub(crate) fn bind_text(&self, advertised: &Address) -> String {
         let host = match self.host.to_lowercase().as_str() {
             "" if advertised.host.contains(':') => "::",
             "" => "0.0.0.0",
@@ -82,7 +82,13 @@ impl Address {
 }
 
 impl Endpoints {
-    pub fn take(t: &mut Translation<'_>, voters: Vec<Voter>, id: &str, is_broker: bool, is_controller: bool) -> Self {
+    pub(crate) fn take(
+        t: &mut Translation<'_>,
+        voters: Vec<Voter>,
+        id: &str,
+        is_broker: bool,
+        is_controller: bool,
+    ) -> Self {
         let controller_names = t.settings.take_value("controller.listener.names").unwrap_or("controller".into());
         let controller_names: Vec<String> = items(&controller_names).map(str::to_lowercase).collect();
         let controller_name = controller_names.first().cloned().unwrap_or_default();
@@ -141,13 +147,13 @@ impl Endpoints {
     }
 
     /// Tells whether this node is the whole cluster, as far as its settings show.
-    pub fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         let is_mine = |voter: &Voter| self.controller.as_ref().is_some_and(|own| own.advertised == voter.address);
         self.controller.is_some() && !self.clients.is_empty() && self.voters.iter().all(is_mine)
     }
 }
 
-pub fn take_voters(t: &mut Translation<'_>) -> Vec<Voter> {
+pub(crate) fn take_voters(t: &mut Translation<'_>) -> Vec<Voter> {
     let (fixed, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
     let (list, has_ids) = match (t.settings.take(fixed), t.settings.take(servers)) {
         (Some(list), _) => (list, true),

@@ -10,7 +10,7 @@ use std::path::Path;
 
 const MODULES: [&str; 4] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule", "Krb5LoginModule"];
 
-pub fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) {
+pub(crate) fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) {
     let (table, shown) = (format!("listeners.{}", endpoint.name), endpoint.name.to_uppercase());
     let own = listeners.own(&endpoint.name, MECHANISMS).map(|setting| usable_mechanisms(t, setting));
     if let Some(own) = &own {
@@ -46,7 +46,7 @@ pub fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &
 }
 
 /// Returns the list in capitals, without Kerberos if it has other mechanisms.
-pub fn usable_mechanisms(t: &mut Translation<'_>, setting: &Setting) -> String {
+pub(crate) fn usable_mechanisms(t: &mut Translation<'_>, setting: &Setting) -> String {
     let all = setting.value.to_uppercase();
     let others: Vec<&str> = items(&all).filter(|mechanism| *mechanism != "GSSAPI").collect();
     if others.is_empty() {

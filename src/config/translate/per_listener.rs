@@ -4,11 +4,11 @@ use super::settings::{Setting, Translation};
 use crate::broker;
 use std::collections::BTreeMap;
 
-pub const JAAS: &str = "sasl.jaas.config";
-pub const MECHANISMS: &str = crate::sasl::MECHANISMS.name();
-pub const CLIENT_AUTH: &str = crate::tls::CLIENT_AUTH.name();
+pub(crate) const JAAS: &str = "sasl.jaas.config";
+pub(crate) const MECHANISMS: &str = crate::sasl::MECHANISMS.name();
+pub(crate) const CLIENT_AUTH: &str = crate::tls::CLIENT_AUTH.name();
 /// Kafka's settings of stores, with the fields that they become.
-pub const STORE_FIELDS: [(&str, &str); 8] = [
+pub(crate) const STORE_FIELDS: [(&str, &str); 8] = [
     ("ssl.keystore.location", "certificate"),
     ("ssl.keystore.certificate.chain", "certificate_pem"),
     ("ssl.keystore.key", "certificate_pem"),
@@ -23,11 +23,11 @@ const STORE_TYPES: [&str; 2] = ["ssl.keystore.type", "ssl.truststore.type"];
 const MECHANISM_PREFIXES: [&str; 5] = ["plain.", "scram.sha.256.", "scram.sha.512.", "oauthbearer.", "gssapi."];
 
 /// The settings that each listener may have for itself. Those of the whole node have an empty listener name.
-pub struct ListenerSettings(BTreeMap<(String, String), Setting>);
+pub(crate) struct ListenerSettings(BTreeMap<(String, String), Setting>);
 
 impl ListenerSettings {
     /// Takes these settings. Any other setting of a listener becomes one of the whole node, unless the values differ.
-    pub fn take(t: &mut Translation<'_>, names: &[&str]) -> ListenerSettings {
+    pub(crate) fn take(t: &mut Translation<'_>, names: &[&str]) -> ListenerSettings {
         let mut found = BTreeMap::new();
         let stores = || STORE_FIELDS.iter().map(|(name, _)| *name).chain(STORE_TYPES);
         for name in stores().chain([JAAS]) {
@@ -60,16 +60,16 @@ impl ListenerSettings {
     }
 
     /// Returns a setting that was given for this listener.
-    pub fn own(&self, listener: &str, name: &str) -> Option<&Setting> {
+    pub(crate) fn own(&self, listener: &str, name: &str) -> Option<&Setting> {
         self.0.get(&(listener.to_string(), name.to_string()))
     }
 
-    pub fn get(&self, listener: &str, name: &str) -> Option<&Setting> {
+    pub(crate) fn get(&self, listener: &str, name: &str) -> Option<&Setting> {
         self.own(listener, name).or_else(|| self.own("", name))
     }
 
     /// Returns the origin of some setting whose name contains `word`.
-    pub fn origin_of_any(&self, word: &str) -> Option<&str> {
+    pub(crate) fn origin_of_any(&self, word: &str) -> Option<&str> {
         self.0.iter().find(|((_, name), _)| name.contains(word)).map(|(_, setting)| setting.origin.as_str())
     }
 }

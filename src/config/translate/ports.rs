@@ -14,7 +14,7 @@ const REPLICA_DISTANCE: u16 = 2_222;
 const CLUSTER_DISTANCE: u16 = 3_333;
 
 /// Writes the three listeners. `is_secured` tells whether clients need TLS, a login or ACLs.
-pub fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
+pub(crate) fn write(t: &mut Translation<'_>, endpoints: &Endpoints, is_secured: bool) {
     let has_own = |prefix: &str| t.own.keys().any(|key| key.starts_with(prefix));
     let is_closed =
         is_secured && endpoints.is_alone() && !has_own("tls.between_nodes") && !has_own("cluster_listener.");

@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The origin of settings from the command line.
-pub const FLAG: &str = "--set";
+pub(crate) const FLAG: &str = "--set";
 
 /// A value without surrounding blanks. It has no `Debug`, because it may be a secret.
 #[derive(Clone, PartialEq)]
-pub struct Setting {
+pub(crate) struct Setting {
     pub value: String,
     /// The file and line, or the variable.
     pub origin: String,
 }
 
 #[derive(Default)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub by_name: BTreeMap<String, Setting>,
     /// The JAAS file that the JVM would have read.
     pub jaas_file: Option<Setting>,
@@ -33,7 +33,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of_file(path: &Path, text: &str) -> Result<Settings, ConfigError> {
+    pub(crate) fn of_file(path: &Path, text: &str) -> Result<Settings, ConfigError> {
         let mut settings = Settings::default();
         for one in properties::parse(text).map_err(|error| ConfigError(format!("{}: {error}", path.display())))? {
             settings.set(&one.key, &one.value, &format!("{}:{}", path.display(), one.line));
@@ -45,33 +45,33 @@ impl Settings {
     }
 
     /// An empty value restores the default. The exception is the cleanup policy, where it means that records stay forever.
-    pub fn set(&mut self, name: &str, value: &str, origin: &str) {
+    pub(crate) fn set(&mut self, name: &str, value: &str, origin: &str) {
         match value.trim() {
             "" if name != "log.cleanup.policy" => self.by_name.remove(name),
             value => self.by_name.insert(name.into(), Setting { value: value.into(), origin: origin.into() }),
         };
     }
 
-    pub fn set_default(&mut self, name: &str, value: &str, origin: &str) {
+    pub(crate) fn set_default(&mut self, name: &str, value: &str, origin: &str) {
         if !self.by_name.contains_key(name) {
             self.set(name, value, origin);
         }
     }
 
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.by_name.get(name).map(|setting| setting.value.as_str())
     }
 
-    pub fn take(&mut self, name: &str) -> Option<Setting> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<Setting> {
         self.by_name.remove(name)
     }
 
-    pub fn take_value(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take_value(&mut self, name: &str) -> Option<String> {
         self.take(name).map(|setting| setting.value)
     }
 }
 
-pub struct Translation<'a> {
+pub(crate) struct Translation<'a> {
     /// The settings that no step has taken yet.
     pub settings: Settings,
     /// The keys that the user gave under Highwater's names. They win over `keys`.
@@ -81,12 +81,12 @@ pub struct Translation<'a> {
 }
 
 impl Translation<'_> {
-    pub fn put(&mut self, key: impl Into<String>, value: impl ToString) {
+    pub(crate) fn put(&mut self, key: impl Into<String>, value: impl ToString) {
         self.keys.insert(key.into(), value.to_string());
     }
 
     /// Returns how this user would write one of the node's own keys.
-    pub fn spelling(&self, key: &str) -> String {
+    pub(crate) fn spelling(&self, key: &str) -> String {
         if self.settings.is_container {
             format!("HIGHWATER_{}", key.replace('.', "_").to_uppercase())
         } else {
@@ -96,14 +96,14 @@ impl Translation<'_> {
 }
 
 /// Reads a small text file that a setting names.
-pub fn read_text(path: &Path, origin: &str) -> Result<String, ConfigError> {
+pub(crate) fn read_text(path: &Path, origin: &str) -> Result<String, ConfigError> {
     let failed = |reason: String| ConfigError(format!("{origin}: cannot read {}: {reason}", path.display()));
     let bytes = disk::read_file(path).map_err(|error| failed(error.to_string()))?;
     bytes.map(|bytes| properties::decode(&bytes)).ok_or_else(|| failed("the file does not exist".into()))
 }
 
 /// Tells whether the name of a setting is about security or about how long records are kept.
-pub fn is_safeguard(name: &str) -> bool {
+pub(crate) fn is_safeguard(name: &str) -> bool {
     const WORDS: [&str; 17] = [
         "ssl",
         "tls",

@@ -6,7 +6,7 @@ use super::settings::Translation;
 use crate::tls::SecurityProtocol;
 
 /// Writes the TLS keys of a Kafka listener. Returns false if it lacks a store, which is reported.
-pub fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) -> bool {
+pub(crate) fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) -> bool {
     let (table, shown) = (format!("listeners.{}", endpoint.name), endpoint.name.to_uppercase());
     write(t, &table, &endpoint.name, listeners);
     let has = |t: &Translation<'_>, field: &str| {
@@ -30,14 +30,14 @@ pub fn write_listener(t: &mut Translation<'_>, endpoint: &Endpoint, listeners: &
 }
 
 /// As in Kafka, the node's `ssl.client.auth` does not apply to SASL_SSL.
-pub fn asks_for_certificates(t: &Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) -> bool {
+pub(crate) fn asks_for_certificates(t: &Translation<'_>, endpoint: &Endpoint, listeners: &ListenerSettings) -> bool {
     let shared = t.settings.get(CLIENT_AUTH).filter(|_| endpoint.protocol == SecurityProtocol::Ssl);
     let own = listeners.own(&endpoint.name, CLIENT_AUTH).map(|setting| setting.value.as_str());
     endpoint.protocol.has_tls() && own.or(shared).is_some_and(|auth| !auth.eq_ignore_ascii_case("none"))
 }
 
 /// Writes the stores of `listener` into `table`.
-pub fn write(t: &mut Translation<'_>, table: &str, listener: &str, listeners: &ListenerSettings) {
+pub(crate) fn write(t: &mut Translation<'_>, table: &str, listener: &str, listeners: &ListenerSettings) {
     for (name, field) in STORE_FIELDS {
         if let Some(setting) = listeners.get(listener, name) {
             let value = t.keys.entry(format!("{table}.{field}")).or_default();

@@ -34,14 +34,14 @@ pub(super) fn named(environment: &BTreeMap<String, String>) -> Vec<(String, &str
     found
 }
 
-pub fn has_broker_configs(environment: &BTreeMap<String, String>) -> bool {
+pub(crate) fn has_broker_configs(environment: &BTreeMap<String, String>) -> bool {
     let is_known = |name: &str| broker::find(name).is_some() || ["zookeeper.connect", "create.topics"].contains(&name);
     environment.keys().any(|variable| bitnami::is_own(variable))
         || named(environment).iter().any(|(name, ..)| is_known(name))
 }
 
 /// Adds the variables to the settings of the file, if there is one.
-pub fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, findings: &mut Findings) {
+pub(crate) fn read(environment: &BTreeMap<String, String>, settings: &mut Settings, findings: &mut Findings) {
     settings.is_container = settings.by_name.is_empty();
     for (name, variable, value) in named(environment).into_iter().filter(|(_, variable, _)| !bitnami::is_own(variable))
     {

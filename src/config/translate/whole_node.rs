@@ -11,7 +11,12 @@ use crate::tls::{FlatKeys, SecurityProtocol};
 use crate::{broker, keys};
 
 /// Returns the node's keys. Those in `own` win. `default_dir` holds the data if no setting names a directory.
-pub fn translate(settings: Settings, own: FlatKeys, default_dir: Option<&str>, findings: &mut Findings) -> FlatKeys {
+pub(crate) fn translate(
+    settings: Settings,
+    own: FlatKeys,
+    default_dir: Option<&str>,
+    findings: &mut Findings,
+) -> FlatKeys {
     let t = &mut Translation { settings, own, keys: FlatKeys::new(), findings };
     take_own_keys(t);
     refuse_zookeeper(t);

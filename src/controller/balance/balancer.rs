@@ -47,7 +47,7 @@ struct Preview {
 }
 
 impl Balancer {
-    pub fn new(quorum: Quorum, config: Arc<NodeConfig>, replicas: Arc<dyn ReplicaStates>) -> Balancer {
+    pub(crate) fn new(quorum: Quorum, config: Arc<NodeConfig>, replicas: Arc<dyn ReplicaStates>) -> Balancer {
         Balancer { quorum, config, replicas, activity: Mutex::default(), preview: Default::default() }
     }
 
@@ -82,7 +82,7 @@ impl Balancer {
         }
     }
 
-    pub async fn answer(&self, request: BalanceRequest) -> Result<BalanceReport, ControllerError> {
+    pub(crate) async fn answer(&self, request: BalanceRequest) -> Result<BalanceReport, ControllerError> {
         match request {
             BalanceRequest::Describe { plan: false, limit } => Ok(self.report(None, limit)),
             BalanceRequest::Describe { plan: true, limit } => Ok(self.report(Some(&self.preview().await?.plan), limit)),
@@ -107,7 +107,7 @@ impl Balancer {
     }
 
     /// Keeps the balancer away from topics whose replicas a client has just chosen.
-    pub async fn hold(&self, topics: Vec<TopicId>) {
+    pub(crate) async fn hold(&self, topics: Vec<TopicId>) {
         if topics.is_empty() {
             return;
         }

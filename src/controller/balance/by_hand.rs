@@ -4,7 +4,7 @@ use highwater_ids::TopicId;
 use highwater_metadata::intent::{Intent, IntentAnswer};
 
 /// The items of an intent, in their order.
-pub enum PlacedByHand {
+pub(crate) enum PlacedByHand {
     Nothing,
     /// For each topic that is created or grown: whether the client gave its assignments.
     Assignments(Vec<bool>),
@@ -13,7 +13,7 @@ pub enum PlacedByHand {
 }
 
 impl PlacedByHand {
-    pub fn of(intent: &Intent) -> PlacedByHand {
+    pub(crate) fn of(intent: &Intent) -> PlacedByHand {
         match intent {
             Intent::CreateTopics { topics, validate_only: false } => {
                 PlacedByHand::Assignments(topics.iter().map(|topic| topic.assignments.is_some()).collect())
@@ -29,7 +29,7 @@ impl PlacedByHand {
     }
 
     /// Returns the topics whose placement the controller has accepted. A topic may come several times.
-    pub fn accepted_topics(self, answer: &IntentAnswer) -> Vec<TopicId> {
+    pub(crate) fn accepted_topics(self, answer: &IntentAnswer) -> Vec<TopicId> {
         match (self, answer) {
             (PlacedByHand::Assignments(given), IntentAnswer::Topics(results)) => {
                 let placed = results.iter().zip(given).filter(|(_, is_given)| *is_given);

@@ -30,7 +30,7 @@ const CHECK_DISKS_EVERY: Duration = Duration::from_secs(2);
 /// Time in which a partition that was copied is not copied again to even out bytes.
 const REST_MS: i64 = 600_000;
 
-pub struct Driver<'a> {
+pub(crate) struct Driver<'a> {
     quorum: &'a Quorum,
     config: &'a NodeConfig,
     replicas: &'a dyn ReplicaStates,
@@ -54,7 +54,7 @@ struct LastPlan {
 }
 
 impl<'a> Driver<'a> {
-    pub fn new(quorum: &'a Quorum, config: &'a NodeConfig, replicas: &'a dyn ReplicaStates) -> Driver<'a> {
+    pub(crate) fn new(quorum: &'a Quorum, config: &'a NodeConfig, replicas: &'a dyn ReplicaStates) -> Driver<'a> {
         Driver {
             quorum,
             config,
@@ -69,7 +69,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    pub async fn tick(&mut self) -> Activity {
+    pub(crate) async fn tick(&mut self) -> Activity {
         let state = self.step().await.unwrap_or_else(|error| {
             logging::warn!(%error, "a change of the balancer was not committed; will try again");
             format!("waiting: {error}")

@@ -4,7 +4,7 @@ use highwater_ids::*;
 use highwater_metadata::image::Image;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
+pub(crate) struct Health {
     /// For people: the reason why nothing may begin to move.
     pub trouble: Option<String>,
     /// Partitions that are being moved, by anybody.
@@ -13,7 +13,7 @@ pub struct Health {
 
 impl Health {
     /// Looks at every partition.
-    pub fn of(image: &Image) -> Health {
+    pub(crate) fn of(image: &Image) -> Health {
         let (mut moving, mut unhealthy, mut example) = (0, 0, None);
         for topic in image.topics.values() {
             for (number, partition) in topic.partitions.iter().enumerate() {
@@ -37,16 +37,16 @@ impl Health {
 }
 
 /// Tells cheaply whether two images have the same brokers, partitions and configs. It may say no for equal ones.
-pub fn is_unchanged(old: &Image, new: &Image) -> bool {
+pub(crate) fn is_unchanged(old: &Image, new: &Image) -> bool {
     old.topics.ptr_eq(&new.topics)
         && old.brokers.ptr_eq(&new.brokers)
         && old.configs.overrides.ptr_eq(&new.configs.overrides)
 }
 
 /// The brokers that take replicas, with their racks. A plan is outdated once they change.
-pub type Roster = Vec<(BrokerId, Option<String>)>;
+pub(crate) type Roster = Vec<(BrokerId, Option<String>)>;
 
-pub fn roster(image: &Image) -> Roster {
+pub(crate) fn roster(image: &Image) -> Roster {
     let takers = image.brokers.iter().filter(|(_, broker)| broker.takes_replicas());
     takers.map(|(id, broker)| (*id, broker.registration.rack.clone())).collect()
 }

@@ -10,11 +10,11 @@
 //! The queue lives in the controller's memory. A new controller lets the running moves end, and plans again. The few
 //! facts that must survive this are `notes`.
 
-pub mod balancer;
-pub mod by_hand;
+pub(crate) mod balancer;
+pub(crate) mod by_hand;
 mod driver;
 mod health;
-pub mod notes;
+pub(crate) mod notes;
 mod peaks;
 pub mod planner;
 mod proposal;

@@ -29,35 +29,40 @@ fn change(set: impl IntoIterator<Item = (String, Option<String>)>) -> ConfigChan
     ConfigChange { resource: CONTROLLER_NOTES, set: set.into_iter().collect() }
 }
 
-pub fn is_on_by_default(image: &Image) -> bool {
+pub(crate) fn is_on_by_default(image: &Image) -> bool {
     note(image, ON_BY_DEFAULT).is_some()
 }
 
 /// Returns the command that marks a new cluster, if it is due. A cluster is new until its first broker registers.
-pub fn mark_new_cluster(image: &Image) -> Option<Command> {
+pub(crate) fn mark_new_cluster(image: &Image) -> Option<Command> {
     let is_due = image.brokers.is_empty() && image.topics.is_empty() && !is_on_by_default(image);
     is_due.then(|| Command::SetConfigs { changes: vec![change([(ON_BY_DEFAULT.into(), Some("on".into()))])] })
 }
 
-pub fn is_applying(image: &Image, now_ms: i64) -> bool {
+pub(crate) fn is_applying(image: &Image, now_ms: i64) -> bool {
     note(image, APPLY).is_some_and(|note| lasts(note, now_ms))
 }
 
-pub fn begin_apply(now_ms: i64) -> ConfigChange {
+pub(crate) fn begin_apply(now_ms: i64) -> ConfigChange {
     change([(APPLY.into(), Some((now_ms + APPLY_LASTS_MS).to_string()))])
 }
 
-pub fn end_apply() -> ConfigChange {
+pub(crate) fn end_apply() -> ConfigChange {
     change([(APPLY.into(), None)])
 }
 
-pub fn is_held(image: &Image, topic: TopicId, now_ms: i64) -> bool {
+pub(crate) fn is_held(image: &Image, topic: TopicId, now_ms: i64) -> bool {
     note(image, &format!("{HOLD}{topic}")).is_some_and(|note| lasts(note, now_ms))
 }
 
 /// Returns the commands that hold topics until `until_ms`. They also delete the holds that have ended, which bounds the
 /// notes.
-pub fn hold(image: &Image, topics: impl IntoIterator<Item = TopicId>, now_ms: i64, until_ms: i64) -> Vec<Command> {
+pub(crate) fn hold(
+    image: &Image,
+    topics: impl IntoIterator<Item = TopicId>,
+    now_ms: i64,
+    until_ms: i64,
+) -> Vec<Command> {
     let notes = image.configs.of(&CONTROLLER_NOTES);
     let ended = notes.iter().filter(|(name, note)| name.starts_with(HOLD) && !lasts(note, now_ms));
     let ended = ended.map(|(name, _)| (name.clone(), None));

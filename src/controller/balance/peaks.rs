@@ -10,18 +10,18 @@ use std::collections::HashMap;
 const WINDOW_MS: i64 = 24 * 3_600_000;
 
 /// The bytes of one replica, by partition.
-pub type Sizes = HashMap<TopicPartition, u64>;
+pub(crate) type Sizes = HashMap<TopicPartition, u64>;
 
 /// Bound: the partitions of the last survey.
 #[derive(Default)]
-pub struct Peaks {
+pub(crate) struct Peaks {
     window: i64,
     /// The peaks in this window and in the one before.
     by_partition: HashMap<TopicPartition, (u64, u64)>,
 }
 
 impl Peaks {
-    pub fn observe(&mut self, sizes: &Sizes, now_ms: i64) {
+    pub(crate) fn observe(&mut self, sizes: &Sizes, now_ms: i64) {
         let has_turned = std::mem::replace(&mut self.window, now_ms / WINDOW_MS) != self.window;
         self.by_partition.retain(|id, _| sizes.contains_key(id));
         for (id, size) in sizes {
@@ -30,7 +30,7 @@ impl Peaks {
         }
     }
 
-    pub fn of(&self, id: TopicPartition) -> u64 {
+    pub(crate) fn of(&self, id: TopicPartition) -> u64 {
         self.by_partition.get(&id).map_or(0, |peaks| peaks.0.max(peaks.1))
     }
 }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 
 /// The history that keeps the balancer's own plans calm.
 #[derive(Default)]
-pub struct History {
+pub(crate) struct History {
     pub peaks: Peaks,
     /// The partitions that were copied lately, each with the time at which its rest ends.
     pub resting: HashMap<TopicPartition, i64>,
@@ -23,7 +23,7 @@ pub struct History {
 
 /// A whole plan.
 #[derive(Debug, Default)]
-pub struct Proposal {
+pub(crate) struct Proposal {
     pub moves: Vec<BalanceMove>,
     pub brokers: Vec<BrokerBalance>,
     pub remarks: Vec<String>,
@@ -31,7 +31,7 @@ pub struct Proposal {
 
 impl Proposal {
     /// Plans from the placement after the moves under way. With a history the plan is the balancer's, else an operator's.
-    pub fn new(
+    pub(crate) fn new(
         image: &Image,
         survey: &Survey,
         settings: &Settings,
@@ -83,7 +83,7 @@ impl Proposal {
         Proposal { moves, brokers: brokers.collect(), remarks: remarks(image, survey, settings, initiative, now_ms) }
     }
 
-    pub fn report(&self, limit: usize) -> PlanReport {
+    pub(crate) fn report(&self, limit: usize) -> PlanReport {
         PlanReport {
             listed: self.moves.iter().take(limit).cloned().collect(),
             moves: self.moves.len() as u64,

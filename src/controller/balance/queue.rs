@@ -17,7 +17,7 @@ const LOOK_AHEAD_MAX: usize = 2_000;
 const ENDED_KEPT: usize = 200;
 
 #[derive(Default)]
-pub struct MoveQueue {
+pub(crate) struct MoveQueue {
     pub initiative: Initiative,
     waiting: VecDeque<BalanceMove>,
     running: Vec<BalanceMove>,
@@ -26,25 +26,25 @@ pub struct MoveQueue {
 }
 
 impl MoveQueue {
-    pub fn load(&mut self, moves: Vec<BalanceMove>, initiative: Initiative) {
+    pub(crate) fn load(&mut self, moves: Vec<BalanceMove>, initiative: Initiative) {
         (self.waiting, self.initiative) = (moves.into(), initiative);
     }
 
     /// Drops the moves that have not begun.
-    pub fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         self.load(Vec::new(), Initiative::Balancer);
     }
 
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.running.is_empty()
     }
 
-    pub fn running(&self) -> &[BalanceMove] {
+    pub(crate) fn running(&self) -> &[BalanceMove] {
         &self.running
     }
 
     /// Ends the running moves that the image no longer shows. Returns the partitions whose copies are complete.
-    pub fn retire(&mut self, image: &Image, now_ms: i64) -> Vec<TopicPartition> {
+    pub(crate) fn retire(&mut self, image: &Image, now_ms: i64) -> Vec<TopicPartition> {
         let mut copied = Vec::new();
         for mut running in std::mem::take(&mut self.running) {
             let partition = image.partition(running.partition).filter(|partition| partition.target() == running.to);
@@ -62,7 +62,7 @@ impl MoveQueue {
 
     /// Counts the next moves as running, and returns their changes. No broker gets more than `moves_max` copies at a
     /// time. A move that no longer fits the image is dropped.
-    pub fn begin_next(&mut self, image: &Image, moves_max: usize, now_ms: i64) -> Vec<ReassignmentChange> {
+    pub(crate) fn begin_next(&mut self, image: &Image, moves_max: usize, now_ms: i64) -> Vec<ReassignmentChange> {
         let mut copies = BTreeMap::<BrokerId, usize>::new();
         self.running.iter().flat_map(BalanceMove::adding).for_each(|broker| *copies.entry(broker).or_default() += 1);
         let (mut changes, mut passed) = (Vec::new(), Vec::new());
@@ -82,13 +82,13 @@ impl MoveQueue {
     }
 
     /// Puts a move back whose change was refused, usually because the partition had changed in between.
-    pub fn put_back(&mut self, partition: TopicPartition) {
+    pub(crate) fn put_back(&mut self, partition: TopicPartition) {
         if let Some(at) = self.running.iter().position(|running| running.partition == partition) {
             self.waiting.push_front(BalanceMove { began_ms: None, ..self.running.remove(at) });
         }
     }
 
-    pub fn activity(&self, state: String) -> Activity {
+    pub(crate) fn activity(&self, state: String) -> Activity {
         Activity {
             state,
             moves_left: (self.waiting.len() + self.running.len()) as u64,

@@ -10,7 +10,7 @@ use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub enabled: bool,
     pub tolerance: Tolerance,
     /// Copies to one broker at a time.
@@ -20,7 +20,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn of(image: &Image, config: &NodeConfig) -> Settings {
+    pub(crate) fn of(image: &Image, config: &NodeConfig) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &config.kafka, config.node_id);
         Settings {
             enabled: layers.text(ENABLE).parse().unwrap_or_else(|_| notes::is_on_by_default(image)),
@@ -34,18 +34,18 @@ impl Settings {
 
 /// The origin of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Initiative {
+pub(crate) enum Initiative {
     #[default]
     Balancer,
     /// An operator has asked for it. Such a plan uses the present sizes, and also moves held topics.
     Operator,
 }
 
-pub fn is_pinned(image: &Image, topic: &Topic) -> bool {
+pub(crate) fn is_pinned(image: &Image, topic: &Topic) -> bool {
     image.configs.is_on(&topic.name, PINNED)
 }
 
 /// Tells whether a plan must leave the topic as it is.
-pub fn stays(image: &Image, topic: &Topic, initiative: Initiative, now_ms: i64) -> bool {
+pub(crate) fn stays(image: &Image, topic: &Topic, initiative: Initiative, now_ms: i64) -> bool {
     is_pinned(image, topic) || (initiative == Initiative::Balancer && notes::is_held(image, topic.id, now_ms))
 }

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The working log folders of the brokers that answered.
-pub type Disks = BTreeMap<BrokerId, Vec<FolderSpace>>;
+pub(crate) type Disks = BTreeMap<BrokerId, Vec<FolderSpace>>;
 
 #[derive(Debug, Default)]
-pub struct Survey {
+pub(crate) struct Survey {
     pub sizes: Sizes,
     pub disks: Disks,
     /// For people: the reason why facts are missing.
@@ -22,7 +22,7 @@ pub struct Survey {
 
 impl Survey {
     /// Asks each leader for the sizes of its partitions, and each broker that takes replicas for its disks.
-    pub async fn take(image: &Arc<Image>, replicas: &dyn ReplicaStates) -> Survey {
+    pub(crate) async fn take(image: &Arc<Image>, replicas: &dyn ReplicaStates) -> Survey {
         let listed = image.clone();
         let led = off_thread(move || partitions_by_leader(&listed)).await.unwrap_or_default();
         let asked = led.into_iter().map(|(broker, ids)| async move { (broker, replicas.ask(broker, ids).await) });
@@ -52,21 +52,21 @@ fn partitions_by_leader(image: &Image) -> BTreeMap<BrokerId, Vec<TopicPartition>
     led
 }
 
-pub async fn ask_disks(brokers: Vec<BrokerId>, replicas: &dyn ReplicaStates) -> Disks {
+pub(crate) async fn ask_disks(brokers: Vec<BrokerId>, replicas: &dyn ReplicaStates) -> Disks {
     let asked = brokers.into_iter().map(|broker| async move { Some((broker, replicas.folders(broker).await.ok()?)) });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Returns the bytes that may be copied to a broker, so that `free_percent` of each disk stays free. A broker with a
 /// full folder gets nothing.
-pub fn room_bytes(folders: &[FolderSpace], free_percent: u64) -> u64 {
+pub(crate) fn room_bytes(folders: &[FolderSpace], free_percent: u64) -> u64 {
     let room = |folder: &FolderSpace| folder.usable_bytes.saturating_sub(folder.total_bytes / 100 * free_percent);
     if folders.iter().any(|folder| folder.is_full) { 0 } else { folders.iter().map(room).sum() }
 }
 
 /// Runs work that grows with the cluster on another thread, because the controller's thread also runs Raft. Returns
 /// `None` only while the node stops.
-pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     threads::spawn_blocking(work).await.ok()
 }
 

@@ -58,17 +58,21 @@ pub(super) struct Pass {
 }
 
 impl Collector {
-    pub fn new(quorum: Quorum, bucket: Bucket) -> Collector {
+    pub(crate) fn new(quorum: Quorum, bucket: Bucket) -> Collector {
         Collector { quorum, bucket, topics: BTreeMap::new(), collected: None }
     }
 
-    pub fn note_complete(&mut self, collected: Collected) {
+    pub(crate) fn note_complete(&mut self, collected: Collected) {
         self.collected = Some(collected);
     }
 
     /// Deletes expired checkpoints, and returns the next pass if one is due. The newest checkpoint of `listing` is
     /// this cluster's. `written` is that checkpoint, if this controller wrote it.
-    pub async fn plan(&mut self, listing: &[Listed], written: Option<&Written>) -> Result<Option<Pass>, KeeperError> {
+    pub(crate) async fn plan(
+        &mut self,
+        listing: &[Listed],
+        written: Option<&Written>,
+    ) -> Result<Option<Pass>, KeeperError> {
         let (config, now_ms) = (self.bucket.config(), clock::wall_ms());
         let retention_ms = i64::try_from(config.checkpoint_retention.as_millis()).unwrap_or(i64::MAX);
         let is_old = |successor: &&Listed| successor.modified_ms <= now_ms.saturating_sub(retention_ms);
@@ -128,7 +132,7 @@ impl Collector {
 }
 
 impl Pass {
-    pub async fn run(self) -> Result<Collected, KeeperError> {
+    pub(crate) async fn run(self) -> Result<Collected, KeeperError> {
         let store = self.bucket.store();
         if self.before.is_none() {
             store.remove_unfinished_writes(TOPICS_DIRECTORY).await;

@@ -56,7 +56,7 @@ pub(super) fn is_uploading(image: &Image, topic: &str) -> bool {
 
 impl Cuts {
     /// Goes on from the checkpoint of a former controller.
-    pub fn after(previous: &Checkpoint, cluster: ClusterId) -> Cuts {
+    pub(crate) fn after(previous: &Checkpoint, cluster: ClusterId) -> Cuts {
         let is_own = previous.contents.cluster == cluster && previous.header.index != RaftIndex(0);
         let uploaded = Cut {
             time_ms: previous.supplement.as_ref().filter(|_| is_own).and_then(|supplement| supplement.offsets_ms),
@@ -67,17 +67,24 @@ impl Cuts {
         Cuts { uploaded, pending: Vec::new() }
     }
 
-    pub fn newest_offsets(&self) -> &GroupOffsets {
+    pub(crate) fn newest_offsets(&self) -> &GroupOffsets {
         &self.pending.last().unwrap_or(&self.uploaded).offsets
     }
 
     /// Tells whether [`Cuts::add`] needs log ends for these offsets.
-    pub fn needs_ends(&self, offsets: &GroupOffsets, image: &Image) -> bool {
+    pub(crate) fn needs_ends(&self, offsets: &GroupOffsets, image: &Image) -> bool {
         !offsets.is_empty() && (!self.pending.is_empty() || !self.uploaded.has(offsets, image))
     }
 
     /// Adds the offsets that were read at `time_ms`, and the log ends that were read after them.
-    pub fn add(&mut self, time_ms: i64, offsets: GroupOffsets, ends: LogEnds, image: &Image, is_requested: bool) {
+    pub(crate) fn add(
+        &mut self,
+        time_ms: i64,
+        offsets: GroupOffsets,
+        ends: LogEnds,
+        image: &Image,
+        is_requested: bool,
+    ) {
         // A later end covers an earlier cut too. It is lower if a new leader has cut off unacknowledged records.
         for (id, end) in self.pending.iter_mut().flat_map(|cut| &mut cut.ends) {
             *end = ends.get(id).map_or(*end, |later| *later.min(end));
@@ -102,7 +109,7 @@ impl Cuts {
     }
 
     /// Returns the offsets that go with the uploads of `image`.
-    pub fn choose(&mut self, image: &Image) -> ChosenOffsets {
+    pub(crate) fn choose(&mut self, image: &Image) -> ChosenOffsets {
         self.advance(image);
         let uploaded = &self.uploaded;
         let mut chosen = ChosenOffsets { time_ms: uploaded.time_ms, ..ChosenOffsets::default() };

@@ -43,7 +43,7 @@ pub enum KeeperError {
 }
 
 impl KeeperError {
-    pub fn is_store_full(&self) -> bool {
+    pub(crate) fn is_store_full(&self) -> bool {
         use {CheckpointError::Store as OfCheckpoint, KeeperError::*};
         matches!(self, Store(error) | Checkpoint(OfCheckpoint(error)) if error.kind == StoreErrorKind::Full)
     }

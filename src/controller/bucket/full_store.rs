@@ -35,7 +35,7 @@ pub(super) struct UnsavedImages {
 
 impl UnsavedImages {
     /// Notes the present image. Returns the newest one whose deletions are older than `retention`, once.
-    pub fn take_due(&mut self, present: Arc<Image>, retention: Duration) -> Option<Arc<Image>> {
+    pub(crate) fn take_due(&mut self, present: Arc<Image>, retention: Duration) -> Option<Arc<Image>> {
         let now = clock::now();
         let has_room = self.waiting.back().is_none_or(|(at, _)| now >= *at + retention / WAITING_IMAGES_MAX);
         let differs = |newest: &Arc<Image>| present.tiers.changed_since(&newest.tiers).next().is_some();

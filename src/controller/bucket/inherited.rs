@@ -36,8 +36,8 @@ pub struct ClusterConfigs {
 /// The limits beyond which a topic's records are deleted. A negative one is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    pub ms: i64,
-    pub bytes: i64,
+    ms: i64,
+    bytes: i64,
 }
 
 impl Retention {

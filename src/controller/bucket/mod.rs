@@ -11,7 +11,7 @@
 
 mod collector;
 mod cuts;
-pub mod error;
+pub(crate) mod error;
 mod full_store;
 mod garbage;
 pub mod inherited;

@@ -56,7 +56,7 @@ pub(super) struct Written {
 }
 
 impl Writer {
-    pub fn new(quorum: Quorum, bucket: Bucket, peers: Arc<dyn BucketPeers>) -> Writer {
+    pub(crate) fn new(quorum: Quorum, bucket: Bucket, peers: Arc<dyn BucketPeers>) -> Writer {
         let (id, broker_configs) = (random::uuid(), BTreeMap::new());
         Writer {
             quorum,
@@ -72,7 +72,7 @@ impl Writer {
     }
 
     /// Brings the bucket up to date, which costs one listing if nothing has changed. Returns the checkpoints.
-    pub async fn update(&mut self, is_forced: bool) -> Result<Vec<Listed>, KeeperError> {
+    pub(crate) async fn update(&mut self, is_forced: bool) -> Result<Vec<Listed>, KeeperError> {
         ownership::check_releases(&self.quorum, &*self.peers).await?;
         match self.quorum.image().tiers.bucket.ownership {
             Ownership::Restoring => return Err(BucketError::of_restore(&self.quorum.image()).into()),

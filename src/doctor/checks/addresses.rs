@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the listeners of the brokers that respond, and are neither fenced nor stopping. Returns none without a
 /// quorum, because brokers may then have closed their listeners on purpose.
-pub fn of_running_brokers(facts: &Facts) -> Vec<AdvertisedListener> {
+pub(crate) fn of_running_brokers(facts: &Facts) -> Vec<AdvertisedListener> {
     let mut listeners = of_unfenced_brokers(facts);
     let runs = |broker| facts.stale_ms.is_none() && facts.responds(broker) && facts.image.is_active(broker);
     listeners.retain(|listener| runs(highwater_ids::BrokerId(listener.broker)));
@@ -40,7 +40,7 @@ fn of_unfenced_brokers(facts: &Facts) -> Vec<AdvertisedListener> {
     listeners
 }
 
-pub fn advertised(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn advertised(facts: &Facts) -> Vec<Finding> {
     let listeners = of_unfenced_brokers(facts);
     let machines: BTreeSet<&str> = facts.of_nodes().map(|node| &*node.machine_id).filter(|id| !id.is_empty()).collect();
     let brokers: BTreeSet<i32> = listeners.iter().map(|listener| listener.broker).collect();

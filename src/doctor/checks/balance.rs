@@ -25,7 +25,7 @@ struct Spread {
     percent: u128,
 }
 
-pub fn balance(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn balance(facts: &Facts) -> Vec<Finding> {
     if facts.stale_ms.is_some() {
         return Vec::new();
     }

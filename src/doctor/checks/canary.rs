@@ -7,7 +7,7 @@ use highwater_proto::admin::{DirectoryFacts, Finding, LogFolderState, NodeFacts}
 use highwater_text::words::{counted, duration, named};
 use std::collections::BTreeSet;
 
-pub fn canary(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn canary(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     for node in facts.of_nodes() {
         let online = node.directories.iter().filter(|directory| directory.state() == LogFolderState::Online);
@@ -53,7 +53,7 @@ fn of_directory(facts: &Facts, node: i32, directory: &DirectoryFacts) -> Option<
 }
 
 /// Returns the finding for a directory that refuses records. It is critical unless other replicas stand in.
-pub fn refusal(facts: &Facts, node: i32, directory: &DirectoryFacts, problem: String) -> Finding {
+pub(crate) fn refusal(facts: &Facts, node: i32, directory: &DirectoryFacts, problem: String) -> Finding {
     let (image, node) = (&facts.image, BrokerId(node));
     let refuses = |node: &&NodeFacts| node.directories.iter().all(|one| !one.holds_logs || one.refuses_records());
     let refusing: BTreeSet<BrokerId> = facts.of_nodes().filter(refuses).map(|node| BrokerId(node.node)).collect();

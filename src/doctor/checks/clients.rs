@@ -15,7 +15,7 @@ const RESTLESS_WITHIN_MS: i64 = 600_000;
 /// A restless group counts as calm once its last rebalance is this old.
 const CALM_AFTER_MS: i64 = 120_000;
 
-pub fn groups(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn groups(facts: &Facts) -> Vec<Finding> {
     let describe = |name: &str| format!("highwater group describe {}", operand(name));
     let (mut found, mut abandoned) = (Vec::new(), Vec::new());
     for stalled in facts.of_nodes().flat_map(|node| &node.stalled_groups) {
@@ -79,7 +79,7 @@ fn is_restless(group: &Group, now_ms: i64) -> bool {
     })
 }
 
-pub fn transactions(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn transactions(facts: &Facts) -> Vec<Finding> {
     let hanging = |problem: String| {
         Finding::new(Critical, problem)
             .because("No coordinator will end it. Consumers with read_committed stop before it.")

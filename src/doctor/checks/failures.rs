@@ -9,7 +9,7 @@ use highwater_text::words::{duration, listed};
 use std::collections::BTreeSet;
 
 /// A node counts its own crashes. The fences also show one that is down just now, or that hangs again and again.
-pub fn crashes(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn crashes(facts: &Facts) -> Vec<Finding> {
     let findings = facts.nodes.keys().filter_map(|id| {
         let crashes = facts.of_nodes().find(|node| node.node == id.0).map_or(0, |node| node.recent_crashes as usize);
         let fences = recent(facts).filter(|event| matches!(event, Event::BrokerFenced { broker, .. } if broker == id)).count();
@@ -27,7 +27,7 @@ pub fn crashes(facts: &Facts) -> Vec<Finding> {
     findings.collect()
 }
 
-pub fn unclean_elections(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn unclean_elections(facts: &Facts) -> Vec<Finding> {
     let partitions = BTreeSet::from_iter(recent(facts).filter_map(|event| match event {
         Event::LeaderElected { topic, partition, .. } => Some(format!("{topic}-{}", partition.partition)),
         _ => None,

@@ -21,7 +21,7 @@ const EXPIRY_WARNING_MS: i64 = 14 * DAY_MS;
 const EXPIRY_CRITICAL_MS: i64 = 2 * DAY_MS;
 
 /// Compares each clock with the middle one, so that the finding names the odd node even if that one examines.
-pub fn clocks(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn clocks(facts: &Facts) -> Vec<Finding> {
     let mut nodes: Vec<_> = facts.examined().collect();
     nodes.sort_by_key(|node| node.clock_offset_ms);
     let Some(middle) = nodes.get(nodes.len() / 2) else { return Vec::new() };
@@ -43,7 +43,7 @@ pub fn clocks(facts: &Facts) -> Vec<Finding> {
     findings.collect()
 }
 
-pub fn disks(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn disks(facts: &Facts) -> Vec<Finding> {
     let make_room = "Enlarge the disk, move replicas away, or lower retention.ms or retention.bytes of a large topic with \
                      `highwater topic config set`.";
     let mut found = Vec::new();
@@ -83,7 +83,7 @@ pub fn disks(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-pub fn file_systems(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn file_systems(facts: &Facts) -> Vec<Finding> {
     let mut by_kind: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
     for node in facts.of_nodes() {
         for directory in &node.directories {
@@ -113,7 +113,7 @@ pub fn file_systems(facts: &Facts) -> Vec<Finding> {
     findings.collect()
 }
 
-pub fn open_files(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn open_files(facts: &Facts) -> Vec<Finding> {
     let raise = "Raise the hard limit, and restart the node: LimitNOFILE=131072 for systemd, --ulimit nofile=131072 for Docker.";
     let (mut found, mut low) = (Vec::new(), BTreeMap::<u64, Vec<i32>>::new());
     for node in facts.of_nodes() {
@@ -144,7 +144,7 @@ pub fn open_files(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-pub fn certificates(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn certificates(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     for node in facts.of_nodes() {
         // Most ports of a node share one file.

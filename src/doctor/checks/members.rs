@@ -16,7 +16,7 @@ const JUST_HEARD: Duration = Duration::from_millis(500);
 /// A broker that is merely down or cut off is fenced before this time.
 const DEAF_AFTER_MS: i64 = 10_000;
 
-pub fn quorum(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn quorum(facts: &Facts) -> Vec<Finding> {
     let voters: Vec<RaftNodeId> =
         facts.members.iter().filter(|member| member.voter).map(|member| member.node).collect();
     let down: Vec<BrokerId> = voters.iter().filter(|voter| is_down(facts, **voter)).map(|voter| voter.node).collect();
@@ -98,7 +98,7 @@ fn is_down(facts: &Facts, voter: RaftNodeId) -> bool {
     voter != report.leader && !is_heard
 }
 
-pub fn nodes(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn nodes(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (id, state) in &facts.nodes {
         let broker = facts.image.brokers.get(id);
@@ -174,7 +174,7 @@ fn dev_start(facts: &Facts, node: BrokerId) -> Option<String> {
     Some(format!("highwater dev start {node} {}", option("--dir", root)))
 }
 
-pub fn versions(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn versions(facts: &Facts) -> Vec<Finding> {
     let mut by_version: BTreeMap<&str, Vec<BrokerId>> = BTreeMap::new();
     for (id, state) in &facts.nodes {
         let version = match (state, facts.image.brokers.get(id)) {

@@ -8,7 +8,7 @@ use highwater_text::quoting::operand;
 use highwater_text::words::listed;
 use std::collections::BTreeSet;
 
-pub fn links(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn links(facts: &Facts) -> Vec<Finding> {
     let (image, mut findings) = (&facts.image, Vec::new());
     for link in image.mirrors.links.values() {
         let (name, status) = (&link.name, format!("highwater mirror status {}", operand(&link.name)));

@@ -7,7 +7,7 @@ use highwater_proto::admin::Severity::{Note, Warning};
 use highwater_text::words::{counted, listed, named};
 use std::collections::BTreeSet;
 
-pub fn racks(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn racks(facts: &Facts) -> Vec<Finding> {
     let image = &facts.image;
     let rack_of = |id: &BrokerId| image.brokers.get(id)?.registration.rack.as_deref();
     let racks: BTreeSet<&str> =

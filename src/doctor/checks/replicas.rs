@@ -17,7 +17,7 @@ struct Affected<'a> {
     brokers: BTreeSet<BrokerId>,
 }
 
-pub fn replicas(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn replicas(facts: &Facts) -> Vec<Finding> {
     let image = &facts.image;
     let [mut offline, mut lost, mut below_min, mut behind, mut single]: [Affected<'_>; 5] = Default::default();
     for topic in image.topics.values() {

@@ -5,7 +5,7 @@ use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::Warning;
 use highwater_text::words::named;
 
-pub fn bucket(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     let blocked: Vec<_> = facts.of_nodes().filter(|node| !node.tier_problem.is_empty()).collect();
     let controller = facts.report.as_ref().map(|report| report.leader.node.0);

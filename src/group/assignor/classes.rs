@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A set of topics with the same subscribers. Invariants: `members` are positions in the problem's list, ascending, at
 /// least one; all `topics` exist.
 #[derive(Debug, PartialEq, Eq)]
-pub struct TopicClass {
+pub(crate) struct TopicClass {
     pub members: Vec<usize>,
     pub topics: Vec<TopicId>,
 }
 
 /// Returns the classes, those with the fewest subscribers first: partitions that few members can own are assigned
 /// before those that many can own.
-pub fn classes(members: &[Subscriber<'_>], topics: &Topics) -> Vec<TopicClass> {
+pub(crate) fn classes(members: &[Subscriber<'_>], topics: &Topics) -> Vec<TopicClass> {
     let mut subscriptions: BTreeMap<&BTreeSet<TopicId>, Vec<usize>> = BTreeMap::new();
     for (position, member) in members.iter().enumerate() {
         subscriptions.entry(member.topics).or_default().push(position);

@@ -48,7 +48,7 @@ impl Assignor {
         }
     }
 
-    pub fn named(name: &str) -> Option<Assignor> {
+    pub(crate) fn named(name: &str) -> Option<Assignor> {
         Assignor::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
 }

@@ -9,7 +9,7 @@ use super::problem::{Owned, Subscriber, Topics};
 use highwater_ids::TopicId;
 use std::collections::BTreeMap;
 
-pub fn assign(members: &[Subscriber<'_>], topics: &Topics, classes: &[TopicClass]) -> Vec<Owned> {
+pub(crate) fn assign(members: &[Subscriber<'_>], topics: &Topics, classes: &[TopicClass]) -> Vec<Owned> {
     let mut targets = vec![Owned::new(); members.len()];
     for class in classes {
         let mut sizes: BTreeMap<i32, Vec<TopicId>> = BTreeMap::new();

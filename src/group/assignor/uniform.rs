@@ -33,7 +33,7 @@ struct TopicOwnership {
     taken: Vec<bool>,
 }
 
-pub fn assign(members: &[Subscriber<'_>], topics: &Topics, classes: &[TopicClass]) -> Vec<Owned> {
+pub(crate) fn assign(members: &[Subscriber<'_>], topics: &Topics, classes: &[TopicClass]) -> Vec<Owned> {
     let mut shares = retain(members, topics, classes);
     let mut loads = vec![0; members.len()];
     for share in &shares {

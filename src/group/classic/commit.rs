@@ -64,7 +64,7 @@ impl Group {
     }
 
     /// Handles the outcome of a commit. No request waits for a commit that was abandoned.
-    pub fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
+    pub(crate) fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
         if outcome.is_ok() {
             self.draft.committed(attempt);
         }

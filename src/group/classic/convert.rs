@@ -12,7 +12,7 @@ use highwater_metadata::group_change::{ClassicMember, GroupMember, RebalanceReas
 
 /// The state that the state machine of one protocol hands over to that of the other.
 #[derive(Clone, Debug)]
-pub struct Handover {
+pub(crate) struct Handover {
     /// The generation or epoch that members were told.
     pub epoch: i32,
     /// The highest generation or epoch that was given out. The next one must be above it.
@@ -25,7 +25,7 @@ pub struct Handover {
 
 impl Group {
     /// Hands over all members with their committed assignments. Members with a parked request are told to join again.
-    pub fn hand_over(mut self) -> (Handover, Vec<Effect>) {
+    pub(crate) fn hand_over(mut self) -> (Handover, Vec<Effect>) {
         let effects = self.end(GroupError::RebalanceInProgress);
         // Leave out new members whose first JoinGroup is parked. Such a client may be gone, and the others would wait
         // for it. If it is there, it joins again and loses nothing.
@@ -54,7 +54,7 @@ impl Group {
 
     /// Creates a classic group from a group of the consumer protocol that has only classic members left. They must join
     /// again.
-    pub fn take_over(rules: Rules, handover: Handover, now: Millis) -> (Group, Vec<Effect>) {
+    pub(crate) fn take_over(rules: Rules, handover: Handover, now: Millis) -> (Group, Vec<Effect>) {
         let mut group = Group::new(rules, now);
         group.generation = handover.epoch;
         group.highest_issued_epoch = handover.highest_issued_epoch;
@@ -80,16 +80,16 @@ impl Group {
     }
 
     /// Marks these members as changed, so that the next write holds them.
-    pub fn mark_members_changed(&mut self, members: &[String]) {
+    pub(crate) fn mark_members_changed(&mut self, members: &[String]) {
         members.iter().for_each(|id| self.draft.mark_changed(id));
     }
 
-    pub fn rules(&self) -> &Rules {
+    pub(crate) fn rules(&self) -> &Rules {
         &self.rules
     }
 
     /// Returns each member's metadata for its first protocol, and its assignment.
-    pub fn subscriptions_and_assignments(&self) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
+    pub(crate) fn subscriptions_and_assignments(&self) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
         self.members.values().map(|member| {
             let first = member.protocols.first().map(|(_, blob)| self.draft.bytes(*blob)).unwrap_or_default();
             (first, member.assignment.clone())

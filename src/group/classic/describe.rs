@@ -25,7 +25,7 @@ pub struct MemberDescription {
 }
 
 impl Group {
-    pub fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         let is_stable = self.phase == Phase::Stable;
         let protocol = self.protocol.clone().filter(|_| is_stable).unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| MemberDescription {
@@ -41,7 +41,7 @@ impl Group {
     }
 
     /// Returns the protocol metadata of all members, each distinct value once.
-    pub fn metadata(&self) -> impl Iterator<Item = Bytes> + '_ {
+    pub(crate) fn metadata(&self) -> impl Iterator<Item = Bytes> + '_ {
         let named = self.members.values().flat_map(|member| member.protocols.iter().map(|(_, blob)| *blob));
         named.collect::<BTreeSet<_>>().into_iter().map(|blob| self.draft.bytes(blob))
     }

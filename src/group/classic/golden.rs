@@ -84,7 +84,7 @@ fn show(bytes: &Bytes) -> String {
 }
 
 impl Harness {
-    pub fn new(rules: Rules) -> Harness {
+    pub(crate) fn new(rules: Rules) -> Harness {
         let group = Group::new(rules, 0);
         Harness { rules, group, tickets: 0, ids: 0, wanted: None, stored: None, out: String::new() }
     }
@@ -134,7 +134,7 @@ impl Harness {
         stored.after(write, revision).expect("the write follows the stored state")
     }
 
-    pub fn run(&mut self, now: Millis, line: &Line<'_>) {
+    pub(crate) fn run(&mut self, now: Millis, line: &Line<'_>) {
         let who = line.words.get(1).copied().unwrap_or_default();
         let instance = line.option("instance");
         match line.words[0] {

@@ -90,7 +90,7 @@ pub(super) enum CommitKind {
 /// coming generation. `joining`, `supporters` and `bytes` equal a fresh count over the members. No session or pending
 /// id ends before `earliest_deadline`.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     pub(super) rules: Rules,
     pub(super) phase: Phase,
     pub(super) generation: i32,
@@ -136,7 +136,7 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(rules: Rules, now: Millis) -> Group {
+    pub(crate) fn new(rules: Rules, now: Millis) -> Group {
         Group {
             rules,
             phase: Phase::Empty,
@@ -184,12 +184,12 @@ impl Group {
     }
 
     /// Returns the size in bytes of all members, without their assignments, and of ids that were given out.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Reports how near the group is to its limits, for metrics.
-    pub fn note_usage(&self) {
+    pub(crate) fn note_usage(&self) {
         let mut peaks = MemberPeaks { name_bytes: self.protocol_type.len(), ..MemberPeaks::default() };
         let mut bytes = self.bytes;
         for (id, member) in &self.members {
@@ -275,19 +275,19 @@ impl Group {
         std::mem::take(&mut self.effects)
     }
 
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
-    pub fn protocol_type(&self) -> &str {
+    pub(crate) fn protocol_type(&self) -> &str {
         &self.protocol_type
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    pub fn check_alive(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_alive(&self) -> Result<(), GroupError> {
         if self.phase == Phase::Dead { Err(self.end_error.clone()) } else { Ok(()) }
     }
 }

@@ -6,7 +6,7 @@ use crate::timers::Millis;
 
 impl Group {
     /// Handles a heartbeat, which is answered at once.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         member: &str,
         instance: Option<&str>,

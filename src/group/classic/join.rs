@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 impl Group {
     /// Handles a JoinGroup request. `fresh_id` becomes the id of a member that has none.
-    pub fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
+    pub(crate) fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.admit(ticket, join, fresh_id, now) {
             self.effects.push(Effect::Joined(ticket, Err(error)));
         }

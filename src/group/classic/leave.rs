@@ -10,7 +10,7 @@ use highwater_metadata::group_change::RebalanceReason;
 impl Group {
     /// Handles a LeaveGroup request, and returns a result for each member. An operator may name a static member by its
     /// instance id alone.
-    pub fn leave(&mut self, leavers: &[Leaver], now: Millis) -> (Vec<Result<(), GroupError>>, Vec<Effect>) {
+    pub(crate) fn leave(&mut self, leavers: &[Leaver], now: Millis) -> (Vec<Result<(), GroupError>>, Vec<Effect>) {
         let mut reasons = Vec::new();
         let mut client_reason = None;
         let mut given_up = false;

@@ -30,7 +30,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn restore(stored: &ClassicMember, now: Millis) -> Member {
+    pub(crate) fn restore(stored: &ClassicMember, now: Millis) -> Member {
         let session_timeout = to_millis(stored.session_timeout_ms);
         Member {
             instance: stored.instance_id.clone(),
@@ -48,7 +48,7 @@ impl Member {
         }
     }
 
-    pub fn stored(&self, assignment: Bytes) -> GroupMember {
+    pub(crate) fn stored(&self, assignment: Bytes) -> GroupMember {
         GroupMember::Classic(ClassicMember {
             instance_id: self.instance.clone(),
             client_id: self.client_id.clone(),
@@ -62,18 +62,18 @@ impl Member {
 
     /// Returns when the member's session ends. It does not end while a request of the member is parked, because the
     /// client is waiting for the answer. A new member is the exception: its first join is parked for a limited time.
-    pub fn expires_at(&self) -> Option<Millis> {
+    pub(crate) fn expires_at(&self) -> Option<Millis> {
         let is_there = !self.is_new && (self.joining.is_some() || self.syncing.is_some());
         (!is_there).then_some(self.session_deadline)
     }
 
-    pub fn metadata(&self, protocol: &str, draft: &Draft) -> Bytes {
+    pub(crate) fn metadata(&self, protocol: &str, draft: &Draft) -> Bytes {
         let found = self.protocols.iter().find(|(name, _)| name == protocol);
         found.map(|(_, blob)| draft.bytes(*blob)).unwrap_or_default()
     }
 
     /// Tells whether the member has these protocols in this order, with the same metadata.
-    pub fn has_protocols(&self, protocols: &[(String, Bytes)], draft: &Draft) -> bool {
+    pub(crate) fn has_protocols(&self, protocols: &[(String, Bytes)], draft: &Draft) -> bool {
         let same = |((mine, blob), (name, metadata)): (&(String, BlobId), &(String, Bytes))| {
             mine == name && draft.bytes(*blob) == *metadata
         };
@@ -81,7 +81,7 @@ impl Member {
     }
 
     /// Estimates the member's size in the committed state, with its protocols' metadata, but without its assignment.
-    pub fn bytes(&self, id: &str, draft: &Draft) -> usize {
+    pub(crate) fn bytes(&self, id: &str, draft: &Draft) -> usize {
         let protocols = self.protocols.iter().map(|(name, blob)| name.len() + draft.bytes(*blob).len());
         let instance = self.instance.as_deref().unwrap_or_default();
         member_bytes([id, instance, &self.client_id, &self.client_host], protocols)

@@ -36,6 +36,7 @@ mod sync;
 mod tests;
 mod upkeep;
 
-pub use convert::Handover;
+pub(crate) use convert::Handover;
 pub use describe::{Description, MemberDescription};
-pub use group::{Group, Phase};
+pub(crate) use group::Group;
+pub use group::Phase;

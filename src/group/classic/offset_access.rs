@@ -8,7 +8,7 @@ use crate::timers::Millis;
 impl Group {
     /// Checks whether the caller may commit offsets now. It may while members are joining again, because it still owns
     /// its partitions.
-    pub fn check_offset_commit(
+    pub(crate) fn check_offset_commit(
         &mut self,
         member: &str,
         instance: Option<&str>,
@@ -35,7 +35,7 @@ impl Group {
 
     /// Checks whether a producer may commit these offsets in its transaction. A rebalance does not prevent that,
     /// because the next owner of a partition waits for the end of the transaction. The session is not renewed.
-    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+    pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         self.check_alive()?;
         if !commit.names_member() || commit.generation < 0 && self.phase == Phase::Empty {
             return Ok(());

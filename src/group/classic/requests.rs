@@ -38,7 +38,7 @@ pub struct Join {
 
 impl Join {
     /// Checks the fields that can be checked without the group.
-    pub fn check(&self, rules: &Rules) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, rules: &Rules) -> Result<(), GroupError> {
         let session = self.session_timeout();
         if !(rules.session_min_ms..=rules.session_max_ms).contains(&session) {
             return Err(GroupError::InvalidSessionTimeout);
@@ -68,22 +68,22 @@ impl Join {
     }
 
     /// Estimates the size in bytes of the member that this join would add.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes_with_id(&self.member)
     }
 
     /// Estimates the same for a member that gets the id `id`.
-    pub fn bytes_with_id(&self, id: &str) -> usize {
+    pub(crate) fn bytes_with_id(&self, id: &str) -> usize {
         let protocols = self.protocols.iter().map(|(name, metadata)| name.len() + metadata.len());
         let instance = self.instance.as_deref().unwrap_or_default();
         member_bytes([id, instance, &self.client_id, &self.client_host], protocols)
     }
 
-    pub fn session_timeout(&self) -> Millis {
+    pub(crate) fn session_timeout(&self) -> Millis {
         to_millis(self.session_timeout_ms)
     }
 
-    pub fn rebalance_timeout(&self) -> Millis {
+    pub(crate) fn rebalance_timeout(&self) -> Millis {
         to_millis(if self.rebalance_timeout_ms < 0 { self.session_timeout_ms } else { self.rebalance_timeout_ms })
     }
 }

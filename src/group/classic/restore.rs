@@ -11,7 +11,7 @@ use highwater_metadata::image::groups;
 impl Group {
     /// Restores a group from its committed state when its coordinator moves. Members and generation stay the same, and
     /// sessions start anew. If the last write was torn, nobody has been told of it, and everyone must join again.
-    pub fn restore(rules: Rules, stored: &groups::Group, now: Millis) -> Group {
+    pub(crate) fn restore(rules: Rules, stored: &groups::Group, now: Millis) -> Group {
         let mut group = Group::new(rules, now);
         group.is_stored = true;
         group.draft = Draft::restore(stored);

@@ -13,7 +13,7 @@ use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 
 impl Group {
-    pub fn sync(&mut self, ticket: Ticket, sync: SyncGroup, now: Millis) -> Vec<Effect> {
+    pub(crate) fn sync(&mut self, ticket: Ticket, sync: SyncGroup, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.take_sync(ticket, sync, now) {
             self.effects.push(Effect::Synced(ticket, Err(error)));
         }

@@ -10,7 +10,7 @@ use highwater_metadata::group_change::RebalanceReason;
 impl Group {
     /// Handles the deadlines that have passed: removes silent members and unused ids, opens the barrier, and reports a
     /// group that has been empty for long.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
         if self.phase == Phase::Dead {
             return Vec::new();
         }
@@ -66,7 +66,7 @@ impl Group {
 
     /// Returns when [`Group::tick`] has something to do if no other event comes before. The time may be too early,
     /// because a heartbeat does not move it.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.phase == Phase::Dead {
             return None;
         }
@@ -97,7 +97,7 @@ impl Group {
     }
 
     /// Starts every session anew. The coordinator itself was asleep, so it cannot tell whether its members were silent.
-    pub fn restart_sessions(&mut self, now: Millis) {
+    pub(crate) fn restart_sessions(&mut self, now: Millis) {
         for member in self.members.values_mut() {
             // A new member that waits for a rebalance has longer.
             member.session_deadline = member.session_deadline.max(now + member.session_timeout);
@@ -114,7 +114,7 @@ impl Group {
 
     /// Ends the group on this coordinator, because the coordinator moved or the group is deleted. Parked requests and
     /// all later ones are refused with `why`.
-    pub fn end(&mut self, why: GroupError) -> Vec<Effect> {
+    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
         for member in self.members.values_mut() {
             if let Some(ticket) = member.joining.take() {
                 self.effects.push(Effect::Joined(ticket, Err(why.clone())));
@@ -132,7 +132,7 @@ impl Group {
     }
 
     /// Brings an empty group back after its deletion failed.
-    pub fn revive_empty(&mut self, now: Millis) {
+    pub(crate) fn revive_empty(&mut self, now: Millis) {
         assert!(self.members.is_empty(), "only empty groups are deleted");
         self.phase = Phase::Empty;
         self.empty_check = Some(now + self.rules.empty_check_ms);

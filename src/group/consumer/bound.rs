@@ -79,7 +79,7 @@ impl Group {
     }
 
     /// Reports how near the group is to its limits, for metrics.
-    pub fn note_usage(&self) {
+    pub(crate) fn note_usage(&self) {
         let pattern_bytes = self.patterns.keys().map(String::len).max().unwrap_or(0);
         let mut peaks = MemberPeaks { pattern_bytes, ..MemberPeaks::default() };
         for (id, member) in &self.members {

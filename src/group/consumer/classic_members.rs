@@ -20,7 +20,7 @@ use highwater_wire::embedded::{self, CONSUMER, Named, Subscription};
 impl Group {
     /// Handles the JoinGroup of a classic member, which joins the group or takes its next step. `fresh_id` becomes the
     /// id of a member that has none.
-    pub fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
+    pub(crate) fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.take_join(ticket, join, fresh_id, now) {
             self.effects.push(Effect::Joined(ticket, Err(error)));
         }
@@ -152,7 +152,7 @@ impl Group {
     }
 
     /// Answers a SyncGroup. It never waits, because the assignment was committed before the JoinGroup was answered.
-    pub fn sync(&mut self, ticket: Ticket, sync: &SyncGroup, now: Millis) -> Vec<Effect> {
+    pub(crate) fn sync(&mut self, ticket: Ticket, sync: &SyncGroup, now: Millis) -> Vec<Effect> {
         let answer = self.synced(sync, now);
         self.effects.push(Effect::Synced(ticket, answer));
         self.take_effects()
@@ -185,7 +185,7 @@ impl Group {
 
     /// Handles a heartbeat of the classic protocol. The error `RebalanceInProgress` tells the member to join again for
     /// its next step.
-    pub fn classic_heartbeat(
+    pub(crate) fn classic_heartbeat(
         &mut self,
         id: &str,
         instance: Option<&str>,
@@ -214,7 +214,7 @@ impl Group {
 
     /// Handles one member of a LeaveGroup request. Operators name static members by their instance id alone, and may
     /// remove members of either protocol.
-    pub fn classic_leave(&mut self, leaver: &Leaver, now: Millis) -> (Result<(), GroupError>, Vec<Effect>) {
+    pub(crate) fn classic_leave(&mut self, leaver: &Leaver, now: Millis) -> (Result<(), GroupError>, Vec<Effect>) {
         let outcome = self.take_leaver(leaver);
         self.process_changes(now);
         (outcome, self.take_effects())

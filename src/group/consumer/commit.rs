@@ -33,7 +33,7 @@ impl Group {
     }
 
     /// Handles the outcome of a write, and answers the members whose changes it held.
-    pub fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
+    pub(crate) fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
         if outcome.is_ok() {
             self.draft.committed(attempt);
             for member in self.members.values_mut() {

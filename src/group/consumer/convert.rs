@@ -24,7 +24,7 @@ use highwater_wire::embedded::{self, CONSUMER};
 use std::sync::Arc;
 
 /// Checks whether a member of the new protocol may convert this classic group.
-pub fn may_upgrade(name: &str, group: &classic::Group, rules: &Rules) -> Result<(), GroupError> {
+pub(crate) fn may_upgrade(name: &str, group: &classic::Group, rules: &Rules) -> Result<(), GroupError> {
     if refuses(&limits::CONSUMER_GROUP_SIZE, name, "another member", group.member_count() + 1, rules.consumer.size_max)
     {
         return Err(GroupError::GroupFull);
@@ -34,7 +34,7 @@ pub fn may_upgrade(name: &str, group: &classic::Group, rules: &Rules) -> Result<
 
 /// Tells whether this classic group can be converted. An empty group always can. Other groups can if the policy allows
 /// it and all members are consumers whose bytes can be read.
-pub fn is_upgradable(group: &classic::Group, rules: &Rules) -> bool {
+pub(crate) fn is_upgradable(group: &classic::Group, rules: &Rules) -> bool {
     let is_readable = |(subscription, assignment)| {
         embedded::subscription(&subscription).is_some() && embedded::read_assignment(&assignment).is_some()
     };
@@ -45,7 +45,7 @@ pub fn is_upgradable(group: &classic::Group, rules: &Rules) -> bool {
 
 impl Group {
     /// Creates a group of this protocol from the members of a classic group.
-    pub fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
         let mut group = Group::new(name, rules, handover.epoch, now);
         group.set_image(image);
         group.seen = image.topic_ids.clone();
@@ -119,13 +119,13 @@ impl Group {
         self.mark_changed(id);
     }
 
-    pub fn rules(&self) -> &Rules {
+    pub(crate) fn rules(&self) -> &Rules {
         &self.rules
     }
 
     /// Tells whether the group must become classic. All of its members speak the classic protocol, and the policy and
     /// the size limit allow it.
-    pub fn wants_downgrade(&self) -> bool {
+    pub(crate) fn wants_downgrade(&self) -> bool {
         self.rules.consumer.downgrades
             && self.end_error.is_none()
             && !self.members.is_empty()
@@ -135,7 +135,7 @@ impl Group {
 
     /// Hands all members over to the classic protocol. Members with a parked request are told to join again, and those
     /// that are leaving are told that they have left.
-    pub fn hand_over(mut self) -> (Handover, Vec<Effect>) {
+    pub(crate) fn hand_over(mut self) -> (Handover, Vec<Effect>) {
         let mut effects: Vec<Effect> = std::mem::take(&mut self.leavers)
             .into_iter()
             .map(|(ticket, answer, _)| Effect::HeartbeatAnswered(ticket, Ok(answer)))
@@ -185,7 +185,7 @@ fn to_classic_member(stored: ConsumerMember, classic: ClassicPart, first: &Bytes
 /// Finishes a conversion to the classic protocol whose write was torn. Members that the write did not reach are
 /// converted as it would have done. Members that speak only the new protocol have left, and stay out. Returns the
 /// group, and the ids of the converted members, which must be written again.
-pub fn finish_torn_downgrade(stored: &groups::Group, image: &Image) -> (groups::Group, Vec<String>) {
+pub(crate) fn finish_torn_downgrade(stored: &groups::Group, image: &Image) -> (groups::Group, Vec<String>) {
     let mut whole = stored.clone();
     let mut changed = Vec::new();
     for (id, member) in &stored.members {

@@ -25,7 +25,7 @@ impl Phase {
     }
 
     /// Returns the state as a label of a metric.
-    pub fn label(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         match self {
             Phase::Empty => "empty",
             Phase::Assigning => "assigning",
@@ -62,7 +62,7 @@ pub struct MemberDescription {
 }
 
 impl Group {
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         if self.end_error.is_some() {
             Phase::Dead
         } else if self.members.is_empty() {
@@ -76,7 +76,7 @@ impl Group {
         }
     }
 
-    pub fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         let members = self.members.iter().map(|(id, member)| {
             let stored = &member.stored;
             MemberDescription {
@@ -103,7 +103,7 @@ impl Group {
     }
 
     /// Tells whether any member subscribes to the topic, by name or by pattern.
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
         let id = self.image.topic_ids.get(topic);
         let matches =
             |text: &String| id.is_some_and(|id| self.patterns.get(text).is_some_and(|topics| topics.contains(id)));

@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// member that is assigned it or has still to revoke it. `parked_members` holds the members with a parked request.
 /// `assignment_epoch` is at most `epoch`, and smaller only while `causes` is set.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     pub(super) name: String,
     pub(super) rules: Rules,
     /// The metadata image that the current event sees, for topics and configs.
@@ -84,7 +84,7 @@ pub(super) struct Owner {
 impl Group {
     /// Creates a group without members. Its epochs continue from `epoch`, so that the generations of a group's name
     /// never go back.
-    pub fn new(name: &str, rules: Rules, epoch: i32, now: Millis) -> Group {
+    pub(crate) fn new(name: &str, rules: Rules, epoch: i32, now: Millis) -> Group {
         Group {
             name: name.to_string(),
             rules,
@@ -118,7 +118,7 @@ impl Group {
     }
 
     /// Sets the metadata image that the next event sees. It is called before each event.
-    pub fn set_image(&mut self, image: &Arc<Image>) {
+    pub(crate) fn set_image(&mut self, image: &Arc<Image>) {
         if self.image.index != image.index {
             self.image = image.clone();
         }
@@ -200,12 +200,8 @@ impl Group {
         std::mem::take(&mut self.effects)
     }
 
-    pub fn epoch(&self) -> i32 {
-        self.epoch
-    }
-
     /// Returns the size of all members in bytes: their descriptions, assignments and targets.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.counted.description + self.counted.partition_lists
     }
 
@@ -220,11 +216,7 @@ impl Group {
         sum == (self.counted.description, self.counted.partition_lists) && supporters == self.supporters
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
-    }
-
-    pub fn is_stored(&self) -> bool {
-        self.is_stored
     }
 }

@@ -16,7 +16,7 @@ use highwater_telemetry::limits;
 
 impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].
-    pub fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
+    pub(crate) fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.take_heartbeat(ticket, beat, now) {
             self.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
         }
@@ -26,7 +26,12 @@ impl Group {
 
     /// Handles the heartbeat of the member that converts a classic group to this protocol. On an error the caller drops
     /// this group and keeps the classic one.
-    pub fn first_heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<Vec<Effect>, GroupError> {
+    pub(crate) fn first_heartbeat(
+        &mut self,
+        ticket: Ticket,
+        beat: Heartbeat,
+        now: Millis,
+    ) -> Result<Vec<Effect>, GroupError> {
         self.take_heartbeat(ticket, beat, now)?;
         if !self.is_storable() {
             return Err(GroupError::MemberTooLarge);

@@ -62,7 +62,7 @@ pub(super) enum Request {
 
 impl Request {
     /// Returns the effect that answers the request with an error.
-    pub fn refusal(self, why: GroupError) -> Effect {
+    pub(crate) fn refusal(self, why: GroupError) -> Effect {
         match self {
             Request::Heartbeat(ticket) => Effect::HeartbeatAnswered(ticket, Err(why)),
             Request::Join(ticket) => Effect::Joined(ticket, Err(why)),
@@ -71,13 +71,13 @@ impl Request {
 }
 
 impl Member {
-    pub fn rebalance_timeout(&self) -> Millis {
+    pub(crate) fn rebalance_timeout(&self) -> Millis {
         to_millis(self.stored.rebalance_timeout_ms)
     }
 
     /// Returns the deadline for the member's part in the rebalance, if it still has one to do. A member that says it
     /// revoked everything has no deadline, because its parked heartbeat only waits for Raft.
-    pub fn unmet_rebalance_deadline(&self) -> Option<Millis> {
+    pub(crate) fn unmet_rebalance_deadline(&self) -> Option<Millis> {
         let owned = self.parked.as_ref().and_then(|parked| parked.owned.as_ref());
         let has_revoked = self.stored.state == MemberState::Unrevoked
             && owned
@@ -87,16 +87,16 @@ impl Member {
 
     /// Tells whether the member has reached its target and all of its state is committed. A heartbeat then tells it
     /// nothing new.
-    pub fn is_reconciled_and_saved(&self, assignment_epoch: i32) -> bool {
+    pub(crate) fn is_reconciled_and_saved(&self, assignment_epoch: i32) -> bool {
         self.unsaved.is_none() && self.is_reconciled(assignment_epoch)
     }
 
-    pub fn is_reconciled(&self, assignment_epoch: i32) -> bool {
+    pub(crate) fn is_reconciled(&self, assignment_epoch: i32) -> bool {
         self.stored.state == MemberState::Stable && self.stored.member_epoch == assignment_epoch
     }
 
     /// Estimates the member's present size.
-    pub fn count(&self, id: &str, draft: &Draft) -> MemberBytes {
+    pub(crate) fn count(&self, id: &str, draft: &Draft) -> MemberBytes {
         let stored = &self.stored;
         let texts = [&stored.instance_id, &stored.rack_id, &stored.subscribed_regex].into_iter().flatten();
         let texts = texts.chain(&stored.subscribed_topics).chain([&stored.client_id, &stored.client_host]);
@@ -109,24 +109,24 @@ impl Member {
     }
 
     /// Returns the partitions that no other member may have now: the assigned ones, and those still to be revoked.
-    pub fn held(&self) -> impl Iterator<Item = (TopicId, i32)> + '_ {
+    pub(crate) fn held(&self) -> impl Iterator<Item = (TopicId, i32)> + '_ {
         let each = self.stored.assigned.iter().chain(&self.stored.pending_revocation);
         each.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
     }
 
     /// Returns the oldest epoch that the member may still take for its own, because the answer with the next one may
     /// have got lost.
-    pub fn oldest_known_epoch(&self) -> i32 {
+    pub(crate) fn oldest_known_epoch(&self) -> i32 {
         let stored = &self.stored;
         let is_before = (1..stored.member_epoch).contains(&stored.previous_epoch);
         if is_before { stored.previous_epoch } else { stored.member_epoch.max(0) }
     }
 
-    pub fn is_assigned(&self, (topic, partition): (TopicId, i32)) -> bool {
+    pub(crate) fn is_assigned(&self, (topic, partition): (TopicId, i32)) -> bool {
         self.stored.assigned.get(&topic).is_some_and(|assigned| assigned.binary_search(&partition).is_ok())
     }
 
-    pub fn is_classic(&self) -> bool {
+    pub(crate) fn is_classic(&self) -> bool {
         self.stored.classic.is_some()
     }
 }

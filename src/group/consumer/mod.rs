@@ -37,6 +37,6 @@ pub(super) mod testing;
 mod upkeep;
 mod visibility;
 
-pub use convert::{finish_torn_downgrade, is_upgradable, may_upgrade};
+pub(crate) use convert::{finish_torn_downgrade, is_upgradable, may_upgrade};
 pub use describe::{Description, MemberDescription, Phase};
-pub use group::Group;
+pub(crate) use group::Group;

@@ -9,7 +9,7 @@ impl Group {
     /// Checks whether the caller may commit offsets of these partitions now. `epoch` is the member's epoch, or a
     /// classic member's generation. `knows_epochs` tells whether the request's version supports member epochs. An older
     /// epoch is accepted if the member has held all the partitions since then (KIP-1251).
-    pub fn check_offset_commit<'a>(
+    pub(crate) fn check_offset_commit<'a>(
         &self,
         member: &str,
         instance: Option<&str>,
@@ -39,7 +39,7 @@ impl Group {
     }
 
     /// Checks whether a producer may commit these offsets in its transaction.
-    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+    pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         if !commit.names_member() {
             return self.check_alive();
         }
@@ -53,7 +53,7 @@ impl Group {
     }
 
     /// Checks whether the caller may fetch offsets now. A caller that names no member always may.
-    pub fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
+    pub(crate) fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         self.check_alive()?;
         match member {
             None if epoch < 0 => Ok(()),

@@ -6,7 +6,7 @@ use highwater_metadata::group_change::{ConsumerMember, MemberState, TopicPartiti
 
 /// The member's state after the step. Invariant: `assigned` and `pending_revocation` share no partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub(crate) struct Step {
     pub epoch: i32,
     pub state: MemberState,
     pub assigned: TopicPartitions,
@@ -15,7 +15,7 @@ pub struct Step {
 
 /// Returns the member's next step, or `None` if it has none to take now. `owned` holds the partitions that the member
 /// reports as its own; `None` if it reports nothing. `is_free` tells whether no other member holds a partition.
-pub fn next(
+pub(crate) fn next(
     member: &ConsumerMember,
     target_epoch: i32,
     owned: Option<&TopicPartitions>,
@@ -58,7 +58,7 @@ fn still_owns(owned: Option<&TopicPartitions>, partitions: &TopicPartitions) -> 
 }
 
 /// Tells whether every partition of `inner` is in `outer`.
-pub fn is_subset(inner: &TopicPartitions, outer: &TopicPartitions) -> bool {
+pub(crate) fn is_subset(inner: &TopicPartitions, outer: &TopicPartitions) -> bool {
     inner.iter().all(|(topic, partitions)| {
         let outer = outer.get(topic);
         partitions.iter().all(|partition| outer.is_some_and(|outer| outer.binary_search(partition).is_ok()))
@@ -66,7 +66,7 @@ pub fn is_subset(inner: &TopicPartitions, outer: &TopicPartitions) -> bool {
 }
 
 /// Splits `held` into the partitions that are in `target` and those that are not.
-pub fn overlap_and_rest(held: &TopicPartitions, target: &TopicPartitions) -> (TopicPartitions, TopicPartitions) {
+pub(crate) fn overlap_and_rest(held: &TopicPartitions, target: &TopicPartitions) -> (TopicPartitions, TopicPartitions) {
     (intersection(held, target), difference(held, target))
 }
 

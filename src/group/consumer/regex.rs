@@ -18,7 +18,7 @@ const CACHE_BYTES_MAX: usize = 1 << 20;
 pub struct Pattern(Regex);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PatternError {
+pub(crate) enum PatternError {
     #[error("the pattern is invalid")]
     Invalid,
     #[error("the pattern is too large")]
@@ -31,7 +31,7 @@ impl Pattern {
     }
 
     /// Compiles a text of at most `bytes_max`.
-    pub fn within(text: &str, bytes_max: usize) -> Result<Pattern, PatternError> {
+    pub(crate) fn within(text: &str, bytes_max: usize) -> Result<Pattern, PatternError> {
         if text.len() > bytes_max {
             return Err(PatternError::TooLarge);
         }
@@ -43,13 +43,13 @@ impl Pattern {
     }
 
     /// Compiles a text that was accepted before, perhaps under a higher limit. It is compiled once, not twice.
-    pub fn recompile(text: &str) -> Result<Pattern, PatternError> {
+    pub(crate) fn recompile(text: &str) -> Result<Pattern, PatternError> {
         Ok(Pattern(build_whole(&translated(text), usize::MAX)?))
     }
 
     /// Returns the topics that match. Internal topics match like any other, as in Kafka. A consumer that does not want
     /// them must use a pattern that excludes them.
-    pub fn resolve(&self, image: &Image) -> BTreeSet<TopicId> {
+    pub(crate) fn resolve(&self, image: &Image) -> BTreeSet<TopicId> {
         self.among(&image.topic_ids)
     }
 
@@ -57,7 +57,7 @@ impl Pattern {
         self.0.is_match(name)
     }
 
-    pub fn among<'a>(&self, topics: impl IntoIterator<Item = (&'a String, &'a TopicId)>) -> BTreeSet<TopicId> {
+    pub(crate) fn among<'a>(&self, topics: impl IntoIterator<Item = (&'a String, &'a TopicId)>) -> BTreeSet<TopicId> {
         let matching = topics.into_iter().filter(|(name, _)| self.0.is_match(name));
         matching.map(|(_, id)| *id).collect()
     }

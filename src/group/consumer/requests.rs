@@ -9,11 +9,11 @@ use highwater_telemetry::limits;
 use std::sync::Arc;
 
 /// The epoch of a member that joins, or joins again without partitions.
-pub const JOIN: i32 = 0;
+pub(crate) const JOIN: i32 = 0;
 /// The epoch with which a member leaves.
-pub const LEAVE: i32 = -1;
+pub(crate) const LEAVE: i32 = -1;
 /// The epoch with which a static member leaves to come back.
-pub const LEAVE_STATIC: i32 = -2;
+pub(crate) const LEAVE_STATIC: i32 = -2;
 
 /// A ConsumerGroupHeartbeat request. A field that is `None` has not changed since the last request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct HeartbeatAnswer {
 
 impl Heartbeat {
     /// Checks the fields that can be checked without the group.
-    pub fn check(&self, max: &Limits) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, max: &Limits) -> Result<(), GroupError> {
         let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
         let is_empty = |text: &Option<String>| text.as_ref().is_some_and(String::is_empty);
         if is_empty(&self.instance) {
@@ -94,7 +94,7 @@ impl Heartbeat {
     }
 
     /// Estimates how many bytes the group must keep of this heartbeat.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let texts = [&self.instance, &self.rack, &self.regex].into_iter().flatten().chain(self.topics.iter().flatten());
         let texts = texts.chain([&self.member, &self.client_id, &self.client_host]);
         texts.map(|text| text.len() + 8).sum()
@@ -102,7 +102,7 @@ impl Heartbeat {
 
     /// Tells whether the member sent all its fields, as it does after an error. The answer then holds the whole
     /// assignment.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         let has_subscription = self.topics.is_some() || self.regex.is_some();
         self.epoch == JOIN || self.rebalance_timeout_ms.is_some() && has_subscription && self.owned.is_some()
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 impl Group {
     /// Restores a group from its stored state. The caller calls [`Group::topics_changed`] next, which finds the topics
     /// that changed while there was no coordinator.
-    pub fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
         let mut group = Group::new(name, rules, stored.header.epoch(), now);
         group.set_image(image);
         group.seen = image.topic_ids.clone();

@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct PartitionCounts(pub BTreeMap<TopicId, i32>);
 
 impl PartitionCounts {
-    pub fn hash(&self) -> u64 {
+    pub(crate) fn hash(&self) -> u64 {
         digest(&self.0)
     }
 
     /// Returns a topic that is in only one of the two, or has another number of partitions in the other.
-    pub fn difference(&self, other: &PartitionCounts) -> Option<TopicId> {
+    pub(crate) fn difference(&self, other: &PartitionCounts) -> Option<TopicId> {
         let differs = |(topic, count): (&TopicId, &i32), there: &PartitionCounts| there.0.get(topic) != Some(count);
         let here = self.0.iter().find(|one| differs(*one, other));
         here.or_else(|| other.0.iter().find(|one| differs(*one, self))).map(|(topic, _)| *topic)

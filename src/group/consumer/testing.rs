@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// Adds a topic, or adds partitions to it. The topic's id is made from its name.
-pub fn topic(image: &mut Image, name: &str, partitions: i32) -> TopicId {
+pub(crate) fn topic(image: &mut Image, name: &str, partitions: i32) -> TopicId {
     let mut id = [0; 16];
     id.iter_mut().zip(name.bytes()).for_each(|(byte, letter)| *byte = letter);
     let id = TopicId(Uuid::from_bytes(id));

@@ -35,7 +35,7 @@ impl Group {
 
     /// Starts every session anew. The coordinator itself was asleep or is new, so it cannot tell whether its members
     /// were silent.
-    pub fn restart_sessions(&mut self, now: Millis) {
+    pub(crate) fn restart_sessions(&mut self, now: Millis) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.refresh_session(&id, now);
             let Some(member) = self.members.get_mut(&id) else { continue };
@@ -58,7 +58,7 @@ impl Group {
 
     /// Handles the deadlines that have passed: removes members whose time is over, repeats a failed write, and reports
     /// a group that has been empty for long.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
         if self.end_error.is_some() {
             return Vec::new();
         }
@@ -99,7 +99,7 @@ impl Group {
 
     /// Returns when [`Group::tick`] has something to do if no other event comes before. The time may be too early, but
     /// never too late.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.end_error.is_some() {
             return None;
         }
@@ -108,7 +108,7 @@ impl Group {
     }
 
     /// Starts a rebalance if subscribed topics were created or deleted, or got more partitions.
-    pub fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         if self.end_error.is_some() {
             return Vec::new();
         }
@@ -158,7 +158,7 @@ impl Group {
 
     /// Ends the group on this coordinator, because the coordinator moved or the group is deleted. Parked requests and
     /// all later ones are refused with `why`.
-    pub fn end(&mut self, why: GroupError) -> Vec<Effect> {
+    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
         for member in self.members.values_mut() {
             if let Some(parked) = member.parked.take() {
                 self.effects.push(parked.request.refusal(why.clone()));
@@ -174,7 +174,7 @@ impl Group {
     }
 
     /// Brings an empty group back after its deletion failed.
-    pub fn revive_empty(&mut self, now: Millis) {
+    pub(crate) fn revive_empty(&mut self, now: Millis) {
         assert!(self.members.is_empty(), "only empty groups are deleted");
         self.end_error = None;
         self.empty_check = Some(now + self.rules.empty_check_ms);

@@ -31,7 +31,7 @@ pub(super) enum VisibilityKey<'a> {
 }
 
 impl Visibility {
-    pub fn key(&self) -> VisibilityKey<'_> {
+    pub(crate) fn key(&self) -> VisibilityKey<'_> {
         match self {
             Visibility::All => VisibilityKey::All,
             Visibility::Permitted(permissions) => VisibilityKey::Permitted(&permissions.key),
@@ -39,7 +39,7 @@ impl Visibility {
         }
     }
 
-    pub fn includes(&self, image: &Image, topic: TopicId) -> bool {
+    pub(crate) fn includes(&self, image: &Image, topic: TopicId) -> bool {
         match self {
             Visibility::All => true,
             Visibility::Permitted(permissions) => {

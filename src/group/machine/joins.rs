@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 impl Machine {
     /// Handles a heartbeat of the consumer protocol. A member that joins converts a classic group, if that is allowed.
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         ticket: Ticket,
         name: &str,
@@ -39,13 +39,13 @@ impl Machine {
     }
 
     /// Refuses a member of a streams group while the group has members of another type.
-    pub fn check_streams_join(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_streams_join(&self) -> Result<(), GroupError> {
         let is_open = matches!(self, Machine::Streams(_)) || self.is_empty() || self.is_dead();
         if is_open { Ok(()) } else { Err(GroupError::OtherType(self.type_name())) }
     }
 
     /// Handles a heartbeat of a streams group. A member that joins converts an empty classic or consumer group.
-    pub fn streams_heartbeat(
+    pub(crate) fn streams_heartbeat(
         &mut self,
         ticket: Ticket,
         name: &str,
@@ -86,7 +86,7 @@ impl Machine {
 
     /// Converts a group of the consumer protocol to a classic one when only classic members are left. Called after each
     /// event.
-    pub fn downgrade(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn downgrade(&mut self, now: Millis) -> Vec<Effect> {
         match self {
             Machine::Consumer(group) if group.wants_downgrade() => self.become_classic(now),
             _ => Vec::new(),
@@ -104,7 +104,7 @@ impl Machine {
         effects
     }
 
-    pub fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
+    pub(crate) fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
         let mut effects = if join.member.is_empty() { self.give_up_streams(now) } else { Vec::new() };
         match self {
             Machine::Consumer(group) if group.phase() == consumer::Phase::Empty => effects = self.become_classic(now),

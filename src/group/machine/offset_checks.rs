@@ -7,7 +7,7 @@ use crate::timers::Millis;
 
 impl Machine {
     /// Checks that this caller may fetch offsets now; `None` if it names no member.
-    pub fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
+    pub(crate) fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         match self {
             // Anybody may fetch the offsets of a classic group. A share group has none.
             Machine::Classic(_) | Machine::Share(_) => Ok(()),
@@ -17,7 +17,7 @@ impl Machine {
     }
 
     /// Checks that a producer may commit these offsets in its transaction now.
-    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+    pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         match self {
             Machine::Classic(group) => group.check_transactional_commit(commit),
             Machine::Consumer(group) => group.check_transactional_commit(commit),
@@ -28,7 +28,7 @@ impl Machine {
 
     /// Checks that this caller may commit offsets of these partitions now. `knows_epochs` is true if the request's
     /// version carries member epochs (KIP-848).
-    pub fn check_offset_commit<'a>(
+    pub(crate) fn check_offset_commit<'a>(
         &mut self,
         member: &str,
         instance: Option<&str>,

@@ -62,18 +62,18 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub fn of(topic: Option<TopicId>) -> Origin {
+    pub(crate) fn of(topic: Option<TopicId>) -> Origin {
         Origin { topic, stale_below: Offset(0) }
     }
 
     /// The place below which offsets are stale. If the topic is gone, all of them are.
-    pub fn below(&self) -> Offset {
+    pub(crate) fn below(&self) -> Offset {
         if self.topic.is_none() { Offset(i64::MAX) } else { self.stale_below }
     }
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Offsets {
+pub(crate) struct Offsets {
     /// Visible offsets. Each topic has at least one entry, and its entries are sorted by partition.
     pub(super) by_topic: BTreeMap<Arc<str>, Vec<VisibleOffset>>,
     /// Number of pending commits of each partition.
@@ -93,7 +93,7 @@ pub struct Offsets {
 impl Offsets {
     /// Notes that `records` were appended, the first at `first`. The caller still holds the lock under which it
     /// appended them.
-    pub fn begin(&mut self, first: Offset, records: &[OffsetRecord]) {
+    pub(crate) fn begin(&mut self, first: Offset, records: &[OffsetRecord]) {
         self.in_flight.insert(first);
         for OffsetRecord { key, .. } in records {
             *self.pending.entry(key.topic.clone()).or_default().entry(key.partition).or_default() += 1;
@@ -101,7 +101,7 @@ impl Offsets {
     }
 
     /// Makes `records` visible, because the high watermark has passed them. The first one is at `first` in the log.
-    pub fn finish(&mut self, first: Offset, records: Vec<OffsetRecord>) {
+    pub(crate) fn finish(&mut self, first: Offset, records: Vec<OffsetRecord>) {
         self.in_flight.remove(&first);
         for (at, OffsetRecord { key, value }) in (first.0..).zip(records) {
             // Count down first: `apply` remembers a tombstone only while other commits of the partition are pending.
@@ -115,7 +115,7 @@ impl Offsets {
     }
 
     /// Forgets pending records that failed, or whose success this coordinator will never learn of.
-    pub fn cancel(&mut self, first: Offset, records: &[OffsetRecord]) {
+    pub(crate) fn cancel(&mut self, first: Offset, records: &[OffsetRecord]) {
         self.in_flight.remove(&first);
         for OffsetRecord { key, .. } in records {
             if self.end_pending(key) {
@@ -145,7 +145,7 @@ impl Offsets {
     }
 
     /// Applies one record of the log. The order of the calls does not matter.
-    pub fn apply(&mut self, at: Offset, topic: &Arc<str>, partition: i32, value: Option<Committed>) {
+    pub(crate) fn apply(&mut self, at: Offset, topic: &Arc<str>, partition: i32, value: Option<Committed>) {
         if self
             .newest_tombstones
             .get(topic)
@@ -196,25 +196,25 @@ impl Offsets {
         }
     }
 
-    pub fn get(&self, topic: &str, partition: i32) -> Option<Committed> {
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<Committed> {
         let entries = self.by_topic.get(topic)?;
         let index = entries.binary_search_by_key(&partition, |entry| entry.partition).ok()?;
         Some(entries[index].committed())
     }
 
-    pub fn is_pending(&self, topic: &str, partition: i32) -> bool {
+    pub(crate) fn is_pending(&self, topic: &str, partition: i32) -> bool {
         self.pending.get(topic).is_some_and(|counts| counts.contains_key(&partition))
     }
 
     /// Returns all visible offsets, by topic and partition.
-    pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, i32, Committed)> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Arc<str>, i32, Committed)> {
         self.by_topic
             .iter()
             .flat_map(|(topic, entries)| entries.iter().map(move |entry| (topic, entry.partition, entry.committed())))
     }
 
     /// Like [`Offsets::all`], but a share group's start offsets count as committed.
-    pub fn all_with_starts(&self, image: &Image) -> impl Iterator<Item = (Arc<str>, i32, Committed)> {
+    pub(crate) fn all_with_starts(&self, image: &Image) -> impl Iterator<Item = (Arc<str>, i32, Committed)> {
         let added = self.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
         let starts = self.shares.starts().chain(added).filter_map(|(id, start, _)| {
             let committed = Committed { offset: start.0, leader_epoch: -1, ..Committed::default() };
@@ -226,7 +226,7 @@ impl Offsets {
     }
 
     /// Returns the visible offsets without metadata, by topic and partition.
-    pub fn positions(&self) -> impl Iterator<Item = (&Arc<str>, i32, i64)> {
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (&Arc<str>, i32, i64)> {
         self.by_topic
             .iter()
             .flat_map(|(topic, entries)| entries.iter().map(move |entry| (topic, entry.partition, entry.offset)))
@@ -234,22 +234,22 @@ impl Offsets {
 
     /// Returns the number of visible offsets.
     #[cfg(test)]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_topic.values().map(Vec::len).sum()
     }
 
     /// Tells whether nothing is visible and nothing pending.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.by_topic.is_empty() && self.shares.all().is_empty()
     }
 
     /// Releases memory that was reserved while the lists grew.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.by_topic.values_mut().for_each(Vec::shrink_to_fit);
     }
 
     /// Returns tombstones for every offset, visible or pending, of the topics that `which` selects.
-    pub fn tombstones(&self, group: &str, which: impl Fn(&str) -> bool) -> Vec<OffsetRecord> {
+    pub(crate) fn tombstones(&self, group: &str, which: impl Fn(&str) -> bool) -> Vec<OffsetRecord> {
         // Call `which` once for each topic, not for each offset: there may be a million of these.
         let visible = self.by_topic.iter().filter(|(topic, _)| which(topic));
         let visible = visible.flat_map(|(topic, entries)| entries.iter().map(move |entry| (topic, entry.partition)));

@@ -17,13 +17,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Remembers empty groups between passes. Bound: the groups that this broker coordinates.
 #[derive(Default)]
-pub struct Expirer {
+pub(crate) struct Expirer {
     /// When each empty group was first seen empty, for groups whose last member's departure is not recorded.
     empty_since: BTreeMap<String, i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pass {
+pub(crate) enum Pass {
     Whole,
     /// The pass stopped at its bound. The next one continues.
     Bounded,
@@ -31,7 +31,7 @@ pub enum Pass {
 
 impl Expirer {
     /// Runs passes until the coordinator is gone.
-    pub async fn run(runtime: Weak<GroupRuntime>, interval: Duration) {
+    pub(crate) async fn run(runtime: Weak<GroupRuntime>, interval: Duration) {
         let mut expirer = Expirer::default();
         let mut wait = interval;
         loop {
@@ -49,7 +49,7 @@ impl Expirer {
     }
 
     /// Checks every group. Appends tombstones without waiting for their replication.
-    pub fn pass(&mut self, runtime: &GroupRuntime, now_ms: i64) -> Pass {
+    pub(crate) fn pass(&mut self, runtime: &GroupRuntime, now_ms: i64) -> Pass {
         let mut left = EXPIRED_PER_PASS_MAX;
         let mut seen = BTreeMap::new();
         for partition in runtime.partitions() {

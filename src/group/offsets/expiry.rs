@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The state of one group at the time of one check.
 #[derive(Clone, Copy, Debug)]
-pub struct Expiry<'a> {
+pub(crate) struct Expiry<'a> {
     pub activity: &'a GroupActivity,
     pub retention_ms: i64,
     pub now_ms: i64,
@@ -45,7 +45,7 @@ impl Expiry<'_> {
     }
 
     /// Returns tombstones for expired offsets, at most `most`. An offset with a pending commit has not expired.
-    pub fn tombstones(&self, group: &str, offsets: &Offsets, most: usize) -> Vec<OffsetRecord> {
+    pub(crate) fn tombstones(&self, group: &str, offsets: &Offsets, most: usize) -> Vec<OffsetRecord> {
         let mut group_name: Option<Arc<str>> = None;
         offsets
             .all()

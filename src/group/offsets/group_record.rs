@@ -23,20 +23,20 @@ const VALUE_VERSION: i16 = 3;
 /// Keeps a record below the megabyte that consumers fetch by default.
 const VALUE_BYTES_MAX: usize = 900 << 10;
 
-pub fn encode_key(group: &str) -> Vec<u8> {
+pub(crate) fn encode_key(group: &str) -> Vec<u8> {
     let mut bytes = KEY_VERSION.to_vec();
     put_text(&mut bytes, group);
     bytes
 }
 
 /// Returns the group's id; `None` for the key of another kind of record.
-pub fn decode_key(bytes: &[u8]) -> Option<&str> {
+pub(crate) fn decode_key(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes.strip_prefix(&KEY_VERSION)?.get(2..)?).ok()
 }
 
 /// Returns the forms of a group's value, the best first: with the members' own bytes, with only their partitions, and
 /// without members. A share group has none, because its partitions have no owners.
-pub fn encode_values(stored: &Group, image: &Image) -> Vec<Vec<u8>> {
+pub(crate) fn encode_values(stored: &Group, image: &Image) -> Vec<Vec<u8>> {
     let (protocol_type, protocol, leader) = match &stored.header {
         GroupHeader::Classic { protocol_type, protocol, leader, .. } => {
             (protocol_type.as_str(), protocol.as_deref(), leader.as_deref())

@@ -13,15 +13,15 @@ use std::sync::Arc;
 
 /// The groups that have offsets in each producer's open transaction.
 #[derive(Debug, Default)]
-pub struct OpenTransactions(BTreeMap<ProducerId, BTreeSet<Arc<str>>>);
+pub(crate) struct OpenTransactions(BTreeMap<ProducerId, BTreeSet<Arc<str>>>);
 
 impl OpenTransactions {
-    pub fn add(&mut self, producer: ProducerId, group: Arc<str>) {
+    pub(crate) fn add(&mut self, producer: ProducerId, group: Arc<str>) {
         self.0.entry(producer).or_default().insert(group);
     }
 
     /// Removes and returns the producers and groups that `end` concerns.
-    pub fn take(&mut self, end: &TransactionEnd) -> Vec<(ProducerId, Arc<str>)> {
+    pub(crate) fn take(&mut self, end: &TransactionEnd) -> Vec<(ProducerId, Arc<str>)> {
         let ended = match end.producer {
             Some(producer) => self.0.remove_entry(&producer).into_iter().collect(),
             None => std::mem::take(&mut self.0),
@@ -29,14 +29,14 @@ impl OpenTransactions {
         ended.into_iter().flat_map(|(id, groups)| groups.into_iter().map(move |group| (id, group))).collect()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 /// The trace of a group in the log since its last tombstone; see `publisher.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Published {
+pub(crate) enum Published {
     /// The group has had offsets, but no record of its members.
     Offsets,
     /// Holds the hash of the newest record of its members.
@@ -47,7 +47,7 @@ pub enum Published {
 
 /// All offsets of one partition.
 #[derive(Debug, Default)]
-pub struct LoadedOffsets {
+pub(crate) struct LoadedOffsets {
     pub groups: BTreeMap<String, Offsets>,
     pub transactions: OpenTransactions,
     pub published: BTreeMap<String, Published>,
@@ -57,7 +57,7 @@ pub struct LoadedOffsets {
 
 impl LoadedOffsets {
     /// Applies the batches that were read at `from`. Returns the offset after the last one.
-    pub fn apply_chunk(
+    pub(crate) fn apply_chunk(
         &mut self,
         from: Offset,
         chunk: &[u8],
@@ -124,7 +124,7 @@ impl LoadedOffsets {
         Ok(())
     }
 
-    pub fn end_transaction(&mut self, end: &TransactionEnd) {
+    pub(crate) fn end_transaction(&mut self, end: &TransactionEnd) {
         for (producer, group) in self.transactions.take(end) {
             let Some(offsets) = self.groups.get_mut(&*group) else { continue };
             offsets.decide(producer, end.at, end.outcome);

@@ -14,19 +14,19 @@ use highwater_replica::request::{HighWatermarkWait, TransactionGuard};
 use std::sync::Arc;
 
 /// The transaction to which appended records belong.
-pub struct Transaction {
+pub(crate) struct Transaction {
     pub producer: ProducerId,
     pub epoch: ProducerEpoch,
     pub guard: TransactionGuard,
 }
 
 /// Appended records, the first at offset `first`. They are valid once `replicated` resolves without an error.
-pub struct PendingAppend {
+pub(crate) struct PendingAppend {
     pub first: Offset,
     pub replicated: BoxFuture<'static, Result<(), GroupError>>,
 }
 
-pub trait OffsetsLog: Send + Sync + 'static {
+pub(crate) trait OffsetsLog: Send + Sync + 'static {
     /// Appends with acks=all if the caller is still the leader in `epoch`. Never waits.
     fn append(
         &self,

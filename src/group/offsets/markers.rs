@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 impl Coordinator {
     /// Waits until the group's offsets show every marker that is committed now. A client that knows a transaction to be
     /// complete then finds its offsets, even if it cannot ask for stable ones.
-    pub async fn wait_for_markers(&self, group: &str) -> Result<(), GroupError> {
+    pub(crate) async fn wait_for_markers(&self, group: &str) -> Result<(), GroupError> {
         let Some((partition, handle)) = self.find(group)? else { return Ok(()) };
         if !handle.lock().offsets.has_undecided() {
             return Ok(());

@@ -30,7 +30,7 @@ pub(super) mod records;
 pub mod requests;
 mod stale;
 mod tombstones;
-pub mod transactional;
+pub(crate) mod transactional;
 mod undecided;
 mod writes;
 

@@ -25,7 +25,7 @@ const GROUPS_PER_PASS_MAX: usize = 200;
 
 impl GroupRuntime {
     /// Writes the records that are due, until the coordinator is gone.
-    pub async fn run_publisher(runtime: Weak<GroupRuntime>, wake: Arc<Notify>) {
+    pub(crate) async fn run_publisher(runtime: Weak<GroupRuntime>, wake: Arc<Notify>) {
         loop {
             wake.notified().await;
             let Some(runtime) = runtime.upgrade() else { return };
@@ -38,20 +38,20 @@ impl GroupRuntime {
     }
 
     /// Asks the publisher to look at a group.
-    pub fn publish_later(&self, partition: &OffsetsPartition, group: String) {
+    pub(crate) fn publish_later(&self, partition: &OffsetsPartition, group: String) {
         partition.unpublished.lock().insert(group);
         self.wake_publisher.notify_one();
     }
 
     /// Asks the publisher to look at all groups that exist, or that the log shows.
-    pub fn publish_all_later(&self, partition: &OffsetsPartition) {
+    pub(crate) fn publish_all_later(&self, partition: &OffsetsPartition) {
         let mut groups: Vec<String> = partition.published.lock().keys().cloned().collect();
         groups.extend(partition.groups().unwrap_or_default().iter().map(|handle| handle.group.clone()));
         groups.into_iter().for_each(|group| self.publish_later(partition, group));
     }
 
     /// Writes a group's tombstone at once, so that it lies before the commits of a new group with this name.
-    pub fn publish_removal(&self, partition: &OffsetsPartition, group: &str) {
+    pub(crate) fn publish_removal(&self, partition: &OffsetsPartition, group: &str) {
         if append(partition, group, None).is_err() {
             partition.published.lock().insert(group.to_string(), Published::Removed);
             self.publish_later(partition, group.to_string());

@@ -11,7 +11,7 @@ use highwater_replica::replay::{Replayed, follow, replay};
 use std::sync::Arc;
 
 /// Loads the offsets of all groups. Waits until the high watermark has reached the present end of the log.
-pub async fn load(
+pub(crate) async fn load(
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     names: Arc<Names>,
@@ -22,7 +22,11 @@ pub async fn load(
 }
 
 /// Waits until the high watermark is above `from`, and returns the markers in the next batches.
-pub async fn markers(partition: Arc<Partition>, epoch: LeaderEpoch, from: Offset) -> Result<Markers, GroupError> {
+pub(crate) async fn markers(
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    from: Offset,
+) -> Result<Markers, GroupError> {
     Ok(follow(&partition, epoch, from, Markers { found: Vec::new(), end: from }).await?)
 }
 
@@ -45,7 +49,7 @@ impl Replayed for Load {
 }
 
 /// The markers in a part of the log, in their order.
-pub struct Markers {
+pub(crate) struct Markers {
     pub found: Vec<TransactionEnd>,
     /// The end of that part.
     pub end: Offset,

@@ -24,7 +24,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 /// The group and partition that a record's offset belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct OffsetKey {
+pub(crate) struct OffsetKey {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub partition: i32,
@@ -32,7 +32,7 @@ pub struct OffsetKey {
 
 /// One record to append: a committed offset, or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetRecord {
+pub(crate) struct OffsetRecord {
     pub key: OffsetKey,
     pub value: Option<Committed>,
 }
@@ -40,13 +40,13 @@ pub struct OffsetRecord {
 /// Like [`OffsetKey`], but borrowed from the bytes that were read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRead<'a> {
-    pub group: &'a str,
-    pub topic: &'a str,
-    pub partition: i32,
+    pub(crate) group: &'a str,
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
 }
 
 /// One record that was read.
-pub enum Entry<'a> {
+pub(crate) enum Entry<'a> {
     /// A commit or a tombstone. It has a `producer` if it is part of a transaction.
     Offset {
         at: Offset,
@@ -65,7 +65,7 @@ pub enum Entry<'a> {
 
 /// A marker in the log. It decides the producer's offsets below `at`.
 #[derive(Clone, Copy, Debug)]
-pub struct TransactionEnd {
+pub(crate) struct TransactionEnd {
     pub at: Offset,
     /// `None` stands for all producers.
     pub producer: Option<ProducerId>,
@@ -75,7 +75,7 @@ pub struct TransactionEnd {
 impl TransactionEnd {
     /// Stands in for the markers among lost records that end at `at`. It aborts all open transactions, because their
     /// consumers could otherwise wait for ever for stable offsets.
-    pub fn lost(at: Offset) -> TransactionEnd {
+    pub(crate) fn lost(at: Offset) -> TransactionEnd {
         TransactionEnd { at, producer: None, outcome: Outcome::Abort }
     }
 }
@@ -86,7 +86,7 @@ const VALUE_VERSION: i16 = 3;
 const VALUE_VERSION_EXPIRING: i16 = 1;
 
 impl OffsetKey {
-    pub fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 + 2 + self.group.len() + 2 + self.topic.len() + 4);
         bytes.extend(KEY_VERSION.to_be_bytes());
         put_text(&mut bytes, &self.group);
@@ -107,7 +107,7 @@ pub fn decode_key(bytes: &[u8]) -> Result<Option<KeyRead<'_>>, OffsetRecordError
 
 /// Encodes version 3 (offset, leader epoch, metadata, commit time), or version 1 (offset, metadata, commit time, expiry
 /// time).
-pub fn encode_value(committed: &Committed) -> Vec<u8> {
+fn encode_value(committed: &Committed) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(2 + 8 + 4 + 2 + committed.metadata.len() + 8);
     let version = if committed.expire_ms.is_some() { VALUE_VERSION_EXPIRING } else { VALUE_VERSION };
     bytes.extend(version.to_be_bytes());
@@ -140,7 +140,7 @@ pub fn decode_value(bytes: &[u8]) -> Result<Committed, OffsetRecordError> {
 
 /// Encodes records as batches that are ready to append. Each has at least one record, and about `batch_bytes_max` at
 /// most. With a `producer` they are part of its transaction.
-pub fn encode_batches(
+pub(crate) fn encode_batches(
     records: &[OffsetRecord],
     producer: Option<(ProducerId, ProducerEpoch)>,
     now_ms: i64,
@@ -151,7 +151,7 @@ pub fn encode_batches(
 }
 
 /// Like [`encode_batches`], for records that are encoded already.
-pub fn batches_of(
+pub(crate) fn batches_of(
     records: impl IntoIterator<Item = Pair>,
     producer: Option<(ProducerId, ProducerEpoch)>,
     now_ms: i64,
@@ -178,7 +178,7 @@ pub fn batches_of(
 
 /// Visits the records of one chunk that was read, and returns the offset after its last batch. Unreadable records
 /// and batches are reported to `skipped` and skipped, as they would be on every node.
-pub fn visit_chunk(
+pub(crate) fn visit_chunk(
     chunk: &[u8],
     mut skipped: impl FnMut(Offset, OffsetRecordError),
     mut visit: impl FnMut(Entry<'_>),
@@ -216,7 +216,10 @@ pub fn visit_chunk(
 }
 
 /// Like [`visit_chunk`], for the markers alone. It reads only the headers of other batches.
-pub fn visit_markers(chunk: &[u8], mut visit: impl FnMut(TransactionEnd)) -> Result<Option<Offset>, OffsetRecordError> {
+pub(crate) fn visit_markers(
+    chunk: &[u8],
+    mut visit: impl FnMut(TransactionEnd),
+) -> Result<Option<Offset>, OffsetRecordError> {
     let mut next = None;
     for batch in batches(chunk) {
         let batch = batch?;
@@ -254,7 +257,7 @@ fn open_whole(batch: &[u8]) -> Result<Records<'_>, RecordError> {
 }
 
 /// An encoded key and value.
-pub type Pair = (Vec<u8>, Option<Vec<u8>>);
+pub(crate) type Pair = (Vec<u8>, Option<Vec<u8>>);
 
 fn build_batch(
     pairs: &[Pair],

@@ -19,7 +19,7 @@ pub struct OffsetCommit {
 
 impl OffsetCommit {
     /// Tells whether the request names a member. TxnOffsetCommit cannot do that before version 3 (KIP-447).
-    pub fn names_member(&self) -> bool {
+    pub(crate) fn names_member(&self) -> bool {
         self.generation >= 0 || !self.member.is_empty() || self.instance.is_some()
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 impl Offsets {
     /// Assigns the loaded offsets to the topics that have these names.
-    pub fn set_topics(&mut self, topics: impl Fn(&str) -> Option<TopicId>) {
+    pub(crate) fn set_topics(&mut self, topics: impl Fn(&str) -> Option<TopicId>) {
         let names = self.by_topic.keys().chain(self.pending.keys());
         let named = names.map(|name| (name.clone(), Origin::of(topics(name))));
         self.origins = named.collect();
@@ -19,7 +19,7 @@ impl Offsets {
 
     /// Returns tombstones for offsets of topics that no longer have their names. If a name has passed to another topic
     /// since the last call, all its offsets below the log's `end` belong to the former topic.
-    pub fn stale_tombstones(
+    pub(crate) fn stale_tombstones(
         &mut self,
         group: &str,
         end: impl Fn() -> Offset,
@@ -32,7 +32,7 @@ impl Offsets {
 
     /// Returns the tombstones that must be appended before a commit for `topic`. They are those of
     /// [`Offsets::stale_tombstones`] for this name.
-    pub fn tombstones_before_commit(
+    pub(crate) fn tombstones_before_commit(
         &mut self,
         group: &Arc<str>,
         name: &Arc<str>,
@@ -77,7 +77,7 @@ impl Offsets {
     }
 
     /// Tells whether any offset belongs to a former topic. An offset counts until its tombstone is replicated.
-    pub fn has_stale(&self) -> bool {
+    pub(crate) fn has_stale(&self) -> bool {
         self.origins.iter().any(|(name, origin)| {
             let below = origin.below();
             let is_on_its_way = self.pending.contains_key(name) && self.in_flight.first().is_some_and(|at| *at < below);

@@ -13,7 +13,13 @@ use std::slice;
 impl Offsets {
     /// Notes that the producer's open transaction has this record at `at`. All markers below `markers_end` were
     /// applied.
-    pub fn add_undecided(&mut self, producer: ProducerId, at: Offset, record: OffsetRecord, markers_end: Offset) {
+    pub(crate) fn add_undecided(
+        &mut self,
+        producer: ProducerId,
+        at: Offset,
+        record: OffsetRecord,
+        markers_end: Offset,
+    ) {
         self.begin(at, slice::from_ref(&record));
         let records = self.undecided.entry(producer).or_default().entry(record.key.clone()).or_default();
         records.push((at, record));
@@ -27,7 +33,7 @@ impl Offsets {
     }
 
     /// Applies the producer's marker at `marker_at`. Returns true if its next transaction has offsets here already.
-    pub fn decide(&mut self, producer: ProducerId, marker_at: Offset, outcome: Outcome) -> bool {
+    pub(crate) fn decide(&mut self, producer: ProducerId, marker_at: Offset, outcome: Outcome) -> bool {
         let Some(mut by_key) = self.undecided.remove(&producer) else { return false };
         by_key.retain(|_, records| {
             let decided = records.partition_point(|(at, _)| *at < marker_at);
@@ -48,7 +54,7 @@ impl Offsets {
     }
 
     /// Tells whether an open transaction has offsets of this group.
-    pub fn has_undecided(&self) -> bool {
+    pub(crate) fn has_undecided(&self) -> bool {
         !self.undecided.is_empty()
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 impl GroupRuntime {
     /// Appends offset records. The caller holds the group's lock, so commits lie in the log in the order in which they
     /// were allowed. The receiver gets the outcome once the records are replicated and visible, or have failed.
-    pub fn write_offsets(
+    pub(crate) fn write_offsets(
         &self,
         partition: &Arc<OffsetsPartition>,
         handle: &Arc<GroupHandle>,
@@ -51,7 +51,10 @@ impl GroupRuntime {
     }
 
     /// Waits for the outcome of [`GroupRuntime::write_offsets`], as long as the configuration allows.
-    pub async fn wait_for_write(&self, receiver: oneshot::Receiver<Result<(), GroupError>>) -> Result<(), GroupError> {
+    pub(crate) async fn wait_for_write(
+        &self,
+        receiver: oneshot::Receiver<Result<(), GroupError>>,
+    ) -> Result<(), GroupError> {
         match tokio::time::timeout(self.settings.commit_timeout, receiver).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => Err(GroupError::NotCoordinator),

@@ -9,14 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A topic with the members that subscribe to it.
 #[derive(Clone, Debug, Default)]
-pub struct SubscribedTopic {
+pub(crate) struct SubscribedTopic {
     pub partitions: usize,
     /// Indexes of members, each once.
     pub subscribers: Vec<usize>,
 }
 
 /// Returns the next assignment of each member, in the order of `present`.
-pub fn assign(topics: &BTreeMap<TopicId, SubscribedTopic>, present: &[&TopicPartitions]) -> Vec<TopicPartitions> {
+pub(crate) fn assign(
+    topics: &BTreeMap<TopicId, SubscribedTopic>,
+    present: &[&TopicPartitions],
+) -> Vec<TopicPartitions> {
     let mut next = vec![TopicPartitions::new(); present.len()];
     let mut loads = vec![0usize; present.len()];
     for (id, topic) in topics.iter().filter(|(_, topic)| topic.partitions > 0 && !topic.subscribers.is_empty()) {

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     pub(super) name: String,
     pub(super) rules: Rules,
     pub(super) image: Arc<Image>,
@@ -74,7 +74,7 @@ pub(super) fn member_bytes(id: &String, member: &ShareMember) -> usize {
 
 impl Group {
     /// Creates an empty group. Its next event stores it.
-    pub fn new(name: &str, rules: Rules, image: &Arc<Image>) -> Group {
+    pub(crate) fn new(name: &str, rules: Rules, image: &Arc<Image>) -> Group {
         Group {
             name: name.to_string(),
             rules,
@@ -100,7 +100,7 @@ impl Group {
     }
 
     /// Continues from the committed state. The caller calls [`Group::topics_changed`] next.
-    pub fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
         let mut group = Group::new(name, rules, image);
         let GroupHeader::Share { epoch, tenure, topics_hash, is_whole } = stored.header else { return group };
         (group.epoch, group.tenure, group.topics_hash, group.is_dirty) = (epoch, tenure, topics_hash, false);
@@ -118,7 +118,7 @@ impl Group {
         group
     }
 
-    pub fn set_image(&mut self, image: Arc<Image>) {
+    pub(crate) fn set_image(&mut self, image: Arc<Image>) {
         self.image = image;
     }
 
@@ -145,7 +145,7 @@ impl Group {
     }
 
     /// Handles the outcome of a write, and responds to the members that waited for it.
-    pub fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
+    pub(crate) fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
         if self.writing != Some(attempt) {
             return Vec::new();
         }
@@ -213,7 +213,7 @@ impl Group {
     }
 
     /// Removes members whose sessions are over, and repeats a failed write. A parked member's session does not end.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
         if self.end_error.is_none() && self.earliest_deadline.is_some_and(|earliest| earliest <= now) {
             let silent = || self.members.iter().filter(|(_, member)| member.parked.is_none());
             let over: Vec<_> =
@@ -227,7 +227,7 @@ impl Group {
         self.finish_event(now)
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         [self.earliest_deadline, self.retry_at, self.pace.due_at]
             .into_iter()
             .flatten()
@@ -235,14 +235,14 @@ impl Group {
             .filter(|_| self.end_error.is_none())
     }
 
-    pub fn restart_sessions(&mut self, now: Millis) {
+    pub(crate) fn restart_sessions(&mut self, now: Millis) {
         let deadline = now + self.session_and_heartbeat_ms().0;
         self.members.values_mut().for_each(|member| member.deadline = deadline);
         self.earliest_deadline = (!self.members.is_empty()).then_some(deadline);
     }
 
     /// Ends the group on this coordinator. Parked requests and all later ones are refused with `why`.
-    pub fn end(&mut self, why: GroupError) -> Vec<Effect> {
+    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
         self.refuse_parked(&why, 0);
         self.is_dirty |= self.writing.take().is_some();
         self.end_error = Some(why);
@@ -250,15 +250,15 @@ impl Group {
     }
 
     /// Brings an empty group back after its deletion failed.
-    pub fn revive_empty(&mut self, now: Millis) {
+    pub(crate) fn revive_empty(&mut self, now: Millis) {
         (self.end_error, self.retry_at) = (None, Some(now));
     }
 
-    pub fn check_alive(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_alive(&self) -> Result<(), GroupError> {
         self.end_error.clone().map_or(Ok(()), Err)
     }
 
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         match self.end_error {
             Some(_) => Phase::Dead,
             None if self.members.is_empty() => Phase::Empty,
@@ -266,30 +266,30 @@ impl Group {
         }
     }
 
-    pub fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         let members = self.members.iter().map(|(id, member)| (id.clone(), member.stored.clone()));
         Description { phase: self.phase(), epoch: self.epoch, members: members.collect() }
     }
 
-    pub fn subscribes_to(&self, topic: &str) -> bool {
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| member.stored.subscribed_topics.iter().any(|name| name == topic))
     }
 
     /// Returns the partitions that any member has.
-    pub fn assigned(&self) -> BTreeSet<TopicPartition> {
+    pub(crate) fn assigned(&self) -> BTreeSet<TopicPartition> {
         let topics = self.members.values().flat_map(|member| &member.stored.assigned);
         topics.flat_map(|(topic, numbers)| numbers.iter().map(|number| TopicPartition::new(*topic, *number))).collect()
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn note_usage(&self) {
+    pub(crate) fn note_usage(&self) {
         limits::GROUP_BYTES.note_usage(self.bytes, self.rules.limits.group_bytes);
         limits::SHARE_GROUP_SIZE.note_usage(self.members.len(), self.rules.share.size_max);
     }

@@ -13,7 +13,7 @@ use highwater_telemetry::limits;
 
 impl Group {
     /// Responds at once, unless the member has changes that are not committed yet.
-    pub fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
+    pub(crate) fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.accept(ticket, beat, now) {
             self.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
         }

@@ -71,7 +71,7 @@ impl Group {
     }
 
     /// Assigns again if subscribed topics were created or deleted, or got more partitions.
-    pub fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         let (present, before) = (self.named(&self.subscribed_topics()), &self.assigned_topics);
         if self.causes.is_none() && !self.members.is_empty() && digest(&present) != self.topics_hash {
             let changed = present.iter().chain(before).find(|(id, _)| present.get(*id) != before.get(*id));

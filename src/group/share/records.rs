@@ -22,7 +22,7 @@ const VALUE_VERSION: i16 = 0;
 const KEY_FIXED_BYTES: usize = 2 + 16 + 4;
 const VALUE_FIXED_BYTES: usize = 2 + 4 + 4 + 8 + 8;
 
-pub fn encode_key(group: &str, partition: TopicPartition) -> Vec<u8> {
+pub(crate) fn encode_key(group: &str, partition: TopicPartition) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(KEY_FIXED_BYTES + group.len());
     bytes.put_i16(KEY_VERSION);
     bytes.put_u128(partition.topic.0.as_u128());
@@ -44,7 +44,7 @@ pub fn decode_key(mut bytes: &[u8]) -> Result<Option<(&str, TopicPartition)>, Of
     Ok(Some((std::str::from_utf8(bytes).map_err(|_| OffsetRecordError::NotText)?, partition)))
 }
 
-pub fn encode_value(state: &PartitionState) -> Vec<u8> {
+pub(crate) fn encode_value(state: &PartitionState) -> Vec<u8> {
     let mut bytes = BytesMut::with_capacity(VALUE_FIXED_BYTES + 5 * state.runs.len());
     bytes.put_i16(VALUE_VERSION);
     bytes.put_i32(state.state_epoch);

@@ -29,7 +29,7 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// Checks the fields that can be checked without the group.
-    pub fn check(&self, max: &Limits) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, max: &Limits) -> Result<(), GroupError> {
         let problem = if self.group.is_empty() {
             "the group id is empty"
         } else if !(1..=MEMBER_ID_CHARS_MAX).contains(&self.member.chars().count()) {
@@ -49,7 +49,7 @@ impl Heartbeat {
     }
 
     /// Estimates how many bytes the group must keep of this heartbeat.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let texts = self.rack.iter().chain(self.topics.iter().flatten());
         text_bytes(texts.chain([&self.member, &self.client_id, &self.client_host]))
     }

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Resolves once an append is replicated, or its time is up.
-pub type Replicated = BoxFuture<'static, Result<(), GroupError>>;
+pub(crate) type Replicated = BoxFuture<'static, Result<(), GroupError>>;
 
 impl Coordinator {
     /// Gives states to their partitions' leader, and fences all earlier writes of them. Returns one result for each

@@ -33,7 +33,7 @@ impl PartitionState {
     }
 
     /// Returns the finished records above the start.
-    pub fn finished(&self) -> Vec<Range<Offset>> {
+    fn finished(&self) -> Vec<Range<Offset>> {
         let finished = self.runs.iter().filter(|run| run.state.is_finished());
         finished.map(|run| run.first..Offset(run.last.0.saturating_add(1))).collect()
     }
@@ -53,25 +53,25 @@ impl PartitionState {
 }
 
 /// New states by partition. `None` deletes a state.
-pub type StateChanges = BTreeMap<TopicPartition, Option<PartitionState>>;
+pub(crate) type StateChanges = BTreeMap<TopicPartition, Option<PartitionState>>;
 
 /// Invariant: a topic has a state for each partition that it had when the group first read it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShareStates(BTreeMap<TopicPartition, PartitionState>);
+pub(crate) struct ShareStates(BTreeMap<TopicPartition, PartitionState>);
 
 impl ShareStates {
-    pub fn all(&self) -> &BTreeMap<TopicPartition, PartitionState> {
+    pub(crate) fn all(&self) -> &BTreeMap<TopicPartition, PartitionState> {
         &self.0
     }
 
     /// Returns the start offsets that are chosen, with the finished records above each.
-    pub fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> + '_ {
+    pub(crate) fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> + '_ {
         let begun = self.0.iter().filter(|(_, state)| state.start != NO_START);
         begun.map(|(partition, state)| (*partition, state.start, state.finished()))
     }
 
     /// Returns the partitions that were added to the group's topics, and that no leader has read yet. They start at 0.
-    pub fn added_partitions(&self, image: &Image) -> Vec<TopicPartition> {
+    pub(crate) fn added_partitions(&self, image: &Image) -> Vec<TopicPartition> {
         let ids: BTreeSet<TopicId> = self.0.keys().map(|partition| partition.topic).collect();
         let topics = ids.into_iter().filter_map(|id| image.topic(id));
         let all = topics.flat_map(|topic| (0..).take(topic.partitions.len()).map(|n| TopicPartition::new(topic.id, n)));
@@ -79,16 +79,16 @@ impl ShareStates {
     }
 
     /// Counts the dead records in these partitions whose letters are not written yet.
-    pub fn waiting_letters_in<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> u64 {
+    pub(crate) fn waiting_letters_in<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> u64 {
         partitions.filter_map(|id| self.0.get(id)).map(PartitionState::waiting_letters).sum()
     }
 
-    pub fn has_topic(&self, topic: TopicId) -> bool {
+    pub(crate) fn has_topic(&self, topic: TopicId) -> bool {
         self.0.range(partitions_of(topic)).next().is_some()
     }
 
     /// Returns the partitions whose leaders have work that must not wait for a fetch. Members have the `assigned` ones.
-    pub fn to_load(&self, assigned: &BTreeSet<TopicPartition>, image: &Image) -> Vec<TopicPartition> {
+    pub(crate) fn to_load(&self, assigned: &BTreeSet<TopicPartition>, image: &Image) -> Vec<TopicPartition> {
         let is_read = |state: &PartitionState| state.leader_epoch != LeaderEpoch::NONE;
         let read_topics: BTreeSet<TopicId> =
             self.0.iter().filter(|(_, state)| is_read(state)).map(|(id, _)| id.topic).collect();
@@ -105,7 +105,7 @@ impl ShareStates {
         with_work.map(|(id, _)| id).chain(of_new_topics).copied().collect()
     }
 
-    pub fn apply(&mut self, partition: TopicPartition, state: Option<PartitionState>) {
+    pub(crate) fn apply(&mut self, partition: TopicPartition, state: Option<PartitionState>) {
         match state {
             Some(state) => self.0.insert(partition, state),
             None => self.0.remove(&partition),
@@ -113,7 +113,7 @@ impl ShareStates {
     }
 
     /// Gives the state to a leader, and fences all earlier writes by `state_epoch`. The topic has `count` partitions.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         partition: TopicPartition,
         count: usize,
@@ -133,7 +133,7 @@ impl ShareStates {
     }
 
     /// Replaces a partition's state, unless the write is fenced, late or malformed.
-    pub fn write(&self, write: StateWrite, changes: &mut StateChanges) -> Result<(), GroupError> {
+    pub(crate) fn write(&self, write: StateWrite, changes: &mut StateChanges) -> Result<(), GroupError> {
         let StateWrite { partition, leader_epoch, state_epoch, sequence, start, runs } = write;
         if !is_well_formed(start, &runs) {
             return Err(GroupError::InvalidRequest("the state batches are too many, overlap, or lie below the start"));
@@ -151,7 +151,7 @@ impl ShareStates {
     }
 
     /// Moves a partition's start, and forgets its runs. The topic has `count` partitions.
-    pub fn reset(
+    pub(crate) fn reset(
         &self,
         partition: TopicPartition,
         count: usize,
@@ -164,7 +164,7 @@ impl ShareStates {
     }
 
     /// Deletes the states of the topics that `which` selects.
-    pub fn deletions(&self, which: impl Fn(TopicId) -> bool) -> StateChanges {
+    pub(crate) fn deletions(&self, which: impl Fn(TopicId) -> bool) -> StateChanges {
         self.0.keys().filter(|partition| which(partition.topic)).map(|partition| (*partition, None)).collect()
     }
 

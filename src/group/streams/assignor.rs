@@ -10,14 +10,19 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A member as the assignor sees it.
-pub struct Candidate<'a> {
+pub(crate) struct Candidate<'a> {
     pub process: &'a str,
     /// The member's last target.
     pub previous: &'a Tasks,
 }
 
 /// Returns the target of each member, in the order given. `tasks` is sorted, and `stateful` is a part of it.
-pub fn assign(members: &[Candidate<'_>], tasks: &[Task], stateful: &[Task], standby_replicas: usize) -> Vec<Tasks> {
+pub(crate) fn assign(
+    members: &[Candidate<'_>],
+    tasks: &[Task],
+    stateful: &[Task],
+    standby_replicas: usize,
+) -> Vec<Tasks> {
     let mut by_process: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
         by_process.entry(member.process).or_default().push(index);

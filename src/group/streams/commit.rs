@@ -27,7 +27,7 @@ impl Group {
 
     /// Handles the outcome of a write. After a failure the members that waited for it are refused, and ask again. The
     /// next write holds the same changes once more.
-    pub fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
+    pub(crate) fn committed(&mut self, attempt: Attempt, outcome: Result<(), GroupError>, now: Millis) -> Vec<Effect> {
         if outcome.is_ok() {
             self.draft.committed(attempt);
             for member in self.members.values_mut() {

@@ -32,7 +32,7 @@ impl Phase {
     }
 
     /// Returns the state as a label of a metric.
-    pub fn label(self) -> &'static str {
+    pub(crate) fn label(self) -> &'static str {
         match self {
             Phase::Empty => "empty",
             Phase::NotReady => "not_ready",
@@ -55,7 +55,7 @@ pub struct Description {
 }
 
 impl Group {
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         if self.end_error.is_some() {
             Phase::Dead
         } else if self.members.is_empty() {
@@ -71,7 +71,7 @@ impl Group {
         }
     }
 
-    pub fn describe(&self) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         Description {
             phase: self.phase(),
             epoch: self.epoch,
@@ -83,7 +83,7 @@ impl Group {
     }
 
     /// Reports how near the group is to its limits, for metrics. Visits every member.
-    pub fn note_usage(&self) {
+    pub(crate) fn note_usage(&self) {
         let described: usize = self.members.iter().map(|(id, member)| member.description_bytes(id)).sum();
         limits::STREAMS_GROUP_SIZE.note_usage(self.members.len(), self.rules.streams.group_size_max);
         limits::GROUP_BYTES.note_usage(self.topology_bytes + described, self.rules.limits.group_bytes);

@@ -24,7 +24,7 @@ use std::sync::Arc;
 ///
 /// Invariants: `holders` mirrors the members' assigned and revoking tasks. Each parked heartbeat belongs to a member.
 #[derive(Clone, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     pub(super) name: String,
     pub(super) rules: Rules,
     /// The metadata image that the current event sees, for topics and configs.
@@ -85,7 +85,7 @@ pub(super) struct Leaver {
 
 impl Group {
     /// Creates a group without members and topology. Its epochs continue from `epoch`.
-    pub fn new(name: &str, rules: Rules, epoch: i32, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn new(name: &str, rules: Rules, epoch: i32, image: &Arc<Image>, now: Millis) -> Group {
         Group {
             name: name.to_string(),
             rules,
@@ -123,7 +123,7 @@ impl Group {
     }
 
     /// Sets the metadata image that the next event sees. It is called before each event.
-    pub fn set_image(&mut self, image: &Arc<Image>) {
+    pub(crate) fn set_image(&mut self, image: &Arc<Image>) {
         if self.image.index != image.index {
             self.image = image.clone();
         }
@@ -205,15 +205,15 @@ impl Group {
     }
 
     /// Returns the size of the topology and of all members, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.topology_bytes + self.description_bytes + self.member_bytes
     }
 
-    pub fn member_count(&self) -> usize {
+    pub(crate) fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    pub fn rules(&self) -> &Rules {
+    pub(crate) fn rules(&self) -> &Rules {
         &self.rules
     }
 }

@@ -16,7 +16,12 @@ use std::collections::BTreeSet;
 
 impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].
-    pub fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<Vec<Effect>, GroupError> {
+    pub(crate) fn heartbeat(
+        &mut self,
+        ticket: Ticket,
+        beat: Heartbeat,
+        now: Millis,
+    ) -> Result<Vec<Effect>, GroupError> {
         self.check_alive()?;
         let replaced = self.check_instance(&beat)?;
         if beat.epoch != JOIN && !self.members.contains_key(&beat.member) {

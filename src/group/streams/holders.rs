@@ -16,7 +16,7 @@ struct Holder {
 }
 
 impl Holders {
-    pub fn add(&mut self, id: &str, member: &StreamsMember) {
+    pub(crate) fn add(&mut self, id: &str, member: &StreamsMember) {
         let holder = Holder { member: id.into(), process: member.process_id.as_str().into(), is_active: false };
         for tasks in [&member.assigned, &member.revoking] {
             for task in tasks.all() {
@@ -26,7 +26,7 @@ impl Holders {
         }
     }
 
-    pub fn remove(&mut self, id: &str, member: &StreamsMember) {
+    pub(crate) fn remove(&mut self, id: &str, member: &StreamsMember) {
         for task in member.assigned.all().chain(member.revoking.all()) {
             let Some(holders) = self.0.get_mut(task) else { continue };
             holders.retain(|holder| *holder.member != *id);
@@ -37,7 +37,7 @@ impl Holders {
     }
 
     /// Tells whether no other member keeps this one from holding the task in that role.
-    pub fn is_free(&self, task: &Task, as_active: bool, id: &str, process: &str) -> bool {
+    pub(crate) fn is_free(&self, task: &Task, as_active: bool, id: &str, process: &str) -> bool {
         let mut others = self.0.get(task).into_iter().flatten().filter(|holder| *holder.member != *id);
         !others.any(|other| (as_active && other.is_active) || *other.process == *process)
     }

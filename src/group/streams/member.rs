@@ -36,22 +36,22 @@ pub(super) struct ParkedHeartbeat {
 }
 
 impl Member {
-    pub fn is_reconciled(&self, epoch: i32) -> bool {
+    pub(crate) fn is_reconciled(&self, epoch: i32) -> bool {
         let stored = &self.stored;
         stored.member_epoch == epoch && stored.revoking.is_empty() && stored.assigned == stored.target
     }
 
-    pub fn earliest_deadline(&self) -> Millis {
+    pub(crate) fn earliest_deadline(&self) -> Millis {
         self.revocation_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
     }
 
-    pub fn restart_revocation_deadline(&mut self, now: Millis) {
+    pub(crate) fn restart_revocation_deadline(&mut self, now: Millis) {
         let is_revoking = !self.stored.revoking.is_empty();
         self.revocation_deadline = is_revoking.then(|| now + to_millis(self.stored.rebalance_timeout_ms));
     }
 
     /// Estimates the bytes of the member's ids and tags.
-    pub fn description_bytes(&self, id: &str) -> usize {
+    pub(crate) fn description_bytes(&self, id: &str) -> usize {
         let stored = &self.stored;
         let tags = stored.client_tags.iter().flat_map(|(key, value)| [key, value]);
         let host = stored.endpoint.iter().map(|endpoint| &endpoint.host);
@@ -59,7 +59,7 @@ impl Member {
         id.len() + texts.chain(host).chain(tags).map(|text| text.len() + 8).sum::<usize>()
     }
 
-    pub fn bytes(&self, id: &str) -> usize {
+    pub(crate) fn bytes(&self, id: &str) -> usize {
         let lists = [&self.stored.assigned, &self.stored.revoking, &self.stored.target];
         let tasks: usize = lists.iter().map(|tasks| tasks.active.len() + tasks.standby.len()).sum();
         self.description_bytes(id) + tasks * TASK_BYTES

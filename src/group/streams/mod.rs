@@ -32,9 +32,9 @@ mod response;
 mod restore;
 mod standbys;
 mod static_members;
-pub mod topology;
+pub(crate) mod topology;
 mod topology_description;
 mod upkeep;
 
 pub use describe::{Description, Phase};
-pub use group::Group;
+pub(crate) use group::Group;

@@ -10,7 +10,7 @@ impl Group {
     /// Checks whether the caller may commit offsets of these partitions now. `knows_epochs` tells whether the request's
     /// version supports member epochs. An older epoch passes if the member has had all the partitions' tasks since then,
     /// because the coordinator raises an epoch before the member hears of it (KIP-1251).
-    pub fn check_offset_commit<'a>(
+    pub(crate) fn check_offset_commit<'a>(
         &self,
         member: &str,
         epoch: i32,
@@ -39,7 +39,7 @@ impl Group {
     }
 
     /// Checks whether a producer may commit these offsets in its transaction.
-    pub fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
+    pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         if !commit.names_member() {
             return self.check_alive();
         }
@@ -52,7 +52,7 @@ impl Group {
     }
 
     /// Checks whether the caller may fetch offsets now. A caller that names no member always may.
-    pub fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
+    pub(crate) fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         self.check_alive()?;
         if member.is_none() && epoch < 0 {
             return Ok(());
@@ -64,7 +64,7 @@ impl Group {
     }
 
     /// Returns the topics whose offsets the application commits.
-    pub fn input_topics(&self) -> BTreeSet<String> {
+    pub(crate) fn input_topics(&self) -> BTreeSet<String> {
         self.topology.subtopologies.iter().flat_map(|subtopology| subtopology.inputs().cloned()).collect()
     }
 }

@@ -45,13 +45,13 @@ type Counts<'a> = BTreeMap<&'a str, i32>;
 
 impl Plan {
     /// Plans a topology that has passed [`super::topology::check`].
-    pub fn of(topology: &Topology, image: &Image) -> Plan {
+    pub(crate) fn of(topology: &Topology, image: &Image) -> Plan {
         let existing = |name: &str| i32::try_from(image.topic_by_name(name)?.partitions.len()).ok();
         plan(topology, existing).unwrap_or_else(|obstacle| Plan { obstacle: Some(obstacle), ..Plan::default() })
     }
 
     /// Returns a topic that has another number of partitions in `other`, or is missing in only one of the two plans.
-    pub fn difference<'a>(&'a self, other: &'a Plan) -> Option<&'a String> {
+    pub(crate) fn difference<'a>(&'a self, other: &'a Plan) -> Option<&'a String> {
         let mut names = self.partitions.keys().chain(other.partitions.keys());
         let facts = |plan: &Plan, name: &String| (plan.partitions.get(name).copied(), plan.lacks(name));
         names.find(|name| facts(self, name) != facts(other, name))

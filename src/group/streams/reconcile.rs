@@ -7,7 +7,7 @@ use highwater_metadata::streams_group::{StreamsMember, Task, Tasks};
 
 /// Returns the member after its next step, or `None` if it has none to take now. `owned` holds the tasks that the member
 /// reports; `None` if it reports nothing. `is_free` tells whether the member may take a task, as active or not.
-pub fn next(
+pub(crate) fn next(
     member: &StreamsMember,
     target_epoch: i32,
     owned: Option<&Tasks>,

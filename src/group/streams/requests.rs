@@ -74,7 +74,7 @@ pub struct HostedPartitions {
 
 impl Heartbeat {
     /// Checks the fields that can be checked without the group.
-    pub fn check(&self, max: &Limits) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, max: &Limits) -> Result<(), GroupError> {
         let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
         if self.member.is_empty()
             || [&self.instance, &self.rack, &self.process].into_iter().flatten().any(String::is_empty)
@@ -117,14 +117,14 @@ impl Heartbeat {
 
     /// Estimates how many bytes the group must keep of this heartbeat, without the topology. A heartbeat that changes
     /// none of the member's texts counts nothing.
-    pub fn member_bytes(&self) -> usize {
+    pub(crate) fn member_bytes(&self) -> usize {
         if self.epoch != JOIN && self.texts().count() == 1 {
             return 0;
         }
         self.texts().chain([&self.client_id, &self.client_host]).map(|text| text.len() + 8).sum()
     }
 
-    pub fn topology_bytes(&self) -> usize {
+    pub(crate) fn topology_bytes(&self) -> usize {
         self.topology.as_ref().map_or(0, encoded_bytes)
     }
 }

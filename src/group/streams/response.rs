@@ -36,7 +36,7 @@ impl Group {
 }
 
 impl Leaver {
-    pub fn response(self, outcome: Result<(), GroupError>) -> Effect {
+    pub(crate) fn response(self, outcome: Result<(), GroupError>) -> Effect {
         let response = HeartbeatResponse { member: self.member, epoch: self.epoch, ..HeartbeatResponse::default() };
         Effect::StreamsAnswered(self.ticket, outcome.map(|()| response))
     }

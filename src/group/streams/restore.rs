@@ -16,7 +16,7 @@ use std::sync::Arc;
 impl Group {
     /// Restores a group from its stored state. Members, epochs and tasks stay the same, and sessions start again. The
     /// caller calls [`Group::topics_changed`] next, which begins a new epoch if one is needed.
-    pub fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
         let mut group = Group::new(name, rules, stored.header.epoch(), image, now);
         group.is_stored = true;
         group.draft = Draft::restore(stored);
@@ -76,19 +76,19 @@ impl Group {
     }
 
     /// Continues an empty group of another type.
-    pub fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
+    pub(crate) fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
         let group = Group::new(name, rules, handover.highest_issued_epoch.max(handover.epoch), image, now);
         Group { draft: handover.draft, is_stored: handover.is_stored, ..group }
     }
 
     /// Returns the error for a heartbeat of the consumer protocol. A late member of an empty group is told to join.
-    pub fn refusal_of_others(&self) -> GroupError {
+    pub(crate) fn refusal_of_others(&self) -> GroupError {
         let refusal =
             if self.members.is_empty() { GroupError::UnknownMember } else { GroupError::OtherType("streams") };
         self.end_error.clone().unwrap_or(refusal)
     }
 
-    pub fn refusal_of_classic_join(&self) -> GroupError {
+    pub(crate) fn refusal_of_classic_join(&self) -> GroupError {
         match self.refusal_of_others() {
             GroupError::OtherType(_) => GroupError::InconsistentProtocol,
             other => other,
@@ -96,7 +96,7 @@ impl Group {
     }
 
     /// Hands an empty group over to another type. The next write of that group holds the departures that still wait.
-    pub fn hand_over(mut self) -> (Handover, Vec<Effect>) {
+    pub(crate) fn hand_over(mut self) -> (Handover, Vec<Effect>) {
         for blob in std::mem::take(&mut self.topology_blobs) {
             self.draft.release(blob);
         }

@@ -5,13 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the cost of one more task for a process that has `tasks` on `threads` members. Choosing the lowest cost each
 /// time shares the tasks in proportion to the members.
-pub fn cost_of_next(tasks: usize, threads: usize) -> u64 {
+pub(crate) fn cost_of_next(tasks: usize, threads: usize) -> u64 {
     ((2 * tasks as u64 + 1) << 32) / threads as u64
 }
 
 /// Adds `replicas` standbys of each task to `targets`, which hold the active tasks. `processes` lists the members of
 /// each process. With too few processes a task gets fewer standbys.
-pub fn assign(processes: &[Vec<usize>], previous: &[&Tasks], tasks: &[Task], replicas: usize, targets: &mut [Tasks]) {
+pub(crate) fn assign(
+    processes: &[Vec<usize>],
+    previous: &[&Tasks],
+    tasks: &[Task],
+    replicas: usize,
+    targets: &mut [Tasks],
+) {
     let replicas = replicas.min(processes.len() - 1);
     if replicas == 0 {
         return;

@@ -12,7 +12,7 @@ use highwater_telemetry::limits;
 use std::collections::BTreeSet;
 
 /// Checks that a group can store the topology, and can derive tasks from it.
-pub fn check(group: &str, topology: &Topology, max: &Limits) -> Result<(), GroupError> {
+pub(crate) fn check(group: &str, topology: &Topology, max: &Limits) -> Result<(), GroupError> {
     let bytes = encoded_bytes(topology);
     if refuses(&limits::GROUP_MEMBER_BYTES, group, "a topology", bytes, max.member_bytes) {
         return Err(GroupError::InvalidTopology(format!(

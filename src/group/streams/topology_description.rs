@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 impl Group {
     /// Takes a member's description. `check_memory` tells whether the broker can hold so many more bytes.
-    pub fn take_description(
+    pub(crate) fn take_description(
         &mut self,
         member: &str,
         topology_epoch: i32,

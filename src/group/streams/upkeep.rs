@@ -30,7 +30,7 @@ impl Group {
 
     /// Restarts every session. The coordinator itself was asleep or is new, so it cannot tell whether its members were
     /// silent.
-    pub fn restart_sessions(&mut self, now: Millis) {
+    pub(crate) fn restart_sessions(&mut self, now: Millis) {
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.restart_deadlines(&id, now);
         }
@@ -38,7 +38,7 @@ impl Group {
 
     /// Handles the deadlines that have passed: removes members whose time is over, ends the initial delay, repeats a
     /// failed write, and reports a group that has been empty for long.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
         if self.end_error.is_some() {
             return Vec::new();
         }
@@ -80,13 +80,13 @@ impl Group {
 
     /// Returns when [`Group::tick`] has something to do if no other event comes before. The time may be too early, but
     /// never too late.
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let deadlines = [self.earliest_deadline, self.delay_until, self.retry_at, self.empty_check, self.pace.due_at];
         deadlines.into_iter().flatten().min().filter(|_| self.end_error.is_none())
     }
 
     /// Plans again after topics were created, deleted or given more partitions, and rebalances if the tasks changed.
-    pub fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
+    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         if self.end_error.is_some() {
             return Vec::new();
         }
@@ -103,7 +103,7 @@ impl Group {
 
     /// Ends the group on this coordinator, because the coordinator moved or the group is deleted. Parked heartbeats and
     /// all later ones are refused with `why`.
-    pub fn end(&mut self, why: GroupError) -> Vec<Effect> {
+    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
         for parked in std::mem::take(&mut self.parked).into_values() {
             self.refuse(parked.ticket, why.clone());
         }
@@ -114,7 +114,7 @@ impl Group {
     }
 
     /// Brings an empty group back after its deletion failed.
-    pub fn revive_empty(&mut self, now: Millis) {
+    pub(crate) fn revive_empty(&mut self, now: Millis) {
         assert!(self.members.is_empty(), "only empty groups are deleted");
         self.end_error = None;
         self.empty_check = Some(now + self.rules.empty_check_ms);

@@ -25,7 +25,7 @@ pub struct CommitStreaks {
 
 impl CommitStreaks {
     /// Counts a commit, and returns whether it is audited.
-    pub fn admit(&self, connection: u64, group: &str, now: Instant) -> bool {
+    pub(crate) fn admit(&self, connection: u64, group: &str, now: Instant) -> bool {
         let key = self.hasher.hash_one((connection, group));
         let mut streaks = self.streaks.lock();
         if streaks.len() >= STREAKS_MAX {

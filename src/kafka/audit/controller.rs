@@ -6,16 +6,16 @@ use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, Submit
 use std::time::Duration;
 
 /// The channel to the controller, in the name of one request's client.
-pub struct ClientChannel(RequestContext);
+pub(crate) struct ClientChannel(RequestContext);
 
 impl RequestContext {
-    pub fn controller(&self) -> ClientChannel {
+    pub(crate) fn controller(&self) -> ClientChannel {
         ClientChannel(self.clone())
     }
 }
 
 impl ClientChannel {
-    pub async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+    pub(crate) async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
         let pending = Pending::begin(&self.0, &intent);
         pending.finish(self.0.services.controller.0.submit(intent, timeout).await)
     }

@@ -32,7 +32,7 @@ fn is_outcome_unknown(code: Code) -> bool {
 }
 
 /// Writes the line of a denial. Clients retry denied requests, so an equal denial is only counted for a while.
-pub fn denial(context: &RequestContext, code: Code, subject: impl Hash, object: impl FnOnce() -> Value) {
+pub(crate) fn denial(context: &RequestContext, code: Code, subject: impl Hash, object: impl FnOnce() -> Value) {
     let Some(log) = &context.services.audit else { return };
     let mut hasher = DefaultHasher::new();
     (context.api_key, context.peer.ip(), subject).hash(&mut hasher);
@@ -44,7 +44,7 @@ pub fn denial(context: &RequestContext, code: Code, subject: impl Hash, object: 
 }
 
 /// Writes the line of a request that only brokers may send, and only to the replica listener.
-pub fn wrong_listener(context: &RequestContext) {
+pub(crate) fn wrong_listener(context: &RequestContext) {
     let listener = &*context.listener;
     denial(context, Code::ClusterAuthorizationFailed, listener, || serde_json::json!({ "listener": listener }));
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::fmt::Display;
 
 /// Writes a line if this outcome ends a login in failure. A client that merely went away has not failed.
-pub fn note_outcome(context: &RequestContext, outcome: &Outcome) {
+pub(crate) fn note_outcome(context: &RequestContext, outcome: &Outcome) {
     if let Outcome::LastReply(_, reason) | Outcome::Close(reason) = outcome
         && !reason.is_ordinary()
     {
@@ -18,7 +18,7 @@ pub fn note_outcome(context: &RequestContext, outcome: &Outcome) {
     }
 }
 
-pub fn failed_login(context: &RequestContext, reason: &CloseReason) {
+pub(crate) fn failed_login(context: &RequestContext, reason: &CloseReason) {
     let mut object = json!({ "listener": &*context.listener });
     if let CloseReason::Login(LoginFailure::Refused { mechanism, refusal }) = reason {
         object["mechanism"] = json!(mechanism);
@@ -29,7 +29,7 @@ pub fn failed_login(context: &RequestContext, reason: &CloseReason) {
     write(context, "Login", object, reason);
 }
 
-pub fn failed_handshake(context: &RequestContext, reason: &dyn Display) {
+pub(crate) fn failed_handshake(context: &RequestContext, reason: &dyn Display) {
     write(context, "TlsHandshake", json!({ "listener": &*context.listener }), reason);
 }
 

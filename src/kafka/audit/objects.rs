@@ -11,15 +11,15 @@ use highwater_security::sasl::mechanism::Mechanism;
 use serde_json::{Value, json};
 
 /// The most items of a list in one line.
-pub const ITEMS_MAX: usize = 100;
+pub(crate) const ITEMS_MAX: usize = 100;
 
 /// Returns the name of a topic, or its id if the image does not know it.
-pub fn topic_name(image: &Image, id: TopicId) -> String {
+pub(crate) fn topic_name(image: &Image, id: TopicId) -> String {
     image.topic(id).map_or_else(|| id.to_string(), |topic| topic.name.clone())
 }
 
 /// Returns a config of a resource with its new value. The value is null if the config is deleted.
-pub fn config(resource: &ConfigResource, name: &str, value: Option<&str>) -> Value {
+pub(crate) fn config(resource: &ConfigResource, name: &str, value: Option<&str>) -> Value {
     let (kind, resource_name) = match resource {
         ConfigResource::Topic(topic) => ("topic", json!(topic)),
         ConfigResource::Group(group) => ("group", json!(group)),
@@ -31,7 +31,7 @@ pub fn config(resource: &ConfigResource, name: &str, value: Option<&str>) -> Val
     json!({ kind: resource_name, "config": name, "value": value.map(|value| if is_secret { "…" } else { value }) })
 }
 
-pub fn access(change: &AccessChange) -> Value {
+pub(crate) fn access(change: &AccessChange) -> Value {
     match change {
         AccessChange::AddAcl(added) => acl(added),
         AccessChange::RemoveAcl(removed) => acl(removed),

@@ -6,7 +6,7 @@ use highwater_metadata::image::Image;
 use std::sync::Arc;
 
 /// A request or an intent that changes something.
-pub trait Change: Clone {
+pub(crate) trait Change: Clone {
     type Response;
 
     fn is_audited(&self, _: &RequestContext) -> bool {
@@ -19,20 +19,20 @@ pub trait Change: Clone {
 }
 
 /// A change under way. Dropping it writes its lines without a result.
-pub struct Pending<'a, C: Change> {
+pub(crate) struct Pending<'a, C: Change> {
     context: &'a RequestContext,
     /// `None` if no lines are due.
     change: Option<(C, Arc<Image>)>,
 }
 
 impl<'a, C: Change> Pending<'a, C> {
-    pub fn begin(context: &'a RequestContext, change: &C) -> Pending<'a, C> {
+    pub(crate) fn begin(context: &'a RequestContext, change: &C) -> Pending<'a, C> {
         let services = &context.services;
         let is_audited = services.audit.is_some() && !context.is_replica_listener && change.is_audited(context);
         Pending { context, change: is_audited.then(|| (change.clone(), services.quorum.image())) }
     }
 
-    pub fn finish(mut self, response: C::Response) -> C::Response {
+    pub(crate) fn finish(mut self, response: C::Response) -> C::Response {
         self.write_lines(Some(&response));
         response
     }
@@ -51,7 +51,7 @@ impl<C: Change> Drop for Pending<'_, C> {
 }
 
 /// Runs the handler of a request that changes something without the controller.
-pub async fn audited<Q: Change, F: Future<Output = Q::Response>>(
+pub(crate) async fn audited<Q: Change, F: Future<Output = Q::Response>>(
     context: &RequestContext,
     authorized: Authorized<Q>,
     handler: impl FnOnce(Authorized<Q>) -> F,

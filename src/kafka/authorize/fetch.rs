@@ -12,27 +12,27 @@ use highwater_metadata::image::topics::Topic;
 use highwater_security::acl::resource::Resource;
 
 /// Finds the topics that a client may read, under the ACLs of one moment. Make a new gate after a wait.
-pub struct FetchGate<'a> {
+pub(crate) struct FetchGate<'a> {
     rights: Rights<'a>,
     /// The partitions of a topic mostly follow each other, and then share one decision.
     last_check: Option<(TopicKey, Result<(), Code>)>,
 }
 
 impl FetchGate<'_> {
-    pub fn new(context: &RequestContext) -> FetchGate<'_> {
+    pub(crate) fn new(context: &RequestContext) -> FetchGate<'_> {
         FetchGate { rights: Rights::of(context), last_check: None }
     }
 
     /// Returns the revision of the ACLs; `None` if they do not limit this client.
-    pub fn acl_revision(&self) -> Option<u64> {
+    pub(crate) fn acl_revision(&self) -> Option<u64> {
         self.rights.permissions.as_ref().map(|permissions| permissions.key.revision)
     }
 
-    pub fn may_read_group(&self, group: &str) -> bool {
+    pub(crate) fn may_read_group(&self, group: &str) -> bool {
         self.rights.may_quietly(Read, Resource::Group(group))
     }
 
-    pub fn topic<'i>(&mut self, image: &'i Image, key: &TopicKey) -> Result<Permitted<&'i Topic>, Code> {
+    pub(crate) fn topic<'i>(&mut self, image: &'i Image, key: &TopicKey) -> Result<Permitted<&'i Topic>, Code> {
         let topic: &Topic = match key {
             TopicKey::Name(name) => {
                 self.check(key, name)?;

@@ -32,7 +32,7 @@ impl Authorize for JoinGroupRequest {
 
 impl Scope<JoinGroupRequest> {
     /// Returns the permissions by which a group limits the topics that it assigns to this member.
-    pub fn into_member_permissions(self) -> Option<Arc<Permissions>> {
+    pub(crate) fn into_member_permissions(self) -> Option<Arc<Permissions>> {
         self.permissions
     }
 }
@@ -76,7 +76,7 @@ impl Authorize for ConsumerGroupHeartbeatRequest {
 
 impl Scope<ConsumerGroupHeartbeatRequest> {
     /// Returns the permissions by which a group limits the pattern of this member.
-    pub fn into_member_permissions(self) -> Option<Arc<Permissions>> {
+    pub(crate) fn into_member_permissions(self) -> Option<Arc<Permissions>> {
         self.permissions
     }
 }

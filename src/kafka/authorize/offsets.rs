@@ -64,7 +64,7 @@ impl Authorize for TxnOffsetCommitRequest {
 
 impl Scope<TxnOffsetCommitRequest> {
     /// Whether a coordinator must confirm that the producer id belongs to the transactional id.
-    pub fn needs_owner(&self) -> bool {
+    pub(crate) fn needs_owner(&self) -> bool {
         self.permissions.is_some()
     }
 }

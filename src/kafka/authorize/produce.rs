@@ -12,11 +12,11 @@ use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::protocol::StrBytes;
 
 /// From this version on, requests name topics by id.
-pub const BY_ID: i16 = 13;
+pub(crate) const BY_ID: i16 = 13;
 
 /// A produce that hands out only the records which its client may write. Denied topics get no work and no wait,
 /// because a delay would tell whether they exist.
-pub struct AuthorizedProduce {
+pub(crate) struct AuthorizedProduce {
     request: ProduceRequest,
     /// The reason for each denied topic, by its place in the request. Empty while no topic is denied.
     denials: Vec<Option<Denied>>,
@@ -25,7 +25,7 @@ pub struct AuthorizedProduce {
 
 /// The reason why the records of a topic are not written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denied {
+pub(crate) enum Denied {
     Topic,
     TransactionalId,
     NoTransactionalId,
@@ -35,20 +35,20 @@ pub enum Denied {
 
 impl AuthorizedProduce {
     /// Reports no denial yet, because the request may be checked again.
-    pub fn check(context: &RequestContext, request: ProduceRequest) -> AuthorizedProduce {
+    pub(crate) fn check(context: &RequestContext, request: ProduceRequest) -> AuthorizedProduce {
         let rights = Rights::of(context);
         let denials = if rights.is_unlimited() { Vec::new() } else { denials(&rights, &request) };
         AuthorizedProduce { request, denials, is_limited: !rights.is_unlimited() }
     }
 
     /// Repeats the check after a wait, because topics may have become known.
-    pub fn check_again(self, context: &RequestContext) -> AuthorizedProduce {
+    pub(crate) fn check_again(self, context: &RequestContext) -> AuthorizedProduce {
         AuthorizedProduce::check(context, self.request)
     }
 
     /// Returns and reports the denials that are new since [`AuthorizedProduce::decided_topics`], by the places of their
     /// topics. The list may be shorter than the request.
-    pub fn new_denials(self, context: &RequestContext) -> Vec<Option<Denied>> {
+    pub(crate) fn new_denials(self, context: &RequestContext) -> Vec<Option<Denied>> {
         if !self.is_limited {
             return Vec::new();
         }
@@ -58,32 +58,32 @@ impl AuthorizedProduce {
         again.denials
     }
 
-    pub fn acks(&self) -> i16 {
+    pub(crate) fn acks(&self) -> i16 {
         self.request.acks
     }
 
-    pub fn timeout_ms(&self) -> i32 {
+    pub(crate) fn timeout_ms(&self) -> i32 {
         self.request.timeout_ms
     }
 
-    pub fn transactional_id(&self) -> Option<&str> {
+    pub(crate) fn transactional_id(&self) -> Option<&str> {
         self.request.transactional_id.as_ref().map(|id| id.as_str())
     }
 
     /// Whether a coordinator must confirm that the producer id belongs to the transactional id.
-    pub fn needs_owner(&self) -> bool {
+    pub(crate) fn needs_owner(&self) -> bool {
         self.is_limited && self.request.transactional_id.is_some()
     }
 
     /// Lists the topics whose creation is worth a wait: the allowed ones, and those with an unknown id.
-    pub fn awaitable_topics(&self) -> impl Iterator<Item = &TopicProduceData> {
+    pub(crate) fn awaitable_topics(&self) -> impl Iterator<Item = &TopicProduceData> {
         self.decided()
             .filter(|(_, denied)| matches!(denied, None | Some(Denied::UnknownTopicId)))
             .map(|(topic, _)| topic)
     }
 
     /// Lists all topics with their denials, and reports those. Denied topics lose their records.
-    pub fn decided_topics(
+    pub(crate) fn decided_topics(
         &mut self,
         context: &RequestContext,
     ) -> impl ExactSizeIterator<Item = (&TopicProduceData, Option<Denied>)> + use<'_> {

@@ -6,14 +6,14 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 /// A request that names only resources which its client may use in this way.
-pub struct Authorized<Q> {
+pub(crate) struct Authorized<Q> {
     pub request: Q,
     pub scope: Scope<Q>,
 }
 
 /// Decides about resources that a request does not name, such as the entries of a list. The rule of a request type
 /// gives its scope the methods that the handler needs. Most scopes have none.
-pub struct Scope<Q> {
+pub(crate) struct Scope<Q> {
     /// `None` if the client may do everything.
     pub(super) permissions: Option<Arc<Permissions>>,
     request: PhantomData<fn(Q)>,
@@ -26,10 +26,10 @@ impl<Q> Authorized<Q> {
 }
 
 /// A resource that passed its check after the handler had begun.
-pub struct Permitted<T>(pub(super) T);
+pub(crate) struct Permitted<T>(pub(super) T);
 
 impl<T> Permitted<T> {
-    pub fn into_inner(self) -> T {
+    pub(crate) fn into_inner(self) -> T {
         self.0
     }
 }

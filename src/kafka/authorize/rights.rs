@@ -15,7 +15,7 @@ use std::sync::Arc;
 const LOGGED_CHARS_MAX: usize = 256;
 
 /// The rights of a request's client at one moment. Take them again after a wait.
-pub struct Rights<'a> {
+pub(crate) struct Rights<'a> {
     pub(super) context: &'a RequestContext,
     /// `None` if the client may do everything: ACLs are off, or the client is a super user or another node.
     pub(super) permissions: Option<Arc<Permissions>>,
@@ -38,7 +38,7 @@ impl Rights<'_> {
         Rights { context, permissions }
     }
 
-    pub fn is_unlimited(&self) -> bool {
+    pub(crate) fn is_unlimited(&self) -> bool {
         self.permissions.is_none()
     }
 
@@ -52,31 +52,31 @@ impl Rights<'_> {
     }
 
     /// Decides without a report. Use it to filter a list, or where another right would do as well.
-    pub fn may_quietly(&self, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(crate) fn may_quietly(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.permissions.as_ref().is_none_or(|permissions| permissions.allows(operation, resource))
     }
 
     /// As [`Rights::may`], but a denial is Kafka's code for the type of the resource.
-    pub fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Code> {
+    pub(crate) fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Code> {
         if self.may(operation, resource) { Ok(()) } else { Err(denial_code(resource)) }
     }
 
     /// Whether an answer may name a topic that the client did not ask for.
-    pub fn sees_topic(&self, name: &str) -> bool {
+    pub(crate) fn sees_topic(&self, name: &str) -> bool {
         self.may_quietly(Operation::Describe, Resource::Topic(name))
     }
 
-    pub fn may_create_topic(&self, name: &str) -> bool {
+    pub(crate) fn may_create_topic(&self, name: &str) -> bool {
         self.may_quietly(Operation::Create, Resource::Cluster) || self.may(Operation::Create, Resource::Topic(name))
     }
 
     /// Returns the allowed operations as the bit field of Kafka's answers (KIP-430).
-    pub fn operations(&self, resource: Resource<'_>) -> i32 {
+    pub(crate) fn operations(&self, resource: Resource<'_>) -> i32 {
         let all = operations_of(resource.type_and_name().0).iter();
         all.filter(|operation| self.may_quietly(**operation, resource)).map(|operation| 1 << *operation as i32).sum()
     }
 
-    pub fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
+    pub(crate) fn report_denial(&self, operation: Operation, resource: Resource<'_>) {
         denials::count_one();
         let code = denial_code(resource);
         let (resource, name) = resource.type_and_name();

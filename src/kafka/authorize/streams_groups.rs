@@ -30,7 +30,11 @@ impl Authorize for StreamsGroupHeartbeatRequest {
 
 impl Scope<StreamsGroupHeartbeatRequest> {
     /// Splits missing internal topics into those that the member may create, and the others.
-    pub fn creatable(&self, context: &RequestContext, names: Vec<String>) -> (Permitted<Vec<String>>, Vec<String>) {
+    pub(crate) fn creatable(
+        &self,
+        context: &RequestContext,
+        names: Vec<String>,
+    ) -> (Permitted<Vec<String>>, Vec<String>) {
         let rights = Rights { context, permissions: self.permissions.clone() };
         let (allowed, denied) = names.into_iter().partition(|name| rights.may_create_topic(name));
         (Permitted(allowed), denied)

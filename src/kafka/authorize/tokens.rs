@@ -37,7 +37,7 @@ impl Authorize for DescribeDelegationTokenRequest {
 }
 
 impl Scope<DescribeDelegationTokenRequest> {
-    pub fn visible_tokens<'a>(
+    pub(crate) fn visible_tokens<'a>(
         &self,
         context: &RequestContext,
         access: &'a Access,
@@ -66,7 +66,7 @@ impl Authorize for ExpireDelegationTokenRequest {
 
 impl Permitted<DelegationToken> {
     /// Checks that the client may renew or expire a token. Super users have no such permission of their own.
-    pub fn managed(context: &RequestContext, token: DelegationToken) -> Result<Self, Code> {
+    pub(crate) fn managed(context: &RequestContext, token: DelegationToken) -> Result<Self, Code> {
         if !is_managed_by(&token, &context.identity.principal) {
             let code = Code::DelegationTokenOwnerMismatch;
             lines::denial(context, code, &token.id, || json!({ "token": token.id }));

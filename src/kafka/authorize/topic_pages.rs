@@ -54,7 +54,7 @@ fn names(request: &DescribeTopicPartitionsRequest, name: &str) -> bool {
 
 impl Scope<DescribeTopicPartitionsRequest> {
     /// Whether a page of all topics may hold this one.
-    pub fn sees(&self, topic: &str) -> bool {
+    pub(crate) fn sees(&self, topic: &str) -> bool {
         self.allows(Describe, Resource::Topic(topic))
     }
 }

@@ -48,7 +48,11 @@ impl Authorize for MetadataRequest {
 
 impl Scope<MetadataRequest> {
     /// Splits missing topics into those that the client may create, and the others.
-    pub fn creatable(&self, context: &RequestContext, names: Vec<String>) -> (Permitted<Vec<String>>, Vec<String>) {
+    pub(crate) fn creatable(
+        &self,
+        context: &RequestContext,
+        names: Vec<String>,
+    ) -> (Permitted<Vec<String>>, Vec<String>) {
         let rights = Rights { context, permissions: self.permissions.clone() };
         let (allowed, denied) = names.into_iter().partition(|name| rights.may_create_topic(name));
         (Permitted(allowed), denied)

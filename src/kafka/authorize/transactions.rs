@@ -114,7 +114,7 @@ impl Authorize for ListTransactionsRequest {
 
 impl Scope<ListTransactionsRequest> {
     /// Whether the client's pattern may run over this id. Its time would tell something about a hidden one.
-    pub fn sees(&self, transactional_id: &str) -> bool {
+    pub(crate) fn sees(&self, transactional_id: &str) -> bool {
         self.allows(Describe, Resource::TransactionalId(transactional_id))
     }
 }

@@ -9,12 +9,12 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use std::mem;
 use uuid::Uuid;
 
-pub trait Authorize: Request {
+pub(crate) trait Authorize: Request {
     /// Checks the request of a client that ACLs limit. It may remove the denied items from the request.
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<Self::Response>;
 }
 
-pub enum Verdict<R> {
+pub(crate) enum Verdict<R> {
     Passed,
     Refused(R),
     Amended(Amendment<R>),
@@ -24,7 +24,7 @@ pub enum Verdict<R> {
 type Amendment<R> = Box<dyn FnOnce(&mut R, &Rights<'_>) + Send>;
 
 /// Answers a request with `handler`, as far as the client's rights go.
-pub async fn answer<Q: Authorize, F: Future<Output = Q::Response>>(
+pub(crate) async fn answer<Q: Authorize, F: Future<Output = Q::Response>>(
     context: &RequestContext,
     mut request: Q,
     handler: impl FnOnce(Authorized<Q>) -> F,
@@ -39,7 +39,7 @@ pub async fn answer<Q: Authorize, F: Future<Output = Q::Response>>(
 
 /// As [`answer`], for a handler that may end without a response. `answer` does not call this function, because the
 /// extra futures would be compiled for each API.
-pub async fn try_answer<Q: Authorize, E, F: Future<Output = Result<Q::Response, E>>>(
+pub(crate) async fn try_answer<Q: Authorize, E, F: Future<Output = Result<Q::Response, E>>>(
     context: &RequestContext,
     mut request: Q,
     handler: impl FnOnce(Authorized<Q>) -> F,
@@ -95,14 +95,14 @@ pub(super) struct DeniedRows<Row>(Vec<(usize, Row)>);
 
 impl<Row> DeniedRows<Row> {
     /// Removes the items for which `refusal` returns a row.
-    pub fn take<T>(items: &mut Vec<T>, refusal: impl Fn(&T) -> Option<Row>) -> DeniedRows<Row> {
+    pub(crate) fn take<T>(items: &mut Vec<T>, refusal: impl Fn(&T) -> Option<Row>) -> DeniedRows<Row> {
         let (mut rows, mut places) = (Vec::new(), 0..);
         items.retain(|item| places.next().zip(refusal(item)).map(|row| rows.push(row)).is_none());
         DeniedRows(rows)
     }
 
     /// Puts the rows between those of the handler, which has one for each remaining item.
-    pub fn put_into(self, rows: &mut Vec<Row>) {
+    pub(crate) fn put_into(self, rows: &mut Vec<Row>) {
         let mut allowed = mem::take(rows).into_iter();
         for (place, row) in self.0 {
             rows.extend(allowed.by_ref().take(place - rows.len()));

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 /// A client takes the first codec that it has.
 const CODECS: [Compression; 4] = [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-pub async fn subscribe(
+pub(crate) async fn subscribe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<GetTelemetrySubscriptionsRequest>,
 ) -> GetTelemetrySubscriptionsResponse {
@@ -37,7 +37,7 @@ pub async fn subscribe(
     }
 }
 
-pub async fn push(
+pub(crate) async fn push(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<PushTelemetryRequest>,
 ) -> PushTelemetryResponse {

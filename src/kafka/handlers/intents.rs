@@ -10,12 +10,12 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(120);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns how long a request may wait for the controller, if its client allows `ms`.
-pub fn timeout(ms: i32) -> Duration {
+pub(crate) fn timeout(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(TIMEOUT_MAX)
 }
 
 /// Returns the controller's outcome for each of `count` items.
-pub fn outcomes(
+pub(crate) fn outcomes(
     answer: Result<IntentAnswer, SubmitError>,
     count: usize,
 ) -> Vec<Result<Option<TopicOutcome>, ErrorReply>> {
@@ -36,7 +36,7 @@ pub fn outcomes(
 }
 
 /// Submits all valid items to the controller together. Returns one result for each item, in the order of the request.
-pub async fn submit_valid<T>(
+pub(crate) async fn submit_valid<T>(
     items: Vec<Result<T, ErrorReply>>,
     submit: impl AsyncFnOnce(Vec<T>) -> Result<IntentAnswer, SubmitError>,
 ) -> Vec<Result<Option<TopicOutcome>, ErrorReply>> {
@@ -61,7 +61,7 @@ pub async fn submit_valid<T>(
 
 /// Waits until this broker has all committed metadata. A request would otherwise miss an ACL, a user or a token that
 /// was just created through another broker.
-pub async fn catch_up(context: &RequestContext) -> Result<(), ErrorReply> {
+pub(crate) async fn catch_up(context: &RequestContext) -> Result<(), ErrorReply> {
     let services = &context.services;
     let answer = context.controller().submit(Intent::DescribeQuorum, CATCH_UP_TIMEOUT).await;
     if let IntentAnswer::Quorum(report) = answer.map_err(|error| ErrorReply::from(&error))?

@@ -6,19 +6,19 @@
 //!                                      └→ partitions and groups of this node ┘
 //! ```
 
-pub mod acls;
-pub mod client_metrics;
-pub mod cluster;
-pub mod configs;
-pub mod credentials;
-pub mod fetch;
-pub mod groups;
+pub(crate) mod acls;
+pub(crate) mod client_metrics;
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod credentials;
+pub(crate) mod fetch;
+pub(crate) mod groups;
 mod intents;
-pub mod operations;
-pub mod produce;
-pub mod quotas;
-pub mod share_records;
+pub(crate) mod operations;
+pub(crate) mod produce;
+pub(crate) mod quotas;
+pub(crate) mod share_records;
 #[cfg(test)]
-pub mod testing;
-pub mod topics;
-pub mod transactions;
+pub(crate) mod testing;
+pub(crate) mod topics;
+pub(crate) mod transactions;

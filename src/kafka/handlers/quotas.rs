@@ -24,7 +24,7 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeClientQuotasRequest>,
 ) -> DescribeClientQuotasResponse {
@@ -65,7 +65,7 @@ fn filter(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, InvalidQu
     Filter::new(components.collect::<Result<_, _>>()?, request.strict)
 }
 
-pub async fn alter(
+pub(crate) async fn alter(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterClientQuotasRequest>,
 ) -> AlterClientQuotasResponse {

@@ -11,11 +11,11 @@ use kafka_protocol::protocol::Encodable;
 use std::sync::Arc;
 use uuid::Uuid;
 
-pub const ORDERS: TopicId = TopicId(Uuid::from_u128(0x11));
-pub const OFFSETS: TopicId = TopicId(Uuid::from_u128(0x22));
+pub(crate) const ORDERS: TopicId = TopicId(Uuid::from_u128(0x11));
+pub(crate) const OFFSETS: TopicId = TopicId(Uuid::from_u128(0x22));
 
 /// Encodes a response as for a client. This fails if a field is set that the version lacks.
-pub fn encodes<R: Encodable>(key: i16, version: i16, response: &R) -> Bytes {
+pub(crate) fn encodes<R: Encodable>(key: i16, version: i16, response: &R) -> Bytes {
     codec::encode_response(1, key, version, response).unwrap_or_else(|error| panic!("v{version}: {error}"))
 }
 
@@ -50,7 +50,7 @@ fn broker(id: i32, fenced: bool) -> Broker {
     }
 }
 
-pub fn partition(leader: Option<i32>, epoch: i32) -> Partition {
+fn partition(leader: Option<i32>, epoch: i32) -> Partition {
     Partition {
         replicas: [1, 2, 3].map(BrokerId).to_vec(),
         isr: [1, 2].map(BrokerId).to_vec(),
@@ -63,7 +63,7 @@ pub fn partition(leader: Option<i32>, epoch: i32) -> Partition {
     }
 }
 
-pub fn image() -> Image {
+pub(crate) fn image() -> Image {
     let mut image = Image { index: RaftIndex(7), ..Image::default() };
     for (id, fenced) in [(1, false), (2, false), (3, true)] {
         image.brokers.insert(BrokerId(id), broker(id, fenced));

@@ -28,7 +28,7 @@ const REQUEST_BYTES_MAX: usize = 4_096;
 /// The longest name of a mechanism (RFC 4422).
 const MECHANISM_CHARS_MAX: usize = 20;
 
-pub struct Conversation {
+pub(crate) struct Conversation {
     services: Arc<Services>,
     listener: Arc<str>,
     client: IpAddr,
@@ -39,7 +39,7 @@ pub struct Conversation {
     pub login: Option<Login>,
 }
 
-pub struct Login {
+pub(crate) struct Login {
     pub identity: Identity,
     pub expiry: Option<Instant>,
     basis: Basis,
@@ -47,18 +47,18 @@ pub struct Login {
 }
 
 impl Conversation {
-    pub fn new(services: Arc<Services>, listener: Arc<str>, client: IpAddr) -> Conversation {
+    pub(crate) fn new(services: Arc<Services>, listener: Arc<str>, client: IpAddr) -> Conversation {
         Conversation { services, listener, client, exchange: None, expects_bare_messages: false, login: None }
     }
 
     /// Whether the password of the last login has since been changed or deleted.
-    pub fn is_password_withdrawn(&self) -> bool {
+    pub(crate) fn is_password_withdrawn(&self) -> bool {
         let image = self.services.quorum.image();
         self.login.as_ref().is_none_or(|login| login.basis.is_withdrawn(&image, &login.identity.principal.name))
     }
 
     /// Checks the size of the next request.
-    pub fn check_size(&self, bytes: usize) -> Result<(), LoginFailure> {
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), LoginFailure> {
         let max = match self.exchange.as_ref().map(|exchange| exchange.mechanism) {
             Some(Mechanism::OAuthBearer) => self.services.logins.bearer_request_bytes_max,
             _ => REQUEST_BYTES_MAX,
@@ -67,7 +67,7 @@ impl Conversation {
     }
 
     /// Answers a SaslHandshake or a SaslAuthenticate.
-    pub async fn answer(&mut self, header: &Header, body: Bytes) -> Result<Outcome, CloseReason> {
+    pub(crate) async fn answer(&mut self, header: &Header, body: Bytes) -> Result<Outcome, CloseReason> {
         let (key, version) = (header.api_key, header.version);
         if !apis::find(key, false).is_some_and(|api| api.serves(version)) {
             return Err(CloseReason::UnknownVersion { key, version });
@@ -104,7 +104,7 @@ impl Conversation {
     }
 
     /// Answers a bare message. This form has no errors: the client sees only that the connection closes.
-    pub async fn answer_bare(&mut self, message: &[u8]) -> Result<Outcome, CloseReason> {
+    pub(crate) async fn answer_bare(&mut self, message: &[u8]) -> Result<Outcome, CloseReason> {
         let (answer, _) = self.step(message).await?;
         let length = u32::try_from(answer.len()).expect("an answer is little longer than its bounded request");
         Ok(Outcome::Reply(Reply::of([&length.to_be_bytes(), answer.as_bytes()].concat().into())))
@@ -157,7 +157,7 @@ impl Conversation {
     }
 
     /// Counts and delays an outcome that ends a login in failure. A client that merely went away has not failed.
-    pub async fn delay_failure(&self, outcome: &Outcome) {
+    pub(crate) async fn delay_failure(&self, outcome: &Outcome) {
         if matches!(outcome, Outcome::LastReply(_, reason) | Outcome::Close(reason) if !reason.is_ordinary()) {
             counts::LOGIN_FAILURES.increment();
             tokio::time::sleep(self.services.logins.failure_delay).await;

@@ -4,7 +4,7 @@ use highwater_security::sasl::error::Refusal;
 use std::time::Duration;
 
 #[derive(Debug, thiserror::Error)]
-pub enum LoginFailure {
+pub(crate) enum LoginFailure {
     #[error("a login with {mechanism} failed: {refusal}")]
     Refused { mechanism: &'static str, refusal: Refusal },
     #[error("the client asked for the mechanism {0:?}, which is not offered to it; see sasl.enabled.mechanisms")]

@@ -33,7 +33,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const CLOSE_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Waits for the login if the listener has SASL, and puts its identity into `context`. Returns `None` if the node stops.
-pub async fn run(
+pub(crate) async fn run(
     reader: &mut (impl AsyncRead + Unpin),
     writer: &mut (impl AsyncWrite + Unpin),
     context: &mut RequestContext,

@@ -7,7 +7,7 @@
 //! ```
 
 mod conversation;
-pub mod error;
-pub mod first;
-pub mod session;
-pub mod without_sasl;
+pub(crate) mod error;
+pub(crate) mod first;
+pub(crate) mod session;
+pub(crate) mod without_sasl;

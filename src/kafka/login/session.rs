@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 const HANDSHAKE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The login of one connection. It is empty on a listener without SASL.
-pub struct Session(Option<Arc<Mutex<State>>>);
+pub(crate) struct Session(Option<Arc<Mutex<State>>>);
 
 struct State {
     expiry: Option<Instant>,
@@ -51,7 +51,7 @@ impl Session {
     ///
     /// An expired connection stays open until it is used, because idle clients log in again only before their next
     /// request. Some of them begin with ApiVersions.
-    pub fn intercept(
+    pub(crate) fn intercept(
         &self,
         context: &RequestContext,
         header: &Header,

@@ -8,11 +8,14 @@ use kafka_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-pub async fn handshake(_: &RequestContext, _: Authorized<SaslHandshakeRequest>) -> SaslHandshakeResponse {
+pub(crate) async fn handshake(_: &RequestContext, _: Authorized<SaslHandshakeRequest>) -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(Code::IllegalSaslState.code())
 }
 
-pub async fn authenticate(_: &RequestContext, _: Authorized<SaslAuthenticateRequest>) -> SaslAuthenticateResponse {
+pub(crate) async fn authenticate(
+    _: &RequestContext,
+    _: Authorized<SaslAuthenticateRequest>,
+) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse::default()
         .with_error_code(Code::IllegalSaslState.code())
         .with_error_message(Some(text("this listener takes no logins; check the port and security.protocol")))

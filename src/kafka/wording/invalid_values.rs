@@ -2,7 +2,7 @@
 
 use super::pattern::parts;
 
-pub fn sentence(message: &str) -> Option<String> {
+pub(crate) fn sentence(message: &str) -> Option<String> {
     let [value, name, allowed] = parts("invalid value '{}' for {}: it must be {}", message)?[..] else { return None };
     Some(format!("Invalid value {value} for configuration {name}: {}", reason(value, allowed)))
 }

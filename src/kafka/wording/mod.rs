@@ -9,5 +9,5 @@
 
 mod invalid_values;
 mod pattern;
-pub mod responses;
-pub mod sentences;
+pub(crate) mod responses;
+pub(crate) mod sentences;

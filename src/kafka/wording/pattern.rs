@@ -1,7 +1,7 @@
 //! Takes the variable parts out of one message, and puts them into another.
 
 /// Matches the beginning of `message`, and returns the text at each `{}` of the pattern. A last `{}` takes the rest.
-pub fn parts<'a>(pattern: &str, message: &'a str) -> Option<Vec<&'a str>> {
+pub(crate) fn parts<'a>(pattern: &str, message: &'a str) -> Option<Vec<&'a str>> {
     let mut literals = pattern.split("{}");
     let mut rest = message.strip_prefix(literals.next()?)?;
     let mut parts = Vec::new();
@@ -14,7 +14,7 @@ pub fn parts<'a>(pattern: &str, message: &'a str) -> Option<Vec<&'a str>> {
 }
 
 /// Replaces `{0}`, `{1}` and so on with the parts, and `{name}` with the name.
-pub fn fill(template: &str, parts: &[&str], name: &str) -> String {
+pub(crate) fn fill(template: &str, parts: &[&str], name: &str) -> String {
     let value = |key: &str| key.parse().ok().and_then(|index: usize| parts.get(index).copied()).unwrap_or(name);
     let pieces = template.split(['{', '}']).enumerate();
     pieces.map(|(place, piece)| if place % 2 == 0 { piece } else { value(piece) }).collect()

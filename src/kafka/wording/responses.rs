@@ -7,7 +7,7 @@ use crate::handlers::configs::resource::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use highwater_wire::streams::describe::StreamsGroupDescribeResponse;
 use kafka_protocol::messages::*;
 
-pub trait KafkaWording {
+pub(crate) trait KafkaWording {
     fn in_kafkas_words(self) -> Self;
 }
 
@@ -30,7 +30,7 @@ const REASSIGNMENTS: &[Rule] = &[
     ("no such partition", "Unable to find partition {name}"),
     (NO_BROKER, "The manual partition assignment includes broker {0}, but no such broker is registered."),
 ];
-pub const SHARE_GROUPS: &[Rule] = &[("the id belongs to", "Group {name} is not a share group.")];
+pub(crate) const SHARE_GROUPS: &[Rule] = &[("the id belongs to", "Group {name} is not a share group.")];
 
 /// Rewords the message at one path. Every field of the path is a list. A field in parentheses names the subject.
 macro_rules! reword {

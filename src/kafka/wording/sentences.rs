@@ -10,7 +10,7 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 255;
 
 /// A pattern for our message, and a template for Kafka's sentence.
-pub type Rule = (&'static str, &'static str);
+pub(crate) type Rule = (&'static str, &'static str);
 
 /// Messages that say no more than Kafka's sentence, which replaces them.
 const REPLACED: &[Rule] = &[
@@ -109,7 +109,7 @@ const KEPT: &[Rule] = &[
 
 /// Returns the message for a client. `own` holds the rules of one API, which win over the common ones. `name` is the
 /// topic, group or user that the message is about.
-pub fn reworded(code: i16, message: &str, own: &[Rule], name: &str) -> String {
+pub(crate) fn reworded(code: i16, message: &str, own: &[Rule], name: &str) -> String {
     let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
     let by = |rules: &[Rule]| {
         rules.iter().find_map(|(pattern, template)| Some(fill(template, &parts(pattern, message)?, name)))
@@ -126,7 +126,7 @@ pub fn reworded(code: i16, message: &str, own: &[Rule], name: &str) -> String {
     text
 }
 
-pub fn with_advice(sentence: &str, advice: &str) -> String {
+pub(crate) fn with_advice(sentence: &str, advice: &str) -> String {
     format!("{sentence} ({advice})")
 }
 

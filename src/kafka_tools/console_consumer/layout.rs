@@ -5,10 +5,10 @@ use highwater_cli::consume::printer::Layout;
 use highwater_cli::record_bytes;
 
 /// The names of the default formatter since Kafka 3.8, and before.
-pub const FORMATTERS: [&str; 2] =
+pub(crate) const FORMATTERS: [&str; 2] =
     ["org.apache.kafka.tools.consumer.DefaultMessageFormatter", "kafka.tools.DefaultMessageFormatter"];
 
-pub fn of(mut properties: Properties) -> anyhow::Result<Layout> {
+pub(crate) fn of(mut properties: Properties) -> anyhow::Result<Layout> {
     let mut prints = |part: &str| properties.take_switch(&format!("print.{part}"), part == "value");
     let (timestamp, partition, offset) = (prints("timestamp")?, prints("partition")?, prints("offset")?);
     let (headers, key, value) = (prints("headers")?, prints("key")?, prints("value")?);

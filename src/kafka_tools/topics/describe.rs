@@ -21,7 +21,7 @@ const RESOURCE_TOPIC: i8 = 2;
 const SOURCE_DEFAULT: i8 = 5;
 
 #[derive(Debug, Args)]
-pub struct Filters {
+pub(crate) struct Filters {
     /// Describe only partitions with replicas that are out of sync
     #[arg(long)]
     under_replicated_partitions: bool,
@@ -40,7 +40,7 @@ pub struct Filters {
 }
 
 impl Filters {
-    pub fn is_any_set(&self) -> bool {
+    pub(crate) fn is_any_set(&self) -> bool {
         self.selects_partitions() || self.topics_with_overrides
     }
 
@@ -61,7 +61,7 @@ impl Filters {
     }
 }
 
-pub async fn print(
+pub(crate) async fn print(
     broker: &mut AnyBroker,
     topics: &BTreeMap<String, MetadataResponseTopic>,
     filters: &Filters,

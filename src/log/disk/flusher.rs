@@ -89,7 +89,7 @@ impl Flusher {
     }
 
     /// Flushes the queued logs, then ends the workers.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.shared.for_journal.stop();
         self.shared.for_files.stop();
     }

@@ -99,12 +99,12 @@ impl LogFolder {
 
     /// As [`LogFolder::open`], on a disk whose free space is shared: logs grow only by the bytes that `free_space`
     /// grants.
-    pub fn open_sharing(path: &Path, clean: bool, free_space: Arc<FreeSpace>) -> Result<LogFolder, FolderError> {
+    pub(crate) fn open_sharing(path: &Path, clean: bool, free_space: Arc<FreeSpace>) -> Result<LogFolder, FolderError> {
         Self::open_with(path, clean, open_files_max(), free_space)
     }
 
     /// As [`LogFolder::open_sharing`], with the caller's own bound on open files.
-    pub fn open_with(
+    pub(crate) fn open_with(
         path: &Path,
         clean: bool,
         open_files_max: usize,
@@ -229,7 +229,7 @@ impl LogFolder {
 
     /// As [`LogFolder::delete`] for many partitions, with one sync for all. Goes on after an error, and returns the
     /// first.
-    pub fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+    pub(crate) fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
         let closed: Vec<_> = ids.iter().copied().filter(|id| !self.inner.open.contains(*id)).collect();
         self.release_from_journal(&closed)?;
         let held: Vec<_> = ids.iter().copied().filter(|id| self.holds(*id)).collect();
@@ -323,7 +323,7 @@ impl LogFolder {
     }
 
     /// Takes the folder offline for the rest of this run.
-    pub fn go_offline(&self, error: &dyn std::fmt::Display) {
+    pub(crate) fn go_offline(&self, error: &dyn std::fmt::Display) {
         if !self.is_offline() {
             logging::error!(
                 folder = %self.path().display(), %error,
@@ -342,7 +342,7 @@ impl LogFolder {
     }
 
     /// Whether the partition has a folder here.
-    pub fn holds(&self, id: TopicPartition) -> bool {
+    pub(crate) fn holds(&self, id: TopicPartition) -> bool {
         self.inner.names.lock().contains_key(&id)
     }
 
@@ -361,7 +361,7 @@ impl LogFolder {
     /// Returns false, and forgets nothing, until every log found has been recovered or deleted. The page cache may
     /// still show bytes of a log that its disk never got. If the loss were forgotten and the process ended then, the
     /// next process would trust those bytes.
-    pub fn forget_loss(&self) -> Result<bool, FolderError> {
+    pub(crate) fn forget_loss(&self) -> Result<bool, FolderError> {
         if self.is_offline() || !self.inner.unrecovered.lock().is_empty() {
             return Ok(false);
         }

@@ -23,7 +23,7 @@ pub mod copy;
 mod failures;
 mod known;
 pub mod member;
-pub mod moves;
+pub(crate) mod moves;
 pub mod opening;
 mod switch;
 #[cfg(test)]
@@ -85,7 +85,7 @@ impl FolderSet {
 
     /// Calls `open` with the folder of a replica. If a new log cannot be made there, the folder goes offline and the
     /// next one is tried.
-    pub fn open_in_place<T>(
+    fn open_in_place<T>(
         &self,
         id: TopicPartition,
         open: impl Fn(&LogFolder) -> Result<T, FolderError>,
@@ -106,7 +106,7 @@ impl FolderSet {
     }
 
     /// Returns the folder of a replica, and chooses one for a new replica.
-    pub fn place(&self, id: TopicPartition) -> Result<&LogFolder, FolderError> {
+    fn place(&self, id: TopicPartition) -> Result<&LogFolder, FolderError> {
         let number = self.number_of(id).unwrap_or_else(|| self.choose(id));
         self.members[number].online()
     }

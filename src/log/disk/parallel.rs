@@ -5,24 +5,24 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::OnceLock;
 
-pub const THREADS_MAX: usize = 8;
+pub(crate) const THREADS_MAX: usize = 8;
 /// Fewer syncs do not pay for a thread.
 const SYNCS_PER_THREAD_MIN: usize = 32;
 
 /// Returns how many threads share this many syncs.
-pub fn threads_for(syncs: usize) -> usize {
+fn threads_for(syncs: usize) -> usize {
     (syncs / SYNCS_PER_THREAD_MIN).clamp(1, THREADS_MAX)
 }
 
 /// Runs `step` for every item. The caller's thread is one of the `threads`.
-pub fn for_each<T>(items: impl Iterator<Item = T> + Send, threads: usize, step: impl Fn(T) + Sync) {
+pub(crate) fn for_each<T>(items: impl Iterator<Item = T> + Send, threads: usize, step: impl Fn(T) + Sync) {
     let waiting = Mutex::new(items);
     let next = || waiting.lock().next();
     in_parallel(threads, || std::iter::from_fn(&next).for_each(&step));
 }
 
 /// Runs a step that syncs one file for every item. No step begins after the first error.
-pub fn sync_each<T>(
+pub(crate) fn sync_each<T>(
     items: impl ExactSizeIterator<Item = T> + Send,
     step: impl Fn(T) -> io::Result<()> + Sync,
 ) -> io::Result<()> {

@@ -10,7 +10,7 @@ use std::ops::Range;
 /// Memory of all kept batches of one folder.
 const BYTES_MAX: usize = 8 << 20;
 /// A larger batch is not kept, because it would push out too many others.
-pub const BATCH_BYTES_MAX: usize = BYTES_MAX / 4;
+pub(crate) const BATCH_BYTES_MAX: usize = BYTES_MAX / 4;
 /// Memory that a kept batch takes beside its bytes.
 const OVERHEAD_BYTES: usize = 256;
 /// A new batch pushes out those that are older than this. Readers at the end of the log have had them long ago.
@@ -19,7 +19,7 @@ const AGE_MS_MAX: i64 = 250;
 /// One segment between two cuts of its log. A truncation or a compaction gives it another version, so batches from
 /// before are not found any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SegmentVersion {
+pub(crate) struct SegmentVersion {
     pub segment: u64,
     pub generation: u64,
 }
@@ -28,7 +28,7 @@ pub struct SegmentVersion {
 type Key = (SegmentVersion, Offset);
 
 #[derive(Default)]
-pub struct RecentBatches {
+pub(crate) struct RecentBatches {
     kept: Mutex<Kept>,
 }
 
@@ -43,7 +43,7 @@ struct Kept {
 
 impl RecentBatches {
     /// Keeps a batch. `bytes` must share its memory with nothing else, or the bound would not hold.
-    pub fn keep(&self, version: SegmentVersion, offsets: Range<Offset>, bytes: Bytes, now_ms: i64) {
+    pub(crate) fn keep(&self, version: SegmentVersion, offsets: Range<Offset>, bytes: Bytes, now_ms: i64) {
         let kept = &mut *self.kept.lock();
         kept.bytes += bytes.len() + OVERHEAD_BYTES;
         kept.batches.insert((version, offsets.end), (offsets.start, bytes));
@@ -57,7 +57,12 @@ impl RecentBatches {
 
     /// Returns the batches that hold `offsets`, as far as they fit into `bytes_max`, and the offset where they end.
     /// Returns `None` if one of them is not kept, or if not even the first one fits.
-    pub fn read(&self, version: SegmentVersion, offsets: Range<Offset>, bytes_max: usize) -> Option<(Bytes, Offset)> {
+    pub(crate) fn read(
+        &self,
+        version: SegmentVersion,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+    ) -> Option<(Bytes, Offset)> {
         let (mut found, mut next, mut total) = (Vec::new(), offsets.start, 0);
         let kept = self.kept.lock();
         let mut batches = kept.batches.range((version, next + 1)..);

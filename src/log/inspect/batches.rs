@@ -69,7 +69,7 @@ pub enum Rest {
 
 /// The rules for the place of the next batch.
 #[derive(Clone, Copy, Debug)]
-pub struct Expected {
+pub(crate) struct Expected {
     pub place: Place,
     /// The batch's leader epoch is not below this one.
     pub epoch: LeaderEpoch,
@@ -82,7 +82,7 @@ impl SegmentFile {
         Ok(SegmentFile { path: path.to_path_buf(), file, length })
     }
 
-    pub fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
@@ -126,7 +126,7 @@ impl BatchWalk<'_> {
     }
 
     /// Steps over the next batch, and checks that it lies where it is expected.
-    pub fn step_as(&mut self, expected: Expected) -> io::Result<Found> {
+    pub(crate) fn step_as(&mut self, expected: Expected) -> io::Result<Found> {
         self.step_to(Some(expected))
     }
 

@@ -219,7 +219,7 @@ pub(super) struct IndexRows<R> {
 }
 
 impl<R: Row> IndexRows<R> {
-    pub fn open(path: &Path) -> io::Result<IndexRows<R>> {
+    pub(crate) fn open(path: &Path) -> io::Result<IndexRows<R>> {
         let file = File::open_to_read(path)?;
         let rows = file.len()? / R::BYTES as u64;
         Ok(IndexRows { file, unread: 0..rows, block: Vec::new(), at: 0, row: PhantomData })

@@ -86,7 +86,7 @@ pub(super) enum IndexState {
 
 impl IndexCheck {
     /// Opens the indexes. The node appends to a log before it writes index rows, so open them before the log.
-    pub fn open(offsets: &Path, times: &Path, base: Offset) -> io::Result<IndexCheck> {
+    pub(crate) fn open(offsets: &Path, times: &Path, base: Offset) -> io::Result<IndexCheck> {
         let (offsets, times) = (Compared::open(offsets)?, Compared::open(times)?);
         Ok(IndexCheck { base, offsets, times, newest_ms: None, indexed_ms: None, has_skipped: false })
     }
@@ -96,7 +96,7 @@ impl IndexCheck {
     }
 
     /// Compares the rows that concern the next batch of the log.
-    pub fn pass(&mut self, header: &BatchHeader, position: u64) {
+    pub(crate) fn pass(&mut self, header: &BatchHeader, position: u64) {
         while let Some(row) = self.offsets.next_if(|row| u64::from(row.position) <= position && !is_unused(row)) {
             let offset = self.absolute(row.relative);
             if u64::from(row.position) < position {
@@ -130,14 +130,14 @@ impl IndexCheck {
     }
 
     /// Leaves out the rows about damaged bytes, which end at this position.
-    pub fn skip_to(&mut self, position: u64) {
+    pub(crate) fn skip_to(&mut self, position: u64) {
         while self.offsets.next_if(|row| u64::from(row.position) < position).is_some() {}
         self.has_skipped = true;
     }
 
     /// Ends the comparison behind the segment's last batch. `is_sealed` says that the indexes are complete.
     /// Returns the states of the offset index and of the time index.
-    pub fn finish(mut self, is_sealed: bool) -> (IndexState, IndexState) {
+    pub(crate) fn finish(mut self, is_sealed: bool) -> (IndexState, IndexState) {
         // Rows behind damaged bytes at the end of the log cannot be compared.
         let newest = self.newest_ms;
         let is_at_end = !self.has_skipped;

@@ -32,7 +32,7 @@ pub struct Problem {
 }
 
 impl FileReport {
-    pub fn new(path: PathBuf) -> FileReport {
+    pub(crate) fn new(path: PathBuf) -> FileReport {
         FileReport { path, ..FileReport::default() }
     }
 
@@ -40,7 +40,7 @@ impl FileReport {
         self.problems.is_empty()
     }
 
-    pub fn add(&mut self, problem: Problem) {
+    pub(crate) fn add(&mut self, problem: Problem) {
         if self.problems.len() < PROBLEMS_MAX {
             self.problems.push(problem);
         } else {

@@ -37,7 +37,7 @@ pub(super) struct SegmentReports {
 }
 
 impl SegmentReports {
-    pub fn are_good(&self) -> bool {
+    pub(crate) fn are_good(&self) -> bool {
         [Some(&self.log), self.index.as_ref(), self.time_index.as_ref()].into_iter().flatten().all(FileReport::is_good)
     }
 }

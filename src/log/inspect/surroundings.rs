@@ -34,14 +34,14 @@ pub(super) struct Surroundings {
 
 impl Surroundings {
     /// Returns the facts about a file that lies alone: none.
-    pub fn unknown() -> Surroundings {
+    pub(crate) fn unknown() -> Surroundings {
         let view =
             View { segments: Vec::new(), log_start: Offset::ZERO, gaps_end: ANYWHERE, epochs: Epochs::default() };
         Surroundings { segments: Vec::new(), checkpoint: None, is_swapping: false, is_partition: false, view }
     }
 
     /// Reads the facts from a folder. A damaged file tells nothing; its own check reports it.
-    pub fn load(folder: &Path) -> io::Result<Surroundings> {
+    pub(crate) fn load(folder: &Path) -> io::Result<Surroundings> {
         let small = |name: &str| read_small(&folder.join(name)).ok();
         // A node that runs writes its files in an order. Reading them in this one finds nothing missing that was there.
         let checkpoint = small(CHECKPOINT_FILE).and_then(|bytes| Content::decode(&bytes));
@@ -71,7 +71,7 @@ impl Surroundings {
     }
 
     /// Whether the node has changed nothing since that could explain a problem.
-    pub fn is_as(&self, before: &Surroundings) -> bool {
+    pub(crate) fn is_as(&self, before: &Surroundings) -> bool {
         self.segments == before.segments
             && self.checkpoint == before.checkpoint
             && self.view.gaps_end == before.view.gaps_end
@@ -79,33 +79,33 @@ impl Surroundings {
     }
 
     /// Returns where the segment behind the one at `base` begins, if there is one.
-    pub fn next_base(&self, base: Offset) -> Option<Offset> {
+    pub(crate) fn next_base(&self, base: Offset) -> Option<Offset> {
         let next = self.segments.partition_point(|(other, _)| *other <= base);
         self.segments.get(next).map(|(next, _)| *next)
     }
 
     /// Below this offset, compaction may have removed records.
-    pub fn gaps_end(&self) -> Offset {
+    pub(crate) fn gaps_end(&self) -> Offset {
         self.view.gaps_end
     }
 
     /// The offset below which the node takes everything for durable.
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         self.checkpoint.map_or(Offset::ZERO, |checkpoint| checkpoint.recovery_point)
     }
 
     /// Whether a crash may have cut short a write at `offset`, where the segment at `base` has no whole batch any more.
-    pub fn may_be_unfinished(&self, base: Offset, offset: Offset) -> bool {
+    pub(crate) fn may_be_unfinished(&self, base: Offset, offset: Offset) -> bool {
         self.is_partition && self.next_base(base).is_none() && offset >= self.recovery_point()
     }
 
     /// Whether the folder knows the epochs at `offset`. Above the recovery point its epoch file may be old.
-    pub fn knows_epoch_at(&self, offset: Offset) -> bool {
+    pub(crate) fn knows_epoch_at(&self, offset: Offset) -> bool {
         offset < self.recovery_point() && self.view.epochs.latest().is_some()
     }
 
     /// Compares a batch's epoch, which lies outside the CRC, with the one that the folder knows.
-    pub fn check_epoch(&self, header: &BatchHeader) -> Result<(), String> {
+    pub(crate) fn check_epoch(&self, header: &BatchHeader) -> Result<(), String> {
         self.view.check_epoch(header)
     }
 }

@@ -37,7 +37,7 @@ impl Content {
     }
 
     /// Returns `None` if the bytes are damaged; then the whole log is checked.
-    pub fn decode(bytes: &[u8]) -> Option<Content> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Content> {
         let mut lines = checksum_line::strip(bytes, 4)?.lines();
         if lines.next()? != "0" {
             return None;
@@ -95,17 +95,17 @@ impl PendingLogStart {
 }
 
 impl Checkpoint {
-    pub fn new(folder: Arc<Path>, content: Content) -> Checkpoint {
+    pub(crate) fn new(folder: Arc<Path>, content: Content) -> Checkpoint {
         Checkpoint { folder, state: Mutex::new(State { generation: 0, content, is_written: false }) }
     }
 
     /// Loads the folder's checkpoint. Returns `None` if there is none or it is damaged.
-    pub fn load(folder: &Path) -> io::Result<Option<Content>> {
+    pub(crate) fn load(folder: &Path) -> io::Result<Option<Content>> {
         Ok(disk::read_file(&folder.join(CHECKPOINT_FILE))?.and_then(|bytes| Content::decode(&bytes)))
     }
 
     /// Loads the folder's epoch file. Returns `None` if there is none.
-    pub fn load_epochs(folder: &Path) -> io::Result<Option<Result<Epochs, DamagedEpochs>>> {
+    pub(crate) fn load_epochs(folder: &Path) -> io::Result<Option<Result<Epochs, DamagedEpochs>>> {
         Ok(disk::read_file(&folder.join(EPOCH_FILE))?.map(|bytes| Epochs::decode(&bytes)))
     }
 
@@ -114,7 +114,7 @@ impl Checkpoint {
     }
 
     /// Raises the recovery point, after everything below it has been synced. Does nothing if a truncation came between.
-    pub fn raise(&self, generation: u64, recovery_point: Offset, epochs: &Epochs) -> io::Result<()> {
+    pub(crate) fn raise(&self, generation: u64, recovery_point: Offset, epochs: &Epochs) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.generation != generation || state.content.recovery_point >= recovery_point {
             return Ok(());
@@ -131,12 +131,12 @@ impl Checkpoint {
 
     /// Replaces both files, durably, and shuts out flushes of older generations. On a full disk it removes the
     /// checkpoint instead: without one, everything is recovered from the batches.
-    pub fn replace(&self, generation: u64, content: Content, epochs: &Epochs) -> io::Result<()> {
+    pub(crate) fn replace(&self, generation: u64, content: Content, epochs: &Epochs) -> io::Result<()> {
         self.replace_in(&mut self.state.lock(), generation, content, epochs)
     }
 
     /// Writes both files of a log that closes, under temporary names and without a sync.
-    pub fn stage(&self, content: Content, epochs: &Epochs) -> io::Result<()> {
+    pub(crate) fn stage(&self, content: Content, epochs: &Epochs) -> io::Result<()> {
         let mut state = self.state.lock();
         // Shut out a pending log start, which would write to the same temporary name.
         state.generation = u64::MAX;
@@ -145,13 +145,13 @@ impl Checkpoint {
     }
 
     /// Gives the staged files their names, without a sync. They and the whole log must be durable.
-    pub fn publish_staged(&self) -> io::Result<()> {
+    pub(crate) fn publish_staged(&self) -> io::Result<()> {
         disk::publish_staged(&self.path(EPOCH_FILE))?;
         disk::publish_staged(&self.path(CHECKPOINT_FILE))
     }
 
     /// Whether the checkpoint says that there is a producer snapshot at the recovery point.
-    pub fn has_producers(&self) -> bool {
+    pub(crate) fn has_producers(&self) -> bool {
         self.state.lock().content.has_producers
     }
 
@@ -161,7 +161,7 @@ impl Checkpoint {
     ///
     /// `base` is the base offset of the segment that is cut, from which a recovery begins. `log_start` is the log start
     /// after the cut.
-    pub fn cut(
+    pub(crate) fn cut(
         &self,
         generation: u64,
         end: Offset,
@@ -198,7 +198,7 @@ impl Checkpoint {
 
     /// Remembers a new log start, durably. If a power cut left a file half written, it could not be read, and a
     /// recovery without a checkpoint checks everything.
-    pub fn note_log_start(&self, log_start: Offset) -> io::Result<()> {
+    pub(crate) fn note_log_start(&self, log_start: Offset) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.is_written && state.content.log_start == log_start {
             return Ok(());
@@ -214,7 +214,7 @@ impl Checkpoint {
         Ok(())
     }
 
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         self.state.lock().content.recovery_point
     }
 }

@@ -6,13 +6,13 @@
 const PREFIX: &str = "crc ";
 
 /// Returns the text, which ends with a line break, followed by its checksum.
-pub fn append(text: &str) -> String {
+pub(crate) fn append(text: &str) -> String {
     format!("{text}{PREFIX}{:08x}\n", crc32fast::hash(text.as_bytes()))
 }
 
 /// Returns the text without its checksum, or `None` if the bytes are damaged. A file without a checksum must have
 /// exactly `lines` lines.
-pub fn strip(bytes: &[u8], lines: usize) -> Option<&str> {
+pub(crate) fn strip(bytes: &[u8], lines: usize) -> Option<&str> {
     let whole = std::str::from_utf8(bytes).ok().filter(|whole| whole.ends_with('\n'))?;
     match whole.rsplit_once(PREFIX) {
         Some((text, _)) => (append(text) == whole).then_some(text),

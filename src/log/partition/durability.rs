@@ -40,79 +40,79 @@ pub(super) struct UnsyncedNames {
 
 impl Durability {
     /// Returns the state of a log that was just opened: all its records are durable.
-    pub fn new(log_end: Offset, is_folder_new: bool) -> Durability {
+    pub(crate) fn new(log_end: Offset, is_folder_new: bool) -> Durability {
         Durability { end: log_end, is_folder_new, ..Durability::default() }
     }
 
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
     /// Returns the offset below which all segments are synced themselves, or active.
-    pub fn synced_segments_end(&self) -> Offset {
+    pub(crate) fn synced_segments_end(&self) -> Offset {
         self.sealed().map(|segment| segment.base).fold(self.end, Offset::min)
     }
 
-    pub fn has_sealed(&self) -> bool {
+    pub(crate) fn has_sealed(&self) -> bool {
         !self.sealed.is_empty()
     }
 
-    pub fn sealed(&self) -> impl Iterator<Item = &Arc<Segment>> {
+    pub(crate) fn sealed(&self) -> impl Iterator<Item = &Arc<Segment>> {
         self.sealed.iter().map(|(segment, _)| segment)
     }
 
-    pub fn sealed_files(&self) -> impl Iterator<Item = Arc<File>> {
+    pub(crate) fn sealed_files(&self) -> impl Iterator<Item = Arc<File>> {
         self.sealed.iter().map(|(_, file)| file.get())
     }
 
     /// Returns the descriptor that a sealed segment was written through, unless the segment is synced.
-    pub fn file_of(&self, segment: &Arc<Segment>) -> Option<Arc<File>> {
+    pub(crate) fn file_of(&self, segment: &Arc<Segment>) -> Option<Arc<File>> {
         self.sealed.iter().find(|(sealed, _)| Arc::ptr_eq(sealed, segment)).map(|(_, file)| file.get())
     }
 
-    pub fn has_new_names(&self) -> bool {
+    pub(crate) fn has_new_names(&self) -> bool {
         self.names_made > self.names_synced || self.is_folder_new
     }
 
-    pub fn unsynced_names(&self, folder: &Path) -> UnsyncedNames {
+    pub(crate) fn unsynced_names(&self, folder: &Path) -> UnsyncedNames {
         let folder = (self.names_made > self.names_synced).then(|| folder.to_path_buf());
         UnsyncedNames { folder, is_folder_new: self.is_folder_new, made: self.names_made }
     }
 
     /// Whether the records that no flush has covered exceed `flush.messages` or `flush.ms`.
-    pub fn exceeds_limits(&self, config: &LogConfig, log_end: Offset, now_ms: i64) -> bool {
+    pub(crate) fn exceeds_limits(&self, config: &LogConfig, log_end: Offset, now_ms: i64) -> bool {
         let records = log_end - self.flushing_to.unwrap_or(self.end).max(self.end);
         let waited_ms = now_ms.saturating_sub(self.uncovered_since_ms.unwrap_or(now_ms));
         records > 0 && (records >= config.flush_messages || waited_ms >= config.flush_ms)
     }
 
-    pub fn note_append(&mut self, now_ms: i64) {
+    pub(crate) fn note_append(&mut self, now_ms: i64) {
         self.uncovered_since_ms.get_or_insert(now_ms);
     }
 
     /// Makes the next flush sync the files and the folder, instead of going through the journal.
-    pub fn note_new_name(&mut self) {
+    pub(crate) fn note_new_name(&mut self) {
         self.names_made += 1;
     }
 
     /// Notes that `segment` was sealed, and the file of its successor made.
-    pub fn note_roll(&mut self, segment: Arc<Segment>, file: HeldFile) {
+    pub(crate) fn note_roll(&mut self, segment: Arc<Segment>, file: HeldFile) {
         self.note_new_name();
         self.sealed.push((segment, file));
     }
 
     /// Notes that a flush covers all records appended so far.
-    pub fn begin_flush(&mut self, log_end: Offset) {
+    pub(crate) fn begin_flush(&mut self, log_end: Offset) {
         (self.uncovered_since_ms, self.flushing_to) = (None, Some(log_end));
     }
 
     /// Notes that no flush is under way, whatever its result.
-    pub fn end_flush(&mut self) {
+    pub(crate) fn end_flush(&mut self) {
         self.flushing_to = None;
     }
 
     /// Takes in the result of a flush that no truncation has overtaken.
-    pub fn note_synced(&mut self, end: Offset, sealed: &[Arc<Segment>], names: &UnsyncedNames) {
+    pub(crate) fn note_synced(&mut self, end: Offset, sealed: &[Arc<Segment>], names: &UnsyncedNames) {
         assert!(names.made <= self.names_made, "a flush covers only names that were made before it");
         self.end = self.end.max(end);
         self.sealed.retain(|(segment, _)| !sealed.iter().any(|done| Arc::ptr_eq(segment, done)));
@@ -121,23 +121,23 @@ impl Durability {
     }
 
     /// Notes a sync of the log's folder under the log's lock.
-    pub fn note_folder_synced(&mut self) {
+    pub(crate) fn note_folder_synced(&mut self) {
         self.names_synced = self.names_made;
     }
 
     /// Lowers the durable end to the end of a log that is being cut.
-    pub fn cut(&mut self, log_end: Offset) {
+    pub(crate) fn cut(&mut self, log_end: Offset) {
         self.end = self.end.min(log_end);
     }
 
     /// Forgets all records: the log begins again at `offset`.
-    pub fn restart(&mut self, offset: Offset) {
+    pub(crate) fn restart(&mut self, offset: Offset) {
         self.end = offset;
         self.sealed.clear();
     }
 
     /// Lets go of the sealed segments whose base offsets `keep` refuses, because they were removed or synced.
-    pub fn retain_sealed(&mut self, keep: impl Fn(Offset) -> bool) {
+    pub(crate) fn retain_sealed(&mut self, keep: impl Fn(Offset) -> bool) {
         self.sealed.retain(|(segment, _)| keep(segment.base));
     }
 }

@@ -18,7 +18,7 @@ const CACHED_SKIPS_MAX: usize = 1_000;
 
 /// Returns the batches that have records, and the number of their records without markers. Copies only if there are
 /// other batches.
-pub fn strip(bytes: &Bytes) -> (Bytes, u64) {
+pub(crate) fn strip(bytes: &Bytes) -> (Bytes, u64) {
     let batches = || batch::batches(bytes).map_while(Result::ok);
     let (mut has_empty, mut records) = (false, 0);
     for batch in batches() {
@@ -35,7 +35,7 @@ pub fn strip(bytes: &Bytes) -> (Bytes, u64) {
 
 /// Returns the offset of the first batch with records between `from` and `upper`. If there is none, returns that of
 /// the last empty batch. The result is never below `from`.
-pub fn skip(view: &View, reach: Reach, from: Offset, upper: Offset) -> Result<Offset, ReadError> {
+pub(crate) fn skip(view: &View, reach: Reach, from: Offset, upper: Offset) -> Result<Offset, ReadError> {
     let (mut found, mut next, mut skipped) = (from, from, 0);
     for segment in view.segments_from(from) {
         if next >= upper {

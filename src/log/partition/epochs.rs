@@ -18,13 +18,13 @@ pub(crate) struct Epochs {
 pub(crate) struct DamagedEpochs(String);
 
 impl Epochs {
-    pub fn latest(&self) -> Option<(LeaderEpoch, Offset)> {
+    pub(crate) fn latest(&self) -> Option<(LeaderEpoch, Offset)> {
         self.entries.last().copied()
     }
 
     /// Notes that `epoch` starts at `start`, if it is newer than all others. Epochs in which nothing was written are
     /// forgotten; they start at or after `start`.
-    pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) {
+    pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) {
         if epoch.0 < 0 || self.latest().is_some_and(|(latest, _)| latest >= epoch) {
             return;
         }
@@ -33,7 +33,7 @@ impl Epochs {
     }
 
     /// The epochs and where they start, the oldest first.
-    pub fn entries(&self) -> &[(LeaderEpoch, Offset)] {
+    pub(crate) fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.entries
     }
 
@@ -43,7 +43,7 @@ impl Epochs {
     /// - an epoch older than all known ones was dropped by retention; it "ends" where the first known one starts, and
     ///   keeps its own number, so that a follower goes on from there and truncates nothing below;
     /// - otherwise the largest epoch ≤ the one asked, which ends where the next larger one starts.
-    pub fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
+    pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         if epoch.0 < 0 {
             return None;
         }
@@ -57,26 +57,26 @@ impl Epochs {
     }
 
     /// The epoch in which `offset` lies.
-    pub fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub(crate) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let next = self.entries.partition_point(|(_, start)| *start <= offset);
         next.checked_sub(1).map(|floor| self.entries[floor].0)
     }
 
     /// Whether an epoch starts at one of these offsets.
-    pub fn starts_in(&self, offsets: Range<Offset>) -> bool {
+    pub(crate) fn starts_in(&self, offsets: Range<Offset>) -> bool {
         let next = self.entries.partition_point(|(_, start)| *start < offsets.start);
         self.entries.get(next).is_some_and(|(_, start)| *start < offsets.end)
     }
 
     /// Forgets the epochs that start at `end` or later. The log now ends there, so they have no records.
-    pub fn truncate_end(&mut self, end: Offset) {
+    pub(crate) fn truncate_end(&mut self, end: Offset) {
         let kept = self.entries.partition_point(|(_, start)| *start < end);
         self.entries.truncate(kept);
     }
 
     /// Forgets the epochs newer than `newest`, which no leader ever had. Their records then count as those of `newest`.
     /// Returns the first epoch forgotten, and where it started.
-    pub fn forget_newer_than(&mut self, newest: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    pub(crate) fn forget_newer_than(&mut self, newest: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let kept = self.entries.partition_point(|(epoch, _)| *epoch <= newest);
         let forgotten = *self.entries.get(kept)?;
         self.entries.truncate(kept);
@@ -85,7 +85,7 @@ impl Epochs {
     }
 
     /// Moves the log's start to `start`. Older epochs are forgotten, and the epoch in which it lies starts there.
-    pub fn truncate_start(&mut self, start: Offset) {
+    pub(crate) fn truncate_start(&mut self, start: Offset) {
         let next = self.entries.partition_point(|(_, s)| *s <= start);
         if let Some(floor) = next.checked_sub(1) {
             self.entries.drain(..floor);
@@ -94,7 +94,7 @@ impl Epochs {
     }
 
     /// Kafka's `leader-epoch-checkpoint`: version, count, and a line for each epoch.
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for (epoch, start) in &self.entries {
             text.push_str(&format!("{epoch} {start}\n"));
@@ -102,7 +102,7 @@ impl Epochs {
         text
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Epochs, DamagedEpochs> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Epochs, DamagedEpochs> {
         let damaged = |what: &str| DamagedEpochs(what.to_string());
         let text = std::str::from_utf8(bytes).map_err(|_| damaged("not text"))?;
         let mut lines = text.lines();

@@ -33,27 +33,27 @@ pub(super) enum DamageNote {
 }
 
 impl Integrity {
-    pub fn new(damage: Option<Damage>) -> Integrity {
+    pub(crate) fn new(damage: Option<Damage>) -> Integrity {
         Integrity { damage, patched: Vec::new(), patches: 0, is_note_outdated: false }
     }
 
-    pub fn damage(&self) -> Option<&Damage> {
+    pub(crate) fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
     }
-    pub fn patches(&self) -> u64 {
+    pub(crate) fn patches(&self) -> u64 {
         self.patches
     }
-    pub fn patched_files(&self) -> &[Arc<File>] {
+    pub(crate) fn patched_files(&self) -> &[Arc<File>] {
         &self.patched
     }
 
     /// Whether no damage is known, and the last repair is on the disk.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.damage.is_none() && self.patched.is_empty()
     }
 
     /// Remembers damage and returns it, unless damage at a lower or the same offset is known.
-    pub fn note(&mut self, damage: Damage) -> Option<&Damage> {
+    pub(crate) fn note(&mut self, damage: Damage) -> Option<&Damage> {
         assert!(damage.from <= damage.to, "damage does not end before it begins");
         if self.damage.as_ref().is_some_and(|known| known.from <= damage.from) {
             return None;
@@ -62,16 +62,16 @@ impl Integrity {
     }
 
     /// Takes over the damage of the log that this one is a copy of.
-    pub fn inherit(&mut self, original: &mut Integrity) {
+    pub(crate) fn inherit(&mut self, original: &mut Integrity) {
         self.damage = original.damage.take();
     }
 
-    pub fn forget(&mut self) -> DamageNote {
+    pub(crate) fn forget(&mut self) -> DamageNote {
         let was_outdated = std::mem::take(&mut self.is_note_outdated);
         if self.damage.take().is_some() || was_outdated { DamageNote::Remove } else { DamageNote::Keep }
     }
 
-    pub fn note_patch(&mut self, file: &Arc<File>) {
+    pub(crate) fn note_patch(&mut self, file: &Arc<File>) {
         self.patches += 1;
         if !self.patched.iter().any(|known| Arc::ptr_eq(known, file)) {
             self.patched.push(file.clone());
@@ -79,14 +79,14 @@ impl Integrity {
     }
 
     /// Notes that the damage below `offset` is filled.
-    pub fn note_repaired_below(&mut self, offset: Offset) {
+    pub(crate) fn note_repaired_below(&mut self, offset: Offset) {
         if let Some(damage) = &mut self.damage {
             damage.from = offset;
         }
     }
 
     /// Notes that all known damage is filled.
-    pub fn end_repair(&mut self) -> DamageNote {
+    pub(crate) fn end_repair(&mut self) -> DamageNote {
         if self.patched.is_empty() {
             return self.forget();
         }
@@ -95,7 +95,7 @@ impl Integrity {
     }
 
     /// Notes the end of a flush that began after so many `patches`.
-    pub fn note_synced(&mut self, patches: u64) -> DamageNote {
+    pub(crate) fn note_synced(&mut self, patches: u64) -> DamageNote {
         if self.patched.is_empty() || patches != self.patches {
             return DamageNote::Keep;
         }

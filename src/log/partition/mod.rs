@@ -63,7 +63,7 @@ pub(super) mod recovery;
 pub(super) mod view;
 
 pub mod append;
-pub mod close;
+pub(crate) mod close;
 pub mod compaction;
 pub mod flush;
 pub mod log;

@@ -68,7 +68,7 @@ pub(super) struct PatchPlanner<'a> {
 
 impl PatchPlanner<'_> {
     /// Returns the epochs to write and their positions. There are none if the noted bytes are good.
-    pub fn plan_epoch_patches(&self, damage: &Damage) -> Result<(Arc<Segment>, Vec<EpochPatch>), ReadError> {
+    pub(crate) fn plan_epoch_patches(&self, damage: &Damage) -> Result<(Arc<Segment>, Vec<EpochPatch>), ReadError> {
         let unfit = || ReadError::Damaged("more than the leader epochs is damaged".to_string());
         let from = damage.from.max(self.segments.start());
         let index = self.segments.index_of(from).ok_or_else(unfit)?;
@@ -92,7 +92,7 @@ impl PatchPlanner<'_> {
 
     /// Finds the batches with an epoch above `newest`, in a log whose latest epoch is such a one. Returns the epochs
     /// without them, their first offset, and the positions of their epochs.
-    pub fn plan_lower_epochs(
+    pub(crate) fn plan_lower_epochs(
         &self,
         folder: &Path,
         (epoch, from): (LeaderEpoch, Offset),
@@ -119,7 +119,7 @@ impl PatchPlanner<'_> {
         Ok((epochs, from, plans))
     }
 
-    pub fn plan_patch(&self, damage: &Damage, batches: &ValidBatches) -> Result<Plan, ReadError> {
+    pub(crate) fn plan_patch(&self, damage: &Damage, batches: &ValidBatches) -> Result<Plan, ReadError> {
         let unfit = |why: String| Err(ReadError::Damaged(why));
         let Some(first) = batches.headers().next() else { return unfit("the other copy sent no batches".to_string()) };
         if damage.is_cut() || damage.from >= self.segments.end() || damage.to <= self.segments.start() {
@@ -180,7 +180,7 @@ impl PatchPlanner<'_> {
 
     /// Returns the segment and the position in it where the damaged batch begins, which is where the one before it
     /// ends.
-    pub fn place_of_damage(&self, from: Offset) -> Result<(usize, u64), ReadError> {
+    pub(crate) fn place_of_damage(&self, from: Offset) -> Result<(usize, u64), ReadError> {
         let nowhere = || ReadError::Damaged(format!("no batch ends at offset {from}"));
         let index = self.segments.index_of(from).ok_or_else(nowhere)?;
         let segment = &self.segments[index];

@@ -152,26 +152,32 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    pub fn new(folder: Arc<Path>, offsets: BTreeSet<Offset>) -> Snapshots {
+    pub(crate) fn new(folder: Arc<Path>, offsets: BTreeSet<Offset>) -> Snapshots {
         Snapshots { folder, offsets }
     }
 
-    pub fn contains(&self, offset: Offset) -> bool {
+    pub(crate) fn contains(&self, offset: Offset) -> bool {
         self.offsets.contains(&offset)
     }
 
     /// Returns the files of the snapshots in `range`, oldest first.
-    pub fn paths(&self, range: impl RangeBounds<Offset>) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn paths(&self, range: impl RangeBounds<Offset>) -> impl Iterator<Item = PathBuf> {
         self.offsets.range(range).map(|offset| self.path(*offset))
     }
 
     /// See [`load_producers`].
-    pub fn load(&self, below: Offset, removed_markers_end: Offset) -> (Offset, Producers) {
+    pub(crate) fn load(&self, below: Offset, removed_markers_end: Offset) -> (Offset, Producers) {
         load_producers(&self.folder, &self.offsets, below, removed_markers_end)
     }
 
     /// Writes the producer state to a snapshot for `offset`, the end of the log.
-    pub fn write(&mut self, offset: Offset, producers: &Producers, space: &FreeSpace, durable: bool) -> io::Result<()> {
+    pub(crate) fn write(
+        &mut self,
+        offset: Offset,
+        producers: &Producers,
+        space: &FreeSpace,
+        durable: bool,
+    ) -> io::Result<()> {
         let (path, bytes) = (self.path(offset), encode(producers));
         space.ask(bytes.len() as u64)?;
         match durable {
@@ -183,14 +189,14 @@ impl Snapshots {
     }
 
     /// Removes the snapshots in `range` for which `is_stale` returns true.
-    pub fn remove(&mut self, range: impl RangeBounds<Offset>, is_stale: impl Fn(Offset) -> bool) {
+    pub(crate) fn remove(&mut self, range: impl RangeBounds<Offset>, is_stale: impl Fn(Offset) -> bool) {
         let stale: Vec<Offset> = self.offsets.range(range).copied().filter(|offset| is_stale(*offset)).collect();
         stale.into_iter().for_each(|offset| self.remove_at(offset));
     }
 
     /// Removes one snapshot. One that stays behind only wastes space, because recovery removes or ignores snapshots
     /// that it cannot trust.
-    pub fn remove_at(&mut self, offset: Offset) {
+    pub(crate) fn remove_at(&mut self, offset: Offset) {
         self.offsets.remove(&offset);
         if let Err(error) = disk::remove_file(&self.path(offset)) {
             logging::warn!(

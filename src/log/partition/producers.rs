@@ -52,7 +52,7 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    pub fn new(epoch: ProducerEpoch, seen_ms: i64) -> Producer {
+    pub(crate) fn new(epoch: ProducerEpoch, seen_ms: i64) -> Producer {
         Producer {
             epoch,
             batches: Default::default(),
@@ -66,7 +66,7 @@ impl Producer {
         }
     }
 
-    pub fn describe(&self, id: ProducerId) -> ProducerState {
+    pub(crate) fn describe(&self, id: ProducerId) -> ProducerState {
         ProducerState {
             id,
             epoch: self.epoch,
@@ -77,11 +77,11 @@ impl Producer {
         }
     }
 
-    pub fn batches(&self) -> &[SentBatch] {
+    pub(crate) fn batches(&self) -> &[SentBatch] {
         &self.batches[..usize::from(self.count)]
     }
 
-    pub fn push(&mut self, batch: SentBatch) {
+    pub(crate) fn push(&mut self, batch: SentBatch) {
         let count = usize::from(self.count);
         if count == BATCHES_REMEMBERED {
             self.batches.rotate_left(1);
@@ -204,7 +204,7 @@ pub(crate) struct Producers {
 impl Producers {
     /// Checks a batch that the leader is about to append, with the offsets it would get. The batches in `staged` come
     /// before it. Returns the original if the batch is a duplicate.
-    pub fn stage(
+    pub(crate) fn stage(
         &self,
         staged: &mut Staged,
         header: &BatchHeader,
@@ -234,7 +234,7 @@ impl Producers {
     }
 
     /// Refuses a batch that would open a transaction while half of `max` are open. Their producers cannot be forgotten.
-    pub fn admit_transaction(&self, header: &BatchHeader, max: usize, log: &Path) -> Result<(), AppendError> {
+    pub(crate) fn admit_transaction(&self, header: &BatchHeader, max: usize, log: &Path) -> Result<(), AppendError> {
         let (limit, producer) = (max / 2, header.producer_id);
         let is_full = header.is_transactional() && !header.is_control() && self.unstable.open.len() >= limit;
         if is_full && self.find(producer).is_none_or(|known| known.open_transaction.is_none()) {
@@ -248,7 +248,7 @@ impl Producers {
     }
 
     /// Above `max` producers, forgets those that were silent for longest, a tenth at a time.
-    pub fn keep_within(&mut self, max: usize, log: &Path) {
+    pub(crate) fn keep_within(&mut self, max: usize, log: &Path) {
         limits::PARTITION_PRODUCERS.note_usage(self.len(), max);
         if self.len() > max {
             let count = self.len() - max + max / 10;
@@ -261,7 +261,7 @@ impl Producers {
     }
 
     /// Remembers the staged batches, which are in the log now.
-    pub fn commit(&mut self, staged: Staged) {
+    pub(crate) fn commit(&mut self, staged: Staged) {
         for StagedBatch { header, marker, producer } in staged.0 {
             self.note_transaction(&header, marker);
             self.insert(header.producer_id, producer);
@@ -270,7 +270,7 @@ impl Producers {
 
     /// Takes in a batch that is in the log, without checking it: a follower's, or one that was read back.
     /// `marker` is the content of a control batch.
-    pub fn remember(&mut self, header: &BatchHeader, marker: Option<Marker>, now_ms: i64) {
+    pub(crate) fn remember(&mut self, header: &BatchHeader, marker: Option<Marker>, now_ms: i64) {
         if bugs::is(Bug::ForgetProducerState) {
             return;
         }
@@ -301,7 +301,7 @@ impl Producers {
     }
 
     /// Notes a marker that this node has appended as leader, and that ends at `end`.
-    pub fn note_marker(&mut self, marker: &TransactionMarker, end: Offset) {
+    pub(crate) fn note_marker(&mut self, marker: &TransactionMarker, end: Offset) {
         let Some(producer) = self.producers.get_mut(&marker.producer) else { return };
         if let Some(decision) = marker.decision {
             producer.decisions_end = producer.decisions_end.max(Offset(decision.0.saturating_add(1)));
@@ -313,11 +313,11 @@ impl Producers {
     }
 
     /// Returns an offset above all of the producer's markers that were noted and had no new epoch.
-    pub fn markers_end(&self, id: ProducerId) -> Offset {
+    pub(crate) fn markers_end(&self, id: ProducerId) -> Offset {
         self.find(id).map_or(Offset::ZERO, |producer| producer.markers_end).max(self.forgotten_markers_end)
     }
 
-    pub fn insert(&mut self, id: ProducerId, producer: Producer) {
+    pub(crate) fn insert(&mut self, id: ProducerId, producer: Producer) {
         if self.producers.len() >= PRODUCERS_MAX && !self.producers.contains_key(&id) {
             self.forget_longest_silent(PRODUCERS_MAX / 10);
         }
@@ -326,7 +326,7 @@ impl Producers {
     }
 
     /// Forgets producers silent for longer than `expiration_ms`, unless a transaction of theirs is open.
-    pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
+    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         if expiration_ms > 0 {
             let expired = self
                 .producers
@@ -338,7 +338,7 @@ impl Producers {
 
     /// Forgets the producers that were silent for longest. Those with an open transaction stay, because its end must
     /// find them.
-    pub fn forget_longest_silent(&mut self, count: usize) {
+    pub(crate) fn forget_longest_silent(&mut self, count: usize) {
         let mut silent: Vec<(i64, ProducerId)> = self
             .producers
             .iter()
@@ -353,34 +353,34 @@ impl Producers {
     }
 
     /// Returns the last offset of each producer's newest batch.
-    pub fn last_offsets(&self) -> impl Iterator<Item = Offset> {
+    pub(crate) fn last_offsets(&self) -> impl Iterator<Item = Offset> {
         self.producers.values().filter_map(|producer| producer.batches().last()).map(|batch| batch.last_offset)
     }
 
     /// Whether this log remembers anything of the producer.
-    pub fn knows(&self, id: ProducerId) -> bool {
+    pub(crate) fn knows(&self, id: ProducerId) -> bool {
         self.producers.contains_key(&id)
     }
 
-    pub fn find(&self, id: ProducerId) -> Option<&Producer> {
+    pub(crate) fn find(&self, id: ProducerId) -> Option<&Producer> {
         self.producers.get(&id)
     }
 
     /// Whether there is nothing to keep over a restart.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.aborted.is_none() && self.unstable.ended().len() == 0
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.producers.len()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &Producer)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ProducerId, &Producer)> {
         self.producers.iter().map(|(id, producer)| (*id, producer))
     }
 
     #[cfg(test)]
-    pub fn get(&self, id: i64) -> Option<&Producer> {
+    pub(crate) fn get(&self, id: i64) -> Option<&Producer> {
         self.producers.get(&ProducerId(id))
     }
 }

@@ -215,7 +215,8 @@ impl LogReader {
     }
 
     /// Log start and log end as published now.
-    pub fn range(&self) -> (Offset, Offset) {
+    #[cfg(test)]
+    pub(crate) fn range(&self) -> (Offset, Offset) {
         self.published.range()
     }
 }

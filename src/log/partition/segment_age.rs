@@ -32,39 +32,39 @@ impl Default for SegmentAge {
 
 impl SegmentAge {
     /// Returns the age of a segment of `size` bytes. `first_ms` is asked only if the segment has batches.
-    pub fn of_existing(size: u64, first_ms: impl FnOnce() -> Option<i64>) -> SegmentAge {
+    pub(crate) fn of_existing(size: u64, first_ms: impl FnOnce() -> Option<i64>) -> SegmentAge {
         match size {
             0 => SegmentAge::default(),
             _ => SegmentAge { first_ms: first_ms(), is_first_unread: true, ..SegmentAge::default() },
         }
     }
 
-    pub fn first_ms(&self) -> Option<i64> {
+    pub(crate) fn first_ms(&self) -> Option<i64> {
         self.first_ms
     }
 
     /// Takes over the time of the first write from the segment that this one is a copy of.
-    pub fn inherit(&mut self, original: &SegmentAge) {
+    pub(crate) fn inherit(&mut self, original: &SegmentAge) {
         self.first_ms = original.first_ms;
     }
 
-    pub fn note_write(&mut self, now_ms: i64) {
+    pub(crate) fn note_write(&mut self, now_ms: i64) {
         self.first_ms.get_or_insert(now_ms);
     }
 
     /// Notes that the segment is still empty, because its first write failed.
-    pub fn forget_writes(&mut self) {
+    pub(crate) fn forget_writes(&mut self) {
         self.first_ms = None;
     }
 
-    pub fn note_batch(&mut self, header: &BatchHeader) {
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader) {
         if header.max_timestamp_ms >= 0 {
             self.first_record_ms.get_or_insert(header.max_timestamp_ms);
         }
     }
 
     /// Reads the timestamp of the segment's first batch, if the segment was written to since the log was opened.
-    pub fn read_first_batch(&mut self, segment: &Segment) -> io::Result<()> {
+    pub(crate) fn read_first_batch(&mut self, segment: &Segment) -> io::Result<()> {
         if !self.is_first_unread || self.first_record_ms.is_none() {
             return Ok(());
         }
@@ -80,18 +80,18 @@ impl SegmentAge {
     }
 
     /// Whether the segment got its first batch longer ago than `segment.ms`.
-    pub fn is_old(&self, config: &LogConfig, now_ms: i64) -> bool {
+    pub(crate) fn is_old(&self, config: &LogConfig, now_ms: i64) -> bool {
         self.first_ms.is_some_and(|first_ms| self.are_far_apart(config, first_ms, now_ms))
     }
 
     /// Whether a record of `record_ms` is more than `segment.ms` newer than the segment's first one. Imported history
     /// is cut into segments by this rule, so that it expires piece by piece.
-    pub fn is_old_for(&self, config: &LogConfig, record_ms: i64) -> bool {
+    pub(crate) fn is_old_for(&self, config: &LogConfig, record_ms: i64) -> bool {
         self.first_record_ms.is_some_and(|first_ms| self.are_far_apart(config, first_ms, record_ms))
     }
 
     /// Returns the index of the first timestamp that is too new for one segment with those before it.
-    pub fn first_too_new(&self, config: &LogConfig, times_ms: impl Iterator<Item = i64>) -> Option<usize> {
+    pub(crate) fn first_too_new(&self, config: &LogConfig, times_ms: impl Iterator<Item = i64>) -> Option<usize> {
         let mut times_ms = times_ms.peekable();
         let leading_ms = times_ms.peek().copied().unwrap_or(-1);
         // The first batch opens a new segment if it is too new for the active one.

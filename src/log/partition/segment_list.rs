@@ -26,49 +26,53 @@ pub(super) struct SegmentList {
 }
 
 impl SegmentList {
-    pub fn new(segments: Vec<Arc<Segment>>, Range { start, end }: Range<Offset>, gaps_end: Offset) -> SegmentList {
+    pub(crate) fn new(
+        segments: Vec<Arc<Segment>>,
+        Range { start, end }: Range<Offset>,
+        gaps_end: Offset,
+    ) -> SegmentList {
         assert!(start <= end && !segments.is_empty(), "a log has a segment, and starts at or below its end");
         assert!(segments.is_sorted_by_key(|segment| segment.base), "the segments of a log are in order");
         SegmentList { bytes: bytes_of(&segments), segments, start, end, gaps_end }
     }
 
-    pub fn start(&self) -> Offset {
+    pub(crate) fn start(&self) -> Offset {
         self.start
     }
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
-    pub fn gaps_end(&self) -> Offset {
+    pub(crate) fn gaps_end(&self) -> Offset {
         self.gaps_end
     }
-    pub fn active(&self) -> &Arc<Segment> {
+    pub(crate) fn active(&self) -> &Arc<Segment> {
         self.segments.last().expect("a log has an active segment")
     }
 
     /// Returns the index of the segment that may hold `offset`; `None` if all segments begin above it.
-    pub fn index_of(&self, offset: Offset) -> Option<usize> {
+    pub(crate) fn index_of(&self, offset: Offset) -> Option<usize> {
         self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)
     }
 
     /// Returns the segments that may hold `offset` or higher offsets.
-    pub fn reaching(&self, offset: Offset) -> &[Arc<Segment>] {
+    pub(crate) fn reaching(&self, offset: Offset) -> &[Arc<Segment>] {
         &self.segments[self.index_of(offset).unwrap_or(0)..]
     }
 
     /// Counts the sealed segments whose records all lie below `offset`.
-    pub fn count_below(&self, offset: Offset) -> usize {
+    pub(crate) fn count_below(&self, offset: Offset) -> usize {
         self.segments[1..].partition_point(|next| next.base <= offset)
     }
 
-    pub fn has_base(&self, offset: Offset) -> bool {
+    pub(crate) fn has_base(&self, offset: Offset) -> bool {
         self.segments.binary_search_by_key(&offset, |segment| segment.base).is_ok()
     }
 
     /// Returns the indexes of these neighbours, if all of them are still sealed segments of the log.
-    pub fn find_sealed(&self, neighbours: &[Arc<Segment>]) -> Option<Range<usize>> {
+    pub(crate) fn find_sealed(&self, neighbours: &[Arc<Segment>]) -> Option<Range<usize>> {
         let first = self.segments.iter().position(|segment| Arc::ptr_eq(segment, &neighbours[0]))?;
         let indexes = first..first + neighbours.len();
         let is_same = self.segments.get(indexes.clone())?.iter().zip(neighbours).all(|(a, b)| Arc::ptr_eq(a, b));
@@ -76,30 +80,30 @@ impl SegmentList {
     }
 
     /// Returns where a batch may begin behind one that ends at `next`.
-    pub fn place_behind(&self, next: Offset) -> Place {
+    pub(crate) fn place_behind(&self, next: Offset) -> Place {
         Place { gaps_end: self.gaps_end, ..Place::at(next) }
     }
 
-    pub fn view(&self, epochs: &Epochs) -> View {
+    pub(crate) fn view(&self, epochs: &Epochs) -> View {
         View { segments: self.segments.clone(), log_start: self.start, gaps_end: self.gaps_end, epochs: epochs.clone() }
     }
 
     /// Takes in `length` bytes that were written behind the active segment's batches, and whose records end at `end`.
-    pub fn grow(&mut self, length: u64, end: Offset) {
+    pub(crate) fn grow(&mut self, length: u64, end: Offset) {
         self.active().publish_size(self.active().size() + length);
         self.bytes += length;
         self.end = end;
     }
 
     /// Makes `empty` the active segment.
-    pub fn roll(&mut self, empty: Arc<Segment>) {
+    pub(crate) fn roll(&mut self, empty: Arc<Segment>) {
         assert!(empty.base == self.end && empty.size() == 0, "a new segment is empty, and begins at the log's end");
         self.segments.push(empty);
     }
 
     /// Keeps the first `kept` segments, and `position` bytes of the last of them. Returns the other segments. Readers
     /// get the new end before the smaller size.
-    pub fn cut(&mut self, kept: usize, position: u64, end: Offset, readers: &Published) -> Vec<Arc<Segment>> {
+    pub(crate) fn cut(&mut self, kept: usize, position: u64, end: Offset, readers: &Published) -> Vec<Arc<Segment>> {
         assert!(kept > 0, "a cut keeps a segment");
         let removed = self.segments.split_off(kept);
         self.bytes -= bytes_of(&removed) + self.active().size() - position;
@@ -110,19 +114,19 @@ impl SegmentList {
     }
 
     /// Raises the log start. The segments below it stay until [`SegmentList::remove_oldest`].
-    pub fn raise_start(&mut self, start: Offset) {
+    pub(crate) fn raise_start(&mut self, start: Offset) {
         assert!(start <= self.end, "a log starts at or below its end");
         self.start = self.start.max(start);
     }
 
     /// Lowers the log start, after segments were put in front.
-    pub fn lower_start(&mut self, start: Offset) {
+    pub(crate) fn lower_start(&mut self, start: Offset) {
         assert!(start >= self.segments[0].base, "a log starts in its first segment");
         self.start = self.start.min(start);
     }
 
     /// Takes out the `count` oldest segments. The log then starts at the first segment left, or later.
-    pub fn remove_oldest(&mut self, count: usize) -> Vec<Arc<Segment>> {
+    pub(crate) fn remove_oldest(&mut self, count: usize) -> Vec<Arc<Segment>> {
         assert!(count < self.segments.len(), "the active segment is never removed");
         let removed: Vec<Arc<Segment>> = self.segments.drain(..count).collect();
         self.start = self.start.max(self.segments[0].base);
@@ -131,7 +135,7 @@ impl SegmentList {
     }
 
     /// Puts compacted segments in the place of sealed ones, and returns those.
-    pub fn replace(&mut self, indexes: Range<usize>, new: Vec<Arc<Segment>>) -> Vec<Arc<Segment>> {
+    pub(crate) fn replace(&mut self, indexes: Range<usize>, new: Vec<Arc<Segment>>) -> Vec<Arc<Segment>> {
         assert!(indexes.end < self.segments.len(), "the active segment is never replaced");
         self.bytes += bytes_of(&new);
         let replaced: Vec<Arc<Segment>> = self.segments.splice(indexes, new).collect();
@@ -139,12 +143,12 @@ impl SegmentList {
         replaced
     }
 
-    pub fn allow_gaps_below(&mut self, offset: Offset) {
+    pub(crate) fn allow_gaps_below(&mut self, offset: Offset) {
         self.gaps_end = self.gaps_end.max(offset);
     }
 
     /// Makes all later batches follow each other without a gap.
-    pub fn end_gaps(&mut self) {
+    pub(crate) fn end_gaps(&mut self) {
         self.gaps_end = self.gaps_end.min(self.end);
     }
 }

@@ -41,13 +41,13 @@ pub(super) struct SegmentWriter {
 
 impl SegmentWriter {
     /// Returns the writer for a segment that exists, and whose file is `length` bytes long.
-    pub fn resume(length: u64, age: SegmentAge) -> SegmentWriter {
+    pub(crate) fn resume(length: u64, age: SegmentAge) -> SegmentWriter {
         SegmentWriter { age, reserved: length, ..SegmentWriter::default() }
     }
 
     /// Whether a new segment must begin before `headers`, which take `length` bytes, are written. Each rolled segment
     /// keeps its file open until it is synced, so segments grow on while many of `files` wait for that.
-    pub fn must_roll(
+    pub(crate) fn must_roll(
         &self,
         active: &Segment,
         config: &LogConfig,
@@ -71,7 +71,7 @@ impl SegmentWriter {
 
     /// Returns how many of a leader's batches belong into one segment by their records' times: at least one. If the
     /// leader's log was compacted, the batches may also lie too far apart for the index of one segment.
-    pub fn count_for_one_segment(&self, config: &LogConfig, log_end: Offset, batches: &[BatchAt]) -> usize {
+    pub(crate) fn count_for_one_segment(&self, config: &LogConfig, log_end: Offset, batches: &[BatchAt]) -> usize {
         let rolls = self.age.first_too_new(config, batches.iter().map(|batch| batch.header.max_timestamp_ms));
         // If a new segment begins with these batches, its base is the log's end.
         let is_far = |batch: &BatchAt| batch.header.last_offset() - log_end > i64::from(i32::MAX);
@@ -80,7 +80,7 @@ impl SegmentWriter {
     }
 
     /// Opens the segment's file unless the writer holds it. Also returns whether the file had to be created.
-    pub fn open(&mut self, segment: &Segment) -> io::Result<(Arc<File>, bool)> {
+    pub(crate) fn open(&mut self, segment: &Segment) -> io::Result<(Arc<File>, bool)> {
         if let Some(file) = &self.file {
             return Ok((file.clone(), false));
         }
@@ -89,7 +89,7 @@ impl SegmentWriter {
     }
 
     /// Writes behind the segment's batches, which end at `position`. After an error the caller must cut the file there.
-    pub fn write(
+    pub(crate) fn write(
         &mut self,
         file: &File,
         position: u64,
@@ -118,7 +118,13 @@ impl SegmentWriter {
     }
 
     /// Adds a batch that was written at `position` to the segment's indexes, in memory only.
-    pub fn index(&mut self, segment: &Segment, header: &BatchHeader, position: u64, interval: u32) -> io::Result<()> {
+    pub(crate) fn index(
+        &mut self,
+        segment: &Segment,
+        header: &BatchHeader,
+        position: u64,
+        interval: u32,
+    ) -> io::Result<()> {
         segment.note(header, position, &mut self.since_index, interval)?;
         self.age.note_batch(header);
         Ok(())
@@ -150,34 +156,34 @@ impl SegmentWriter {
     }
 
     /// Returns the length of the segment's file, with the reserved blocks.
-    pub fn file_bytes(&self, segment: &Segment) -> u64 {
+    pub(crate) fn file_bytes(&self, segment: &Segment) -> u64 {
         self.reserved.max(segment.size())
     }
 
     /// Cuts the segment's file behind its batches, and returns it.
-    pub fn trim(&mut self, segment: &Segment) -> io::Result<Arc<File>> {
+    pub(crate) fn trim(&mut self, segment: &Segment) -> io::Result<Arc<File>> {
         let file = segment.log.get()?;
         file.set_len(segment.size())?;
         self.reserved = segment.size();
         Ok(file)
     }
 
-    pub fn file(&self) -> Option<&Arc<File>> {
+    pub(crate) fn file(&self) -> Option<&Arc<File>> {
         self.file.as_ref()
     }
 
     /// Gives up the file. The caller must keep it until its bytes are durable.
-    pub fn take_file(&mut self) -> Option<Arc<File>> {
+    pub(crate) fn take_file(&mut self) -> Option<Arc<File>> {
         self.file.take()
     }
 
     /// Notes that the segment's first `bytes` are durable.
-    pub fn note_durable(&mut self, bytes: u64) {
+    pub(crate) fn note_durable(&mut self, bytes: u64) {
         self.durable_bytes = bytes;
     }
 
     /// Returns the segment's bytes that are not durable and their position, if they are few enough for the journal.
-    pub fn bytes_for_journal(&mut self, segment: &Segment) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn bytes_for_journal(&mut self, segment: &Segment) -> Option<(u64, Vec<u8>)> {
         let position = self.durable_bytes;
         let length = segment.size().saturating_sub(position);
         let file = self.file.as_ref().filter(|_| (1..=APPEND_BYTES_MAX).contains(&length))?;
@@ -188,11 +194,11 @@ impl SegmentWriter {
     }
 
     /// Keeps a copy of the next appends, because the next flush is likely to go through the journal too.
-    pub fn begin_copy(&mut self) {
+    pub(crate) fn begin_copy(&mut self) {
         self.unflushed_copy = Some(Vec::new());
     }
 
-    pub fn drop_copy(&mut self) {
+    pub(crate) fn drop_copy(&mut self) {
         self.unflushed_copy = None;
     }
 }

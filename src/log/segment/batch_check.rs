@@ -8,7 +8,7 @@ use std::io;
 
 /// Bytes that are read at once, and the most that one batch may take in memory. A larger batch is checked piece by
 /// piece, because its length is only a claim.
-pub const BLOCK_BYTES: usize = 1024 * 1024;
+pub(crate) const BLOCK_BYTES: usize = 1024 * 1024;
 /// The CRC covers a batch from its attributes on.
 const CRC_COVERS_FROM: u64 = 21;
 
@@ -17,7 +17,7 @@ const CRC_COVERS_FROM: u64 = 21;
 /// The base offset lies outside the CRC, and only the order of the batches shows that one is wrong. Where compaction
 /// has left gaps, a wrong offset is found if it leads into a neighbour.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub(crate) struct Place {
     /// The end of the batch before. The batch begins here, unless there is a gap.
     pub next: Offset,
     /// Gaps end at or below this offset.
@@ -28,12 +28,12 @@ pub struct Place {
 
 impl Place {
     /// The place of a batch that begins where the one before it ends.
-    pub fn at(next: Offset) -> Place {
+    pub(crate) fn at(next: Offset) -> Place {
         Place { next, gaps_end: Offset::ZERO, segment_end: None }
     }
 
     /// Whether a batch may begin at `base`.
-    pub fn admits(&self, base: Offset) -> bool {
+    pub(crate) fn admits(&self, base: Offset) -> bool {
         base == self.next || self.is_behind_gap(base)
     }
 
@@ -44,7 +44,7 @@ impl Place {
 
 /// Checks the batch at `position`, which should lie at `place` and have an epoch not below `epoch`. The outer error is
 /// a failed read, and the inner one says why the batch is not good.
-pub fn check(
+pub(crate) fn check(
     window: &mut FileWindow<'_>,
     position: u64,
     place: Place,
@@ -81,7 +81,7 @@ pub fn check(
 
 /// As [`check`], but a batch that the disk cannot read counts as damaged, so that another replica repairs it. A recovery
 /// must not use this, because it would cut the log at an error that may pass.
-pub fn check_for_repair(
+pub(crate) fn check_for_repair(
     window: &mut FileWindow<'_>,
     position: u64,
     place: Place,
@@ -112,7 +112,7 @@ fn ends_before_next(
 }
 
 /// The block of a segment's file that is in memory. It moves to the bytes that are asked for.
-pub struct FileWindow<'a> {
+pub(crate) struct FileWindow<'a> {
     file: &'a File,
     length: u64,
     bytes: Vec<u8>,
@@ -123,22 +123,22 @@ pub struct FileWindow<'a> {
 
 impl<'a> FileWindow<'a> {
     /// A window over the first `length` bytes.
-    pub fn new(file: &'a File, length: u64) -> FileWindow<'a> {
+    pub(crate) fn new(file: &'a File, length: u64) -> FileWindow<'a> {
         FileWindow { file, length, bytes: Vec::new(), position: 0, without_caching: false }
     }
 
     /// A window over the first `length` bytes, whose reads leave the page cache as it was.
-    pub fn without_caching(file: &'a File, length: u64) -> FileWindow<'a> {
+    pub(crate) fn without_caching(file: &'a File, length: u64) -> FileWindow<'a> {
         FileWindow { file, length, bytes: Vec::new(), position: 0, without_caching: true }
     }
 
     /// Bytes of the file that the window may show.
-    pub fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         self.length
     }
 
     /// Returns `size` bytes at `position`, fewer at the file's end. `size` is at most a block.
-    pub fn get(&mut self, position: u64, size: usize) -> io::Result<&[u8]> {
+    pub(crate) fn get(&mut self, position: u64, size: usize) -> io::Result<&[u8]> {
         let size = size.min(usize::try_from(self.length - position).unwrap_or(usize::MAX));
         let inside = position >= self.position && position + size as u64 <= self.position + self.bytes.len() as u64;
         if !inside {
@@ -157,7 +157,7 @@ impl<'a> FileWindow<'a> {
     }
 
     /// Returns the header at `position`; `None` if it is damaged, or if the disk cannot read it.
-    pub fn header_at(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+    pub(crate) fn header_at(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
         match self.get(position, HEADER_BYTES) {
             Err(error) if disk::is_unreadable(&error) => Ok(None),
             read => Ok(BatchHeader::parse(read?).ok()),
@@ -180,7 +180,7 @@ impl<'a> FileWindow<'a> {
     }
 
     /// Whether nothing but zeros follows from `position` on.
-    pub fn only_zeros_from(&mut self, mut position: u64) -> io::Result<bool> {
+    pub(crate) fn only_zeros_from(&mut self, mut position: u64) -> io::Result<bool> {
         while position < self.length {
             let block = self.get(position, BLOCK_BYTES)?;
             if block.is_empty() || block.iter().fold(0, |bits, byte| bits | byte) != 0 {

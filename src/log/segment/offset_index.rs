@@ -7,7 +7,7 @@ use highwater_platform::disk::Reach;
 use std::io;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OffsetIndexRow {
+pub(crate) struct OffsetIndexRow {
     /// Offset minus the segment's base offset.
     pub relative: u32,
     pub position: u32,
@@ -27,27 +27,27 @@ impl Row for OffsetIndexRow {
     }
 }
 
-pub type OffsetIndex = Table<OffsetIndexRow>;
+pub(crate) type OffsetIndex = Table<OffsetIndexRow>;
 
 impl OffsetIndex {
     /// Adds a row: the batch at `position` ends with the offset `relative`. Both must be larger than in all rows
     /// before.
-    pub fn add(&self, relative: u32, position: u32) -> io::Result<()> {
+    pub(crate) fn add(&self, relative: u32, position: u32) -> io::Result<()> {
         self.push(OffsetIndexRow { relative, position })
     }
 
     /// Returns a position from which walking the batches leads to `relative`. It is a hint, which the walk checks.
-    pub fn lookup(&self, reach: Reach, relative: u32) -> io::Result<u32> {
+    pub(crate) fn lookup(&self, reach: Reach, relative: u32) -> io::Result<u32> {
         Ok(self.last_where(reach, |row| row.relative <= relative)?.map_or(0, |row| row.position))
     }
 
     /// Returns the last row whose batch begins at or before `position`.
-    pub fn last_up_to(&self, position: u64) -> io::Result<Option<OffsetIndexRow>> {
+    pub(crate) fn last_up_to(&self, position: u64) -> io::Result<Option<OffsetIndexRow>> {
         self.last_where(Reach::Disk, |row| u64::from(row.position) <= position)
     }
 
     /// Forgets batches at or after `position`.
-    pub fn cut(&self, position: u32) -> io::Result<()> {
+    pub(crate) fn cut(&self, position: u32) -> io::Result<()> {
         self.truncate(|row| row.position < position)
     }
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Writes both indexes of the segment at `base`, which has `size` bytes, and makes them durable.
-pub fn make_indexes(
+pub(crate) fn make_indexes(
     files: &Arc<OpenFiles>,
     folder: &Arc<Path>,
     (base, size): (Offset, u64),

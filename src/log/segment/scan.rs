@@ -14,7 +14,7 @@ const CANDIDATES_MAX: usize = 1_000;
 
 /// The place where a scan ended, and the reason.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ScanEnd {
+pub(crate) struct ScanEnd {
     /// Where the good batches end.
     pub position: u64,
     pub next_offset: Offset,
@@ -31,7 +31,7 @@ pub struct ScanEnd {
 /// The leader epoch lies outside the CRC, and only the order of epochs shows that one is wrong. Where the epoch falls
 /// from one batch to the next, either of the two may be wrong. `newest_epoch` is the epoch of the batch before this
 /// file, and `successor` that of the next file's first batch, if there is one.
-pub fn scan(
+pub(crate) fn scan(
     file: &File,
     first: Place,
     newest_epoch: LeaderEpoch,
@@ -83,7 +83,7 @@ pub fn scan(
 }
 
 /// Returns the epoch of a file's first batch, if that batch is good and lies at `first`.
-pub fn first_epoch(file: &File, first: Place) -> io::Result<Option<LeaderEpoch>> {
+pub(crate) fn first_epoch(file: &File, first: Place) -> io::Result<Option<LeaderEpoch>> {
     let mut window = FileWindow::new(file, file.len()?);
     Ok(check(&mut window, 0, first, LeaderEpoch::NONE)?.ok().map(|header| header.leader_epoch))
 }
@@ -99,7 +99,7 @@ fn may_have_wrong_epoch(newest: &BatchHeader, before: LeaderEpoch, follows: Lead
 }
 
 /// Returns where a whole, good batch with offsets above `next` begins behind `position`. The search has a limit.
-pub fn next_good_batch(window: &mut FileWindow<'_>, position: u64, next: Offset) -> io::Result<Option<u64>> {
+pub(crate) fn next_good_batch(window: &mut FileWindow<'_>, position: u64, next: Offset) -> io::Result<Option<u64>> {
     let length = window.length().min(position + SEARCHED_BYTES_MAX);
     let (mut at, mut tried) = (position + 1, 0);
     while at + HEADER_BYTES as u64 <= length && tried < CANDIDATES_MAX {

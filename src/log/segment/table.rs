@@ -15,14 +15,14 @@ const UNWRITTEN_ROWS_MAX: usize = 512;
 /// A binary search that has narrowed down to so many rows reads them at once, instead of probing one by one.
 const BLOCK_ROWS: u64 = 256;
 
-pub trait Row: Copy {
+pub(crate) trait Row: Copy {
     const BYTES: usize;
     fn encode(&self, into: &mut Vec<u8>);
     /// `bytes` are `BYTES` long.
     fn decode(bytes: &[u8]) -> Self;
 }
 
-pub struct Table<R> {
+pub(crate) struct Table<R> {
     file: Arc<LazyFile>,
     rows: RwLock<Rows<R>>,
 }
@@ -37,16 +37,16 @@ struct Rows<R> {
 
 impl<R: Row> Table<R> {
     /// A table whose file does not exist yet, or is to be overwritten.
-    pub fn empty(file: Arc<LazyFile>) -> Self {
+    pub(crate) fn empty(file: Arc<LazyFile>) -> Self {
         Table { file, rows: RwLock::new(Rows { written: Some(0), unwritten: Vec::new(), last: None }) }
     }
 
     /// A table whose file, if there is one, is read when it is first needed.
-    pub fn existing(file: Arc<LazyFile>) -> Self {
+    pub(crate) fn existing(file: Arc<LazyFile>) -> Self {
         Table { file, rows: RwLock::new(Rows { written: None, unwritten: Vec::new(), last: None }) }
     }
 
-    pub fn last(&self) -> io::Result<Option<R>> {
+    pub(crate) fn last(&self) -> io::Result<Option<R>> {
         {
             let rows = self.rows.read();
             if rows.written.is_some() {
@@ -59,20 +59,20 @@ impl<R: Row> Table<R> {
     }
 
     /// The size of the whole table in bytes. A file that was not looked at yet does not count.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let rows = self.rows.read();
         (rows.written.unwrap_or(0) + rows.unwritten.len() as u64) * R::BYTES as u64
     }
 
     /// Keeps the file open, if there is one; see [`LazyFile::keep_open`].
-    pub fn keep_open(&self) -> io::Result<()> {
+    pub(crate) fn keep_open(&self) -> io::Result<()> {
         self.last()?;
         let is_written = self.rows.read().written.is_some_and(|written| written > 0);
         if is_written { self.file.keep_open() } else { Ok(()) }
     }
 
     /// Adds a row that sorts after all others. Memory only.
-    pub fn push(&self, row: R) -> io::Result<()> {
+    pub(crate) fn push(&self, row: R) -> io::Result<()> {
         let mut rows = self.rows.write();
         self.load(&mut rows)?;
         rows.unwritten.push(row);
@@ -81,7 +81,7 @@ impl<R: Row> Table<R> {
     }
 
     /// Writes the rows in memory to the file if there are many.
-    pub fn spill_if_many(&self) -> io::Result<()> {
+    pub(crate) fn spill_if_many(&self) -> io::Result<()> {
         if self.rows.read().unwritten.len() < UNWRITTEN_ROWS_MAX {
             return Ok(());
         }
@@ -89,7 +89,7 @@ impl<R: Row> Table<R> {
     }
 
     /// Writes all rows to the file, without a sync. Returns the file if there is one.
-    pub fn spill(&self) -> io::Result<Option<Arc<File>>> {
+    pub(crate) fn spill(&self) -> io::Result<Option<Arc<File>>> {
         let mut rows = self.rows.write();
         self.load(&mut rows)?;
         let written = rows.written.unwrap_or(0);
@@ -116,7 +116,7 @@ impl<R: Row> Table<R> {
     }
 
     /// Returns the last row for which `before` holds; it must hold for a prefix of the rows.
-    pub fn last_where(&self, reach: Reach, before: impl Fn(&R) -> bool) -> io::Result<Option<R>> {
+    pub(crate) fn last_where(&self, reach: Reach, before: impl Fn(&R) -> bool) -> io::Result<Option<R>> {
         let written = {
             let rows = self.loaded(reach)?;
             match rows.unwritten.partition_point(&before) {
@@ -149,7 +149,7 @@ impl<R: Row> Table<R> {
     }
 
     /// Keeps the prefix of rows for which `keep` holds.
-    pub fn truncate(&self, keep: impl Fn(&R) -> bool) -> io::Result<()> {
+    pub(crate) fn truncate(&self, keep: impl Fn(&R) -> bool) -> io::Result<()> {
         let mut rows = self.rows.write();
         self.load(&mut rows)?;
         let kept = rows.unwritten.partition_point(&keep);

@@ -7,7 +7,7 @@ use highwater_platform::disk::Reach;
 use std::io;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimeIndexRow {
+pub(crate) struct TimeIndexRow {
     pub timestamp_ms: i64,
     /// Offset minus the segment's base offset.
     pub relative: u32,
@@ -31,11 +31,11 @@ impl Row for TimeIndexRow {
 }
 
 /// Invariant: timestamps and offsets both rise from row to row.
-pub type TimeIndex = Table<TimeIndexRow>;
+pub(crate) type TimeIndex = Table<TimeIndexRow>;
 
 impl TimeIndex {
     /// Adds the largest timestamp so far, unless it has not risen since the last row.
-    pub fn push_if_later(&self, row: TimeIndexRow) -> io::Result<()> {
+    pub(crate) fn push_if_later(&self, row: TimeIndexRow) -> io::Result<()> {
         match self.last()? {
             Some(last) if row.timestamp_ms <= last.timestamp_ms || row.relative <= last.relative => Ok(()),
             _ => self.push(row),
@@ -43,17 +43,17 @@ impl TimeIndex {
     }
 
     /// Returns the last row at or before `timestamp_ms`. Every batch before that row's batch is older.
-    pub fn at_or_before(&self, timestamp_ms: i64) -> io::Result<Option<TimeIndexRow>> {
+    pub(crate) fn at_or_before(&self, timestamp_ms: i64) -> io::Result<Option<TimeIndexRow>> {
         self.last_where(Reach::Disk, |row| row.timestamp_ms <= timestamp_ms)
     }
 
     /// Returns the last row about offsets below `relative`.
-    pub fn below_offset(&self, relative: u32) -> io::Result<Option<TimeIndexRow>> {
+    pub(crate) fn below_offset(&self, relative: u32) -> io::Result<Option<TimeIndexRow>> {
         self.last_where(Reach::Disk, |row| row.relative < relative)
     }
 
     /// Forgets offsets at or after `relative`.
-    pub fn cut(&self, relative: u32) -> io::Result<()> {
+    pub(crate) fn cut(&self, relative: u32) -> io::Result<()> {
         self.truncate(|row| row.relative < relative)
     }
 }

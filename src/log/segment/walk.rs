@@ -7,19 +7,19 @@ use std::borrow::Cow;
 
 /// A batch and where it starts in its segment.
 #[derive(Clone, Copy, Debug)]
-pub struct LocatedBatch {
+pub(crate) struct LocatedBatch {
     pub header: BatchHeader,
     pub position: u64,
 }
 
 impl LocatedBatch {
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.position + self.header.size() as u64
     }
 }
 
 /// Steps from batch to batch through `position..end`, which must be whole batches.
-pub struct Walk<'a> {
+pub(crate) struct Walk<'a> {
     file: &'a File,
     position: u64,
     end: u64,
@@ -31,12 +31,12 @@ pub struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// For a search that ends soon.
-    pub fn for_search(file: &'a File, position: u64, end: u64) -> Self {
+    pub(crate) fn for_search(file: &'a File, position: u64, end: u64) -> Self {
         Self::new(file, position, end, 4 * 1024)
     }
 
     /// For a pass over much of a segment.
-    pub fn for_pass(file: &'a File, position: u64, end: u64) -> Self {
+    pub(crate) fn for_pass(file: &'a File, position: u64, end: u64) -> Self {
         Self::new(file, position, end, 64 * 1024)
     }
 
@@ -45,12 +45,12 @@ impl<'a> Walk<'a> {
         Walk { file, position, end, buffer, buffer_position, block_bytes, reach: Reach::Disk }
     }
 
-    pub fn within(self, reach: Reach) -> Self {
+    pub(crate) fn within(self, reach: Reach) -> Self {
         Walk { reach, ..self }
     }
 
     /// Returns the whole batch of the last step, if its CRC is good.
-    pub fn checked_bytes(&self, step: &LocatedBatch) -> Result<Cow<'_, [u8]>, ReadError> {
+    pub(crate) fn checked_bytes(&self, step: &LocatedBatch) -> Result<Cow<'_, [u8]>, ReadError> {
         let (within, size) = ((step.position - self.buffer_position) as usize, step.header.size());
         let bytes = match self.buffer.get(within..within + size) {
             Some(bytes) => Cow::Borrowed(bytes),
@@ -63,7 +63,7 @@ impl<'a> Walk<'a> {
     }
 
     /// The next batch; `None` at the end.
-    pub fn step(&mut self) -> Result<Option<LocatedBatch>, ReadError> {
+    pub(crate) fn step(&mut self) -> Result<Option<LocatedBatch>, ReadError> {
         if self.position >= self.end {
             return Ok(None);
         }

@@ -58,7 +58,7 @@ impl<'a> ConfigLayers<'a> {
     }
 
     /// Returns the values of a broker config, the one in force first.
-    pub fn of_broker(&self, definition: &Definition) -> impl Iterator<Item = ConfigValue<'a>> + use<'a> {
+    pub(crate) fn of_broker(&self, definition: &Definition) -> impl Iterator<Item = ConfigValue<'a>> + use<'a> {
         let name = definition.name;
         let is_cluster_wide = definition.change == Change::ClusterWide;
         let of = |layer: Option<&'a OrdMap<String, String>>| read(definition, layer?.get(name)?);
@@ -98,7 +98,7 @@ impl<'a> ConfigLayers<'a> {
     }
 
     /// Returns the value in force of a broker config.
-    pub fn text_of(&self, definition: &Definition) -> Cow<'a, str> {
+    pub(crate) fn text_of(&self, definition: &Definition) -> Cow<'a, str> {
         in_force(self.of_broker(definition))
     }
 

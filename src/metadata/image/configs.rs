@@ -11,7 +11,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 /// The feature that the first subscription to client metrics sets. It stays, as the metadata log may keep that command.
-pub const CLIENT_METRICS_FEATURE: &str = "highwater.client.metrics";
+pub(crate) const CLIENT_METRICS_FEATURE: &str = "highwater.client.metrics";
 
 /// The place of the controller's own notes. No broker has this id, so no client sees or changes them.
 pub const CONTROLLER_NOTES: ConfigResource = ConfigResource::Broker(BrokerId(-1));
@@ -75,7 +75,7 @@ impl Configs {
 
     /// The topic's min.insync.replicas, not yet bounded by the replica count: see
     /// [`Image::effective_min_isr`](super::Image::effective_min_isr).
-    pub fn min_insync_replicas(&self, topic: &str, replicas: usize) -> usize {
+    pub(crate) fn min_insync_replicas(&self, topic: &str, replicas: usize) -> usize {
         min_isr(self.topic_value(topic, MIN_INSYNC_REPLICAS), replicas)
     }
 

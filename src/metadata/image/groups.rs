@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The number of rebalances that a group remembers.
-pub const HISTORY_MAX: usize = 20;
+pub(crate) const HISTORY_MAX: usize = 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Groups {

@@ -22,7 +22,7 @@ pub mod groups;
 pub mod mirrors;
 mod persistent;
 mod root;
-pub mod share_groups;
+mod share_groups;
 pub mod tiers;
 pub mod topics;
 

@@ -7,7 +7,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 
-pub fn map<'de, D, K, V>(deserializer: D) -> Result<OrdMap<K, V>, D::Error>
+pub(crate) fn map<'de, D, K, V>(deserializer: D) -> Result<OrdMap<K, V>, D::Error>
 where
     D: Deserializer<'de>,
     K: Deserialize<'de> + Ord + Clone,
@@ -16,7 +16,7 @@ where
     Ok(BTreeMap::<K, V>::deserialize(deserializer)?.into_iter().collect())
 }
 
-pub fn map_of_maps<'de, D, K, L, V>(deserializer: D) -> Result<OrdMap<K, OrdMap<L, V>>, D::Error>
+pub(crate) fn map_of_maps<'de, D, K, L, V>(deserializer: D) -> Result<OrdMap<K, OrdMap<L, V>>, D::Error>
 where
     D: Deserializer<'de>,
     K: Deserialize<'de> + Ord + Clone,
@@ -27,7 +27,7 @@ where
     Ok(maps.into_iter().map(|(key, inner)| (key, inner.into_iter().collect::<OrdMap<L, V>>())).collect())
 }
 
-pub fn map_of_sets<'de, D, K, V>(deserializer: D) -> Result<OrdMap<K, OrdSet<V>>, D::Error>
+pub(crate) fn map_of_sets<'de, D, K, V>(deserializer: D) -> Result<OrdMap<K, OrdSet<V>>, D::Error>
 where
     D: Deserializer<'de>,
     K: Deserialize<'de> + Ord + Clone,
@@ -37,7 +37,7 @@ where
     Ok(sets.into_iter().map(|(key, inner)| (key, inner.into_iter().collect::<OrdSet<V>>())).collect())
 }
 
-pub fn vector<'de, D, T>(deserializer: D) -> Result<Vector<T>, D::Error>
+pub(crate) fn vector<'de, D, T>(deserializer: D) -> Result<Vector<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: Deserialize<'de> + Clone,

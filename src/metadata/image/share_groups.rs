@@ -17,10 +17,6 @@ impl ShareGroupView<'_> {
     pub fn has_member(&self, id: &str) -> bool {
         self.group.members.contains_key(id)
     }
-
-    pub fn is_empty(&self) -> bool {
-        self.group.members.is_empty()
-    }
 }
 
 impl Image {

@@ -92,6 +92,6 @@ pub fn in_sync_to_complete(target_replicas: usize, originals_in_sync: usize, min
 
 /// During a move a partition is on more brokers than it ever asked for, and the new copies are empty. So the target's
 /// size counts, and if the move adds copies, no more than there were before.
-pub fn counted_replicas(replicas: &[BrokerId], reassignment: Option<&Reassignment>) -> usize {
+pub(crate) fn counted_replicas(replicas: &[BrokerId], reassignment: Option<&Reassignment>) -> usize {
     reassignment.map_or(replicas.len(), |r| (replicas.len() - r.removing.len()).min(r.original.len()))
 }

@@ -20,7 +20,7 @@ const APPEND_ENTRIES_MAX: u64 = 256;
 /// and written to disk.
 const SNAPSHOT_PIECE_MS: u64 = 30_000;
 
-pub fn raft_config() -> Result<Config, StartError> {
+pub(crate) fn raft_config() -> Result<Config, StartError> {
     let config = Config {
         cluster_name: "metadata".into(),
         heartbeat_interval: HEARTBEAT_MS,

@@ -8,7 +8,7 @@ use tokio::sync::broadcast::{Receiver, error::RecvError};
 const SNAPSHOT_EVENTS: usize = 100_000;
 
 /// Returns true once enough has changed for the next snapshot, and false if no more updates come.
-pub async fn until_due(updates: &mut Receiver<Update>) -> bool {
+pub(crate) async fn until_due(updates: &mut Receiver<Update>) -> bool {
     let mut events = 0;
     while events < SNAPSHOT_EVENTS {
         match updates.recv().await {

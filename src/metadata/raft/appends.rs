@@ -31,7 +31,7 @@ const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(10);
 
 /// Why a request got no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum AppendError {
+pub(crate) enum AppendError {
     #[error("the follower has not answered yet")]
     Late,
     #[error("the call ended early: {0}")]
@@ -45,7 +45,7 @@ pub enum AppendError {
 /// The calls of one leader to one follower. Bound: one call with entries, and [`HEARTBEATS_MAX`] without. Dropping this
 /// struct cancels the calls.
 #[derive(Default)]
-pub struct Appends {
+pub(crate) struct Appends {
     entries: Option<EntriesCall>,
     heartbeats: JoinSet<Heartbeat>,
     /// Counts the heartbeats that were sent.
@@ -72,7 +72,7 @@ impl Drop for EntriesCall {
 
 impl Appends {
     /// Answers openraft's request. openraft may drop this future at any time; the calls go on.
-    pub async fn append(&mut self, caller: &Caller, request: Request) -> Result<Answer, AppendError> {
+    pub(crate) async fn append(&mut self, caller: &Caller, request: Request) -> Result<Answer, AppendError> {
         if request.entries.is_empty() {
             self.heartbeat(caller, &request).await
         } else {

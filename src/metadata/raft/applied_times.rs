@@ -25,7 +25,7 @@ const WAITING_MAX: usize = 4_096;
 type Note = (u64, i64);
 
 /// Invariant: indexes and times of `notes` are positive, and indexes ascend.
-pub struct AppliedTimes {
+pub(crate) struct AppliedTimes {
     notes: Mutex<VecDeque<Note>>,
     /// Entries up to this one were in the log when the node started, so the present time says nothing about them.
     log_end_at_start: u64,
@@ -36,7 +36,7 @@ pub struct AppliedTimes {
 impl AppliedTimes {
     /// `log_end_at_start` is the last entry that the log holds. If the file cannot be read or written, only times are
     /// lost.
-    pub fn open(folder: &Path, log_end_at_start: RaftIndex) -> AppliedTimes {
+    pub(crate) fn open(folder: &Path, log_end_at_start: RaftIndex) -> AppliedTimes {
         let path = folder.join(FILE);
         let (sender, receiver) = inbox::bounded(WAITING_MAX);
         let opened = disk::read_file(&path).and_then(|bytes| {
@@ -58,7 +58,7 @@ impl AppliedTimes {
 
     /// Returns the time of an entry that is being applied. A new entry gets the present time, which is noted. An entry
     /// that was applied before has its noted time, if there is one.
-    pub fn applied(&self, index: RaftIndex) -> Option<i64> {
+    pub(crate) fn applied(&self, index: RaftIndex) -> Option<i64> {
         let mut notes = self.notes.lock();
         let newest = notes.back().map_or(0, |(newest, _)| *newest);
         if index.0 <= newest.max(self.log_end_at_start) {
@@ -71,7 +71,7 @@ impl AppliedTimes {
 
     /// Returns the times to send along with the entries from `first` on, as far as they were applied here. 0 stands for
     /// an unknown time.
-    pub fn times_from(&self, first: RaftIndex, count: usize) -> Vec<i64> {
+    pub(crate) fn times_from(&self, first: RaftIndex, count: usize) -> Vec<i64> {
         let notes = self.notes.lock();
         let newest = notes.back().map_or(0, |(newest, _)| *newest);
         let indexes = (first.0..=newest).take(count);
@@ -79,7 +79,7 @@ impl AppliedTimes {
     }
 
     /// Takes over the times that [`AppliedTimes::times_from`] returned on the leader.
-    pub fn learn(&self, first: RaftIndex, times: &[i64]) {
+    pub(crate) fn learn(&self, first: RaftIndex, times: &[i64]) {
         let mut notes = self.notes.lock();
         for note in (first.0..).zip(times.iter().copied()) {
             let newest = notes.back().map_or(0, |(newest, _)| *newest);

@@ -36,7 +36,7 @@ const BULK_BYTES: usize = 32 << 10;
 /// Makes clients of peers. openraft asks for a new client at each vote, so the connections are kept here and not in the
 /// clients.
 #[derive(Clone)]
-pub struct Transport {
+pub(crate) struct Transport {
     cluster: Arc<ClusterIdentity>,
     contacts: Arc<Contacts>,
     small_lane: Arc<ChannelPool>,
@@ -48,7 +48,7 @@ pub struct Transport {
 }
 
 impl Transport {
-    pub fn new(
+    pub(crate) fn new(
         cluster: Arc<ClusterIdentity>,
         contacts: Arc<Contacts>,
         times: Arc<AppliedTimes>,
@@ -64,7 +64,7 @@ impl Transport {
     }
 
     /// Asks a voter whether it would vote for this node.
-    pub async fn pre_vote(
+    pub(crate) async fn pre_vote(
         &self,
         target: RaftNodeId,
         address: String,
@@ -75,12 +75,12 @@ impl Transport {
     }
 
     /// Round trips of messages to the other members.
-    pub fn round_trips(&self) -> &RoundTrips {
+    pub(crate) fn round_trips(&self) -> &RoundTrips {
         &self.round_trips
     }
 
     /// Measures how long a message to a member takes, and keeps the connection to it warm for an election.
-    pub async fn ping(&self, target: RaftNodeId, address: String) {
+    pub(crate) async fn ping(&self, target: RaftNodeId, address: String) {
         let Ok(channel) = self.small_lane.get(&address) else { return };
         let asked = clock::now();
         let call = async move { RaftClient::new(channel).ping(RaftMessage::default()).await };
@@ -95,7 +95,7 @@ impl Transport {
 
 /// Calls one peer. Cheap to clone.
 #[derive(Clone)]
-pub struct Caller {
+pub(crate) struct Caller {
     pub(super) target: RaftNodeId,
     address: String,
     transport: Transport,
@@ -112,7 +112,7 @@ pub(super) enum Method {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum PreVoteError {
+pub(crate) enum PreVoteError {
     #[error("no answer in time")]
     Timeout,
     #[error(transparent)]
@@ -120,7 +120,7 @@ pub enum PreVoteError {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum CallError {
+pub(crate) enum CallError {
     #[error("{0} is not a valid address: {1}")]
     Address(String, tonic::transport::Error),
     #[error(transparent)]

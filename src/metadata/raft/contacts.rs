@@ -14,7 +14,7 @@ struct Contact {
 
 /// How long ago a peer last answered, and last held all of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ContactAges {
+pub(crate) struct ContactAges {
     pub heard: Option<Duration>,
     pub caught_up: Option<Duration>,
 }
@@ -22,7 +22,7 @@ pub struct ContactAges {
 /// All contacts with peers. The calls to peers write them, and descriptions of the quorum read them. Bound: one entry
 /// for each member, by [`retain`](Self::retain).
 #[derive(Debug, Default)]
-pub struct Contacts {
+pub(crate) struct Contacts {
     peers: Mutex<BTreeMap<RaftNodeId, Contact>>,
     /// This node, and the voter sets, each of which needs a majority.
     voters: Mutex<(RaftNodeId, Vec<BTreeSet<RaftNodeId>>)>,
@@ -33,20 +33,20 @@ pub const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
-    pub fn heard(&self, peer: RaftNodeId, asked: Instant) {
+    pub(crate) fn heard(&self, peer: RaftNodeId, asked: Instant) {
         let mut peers = self.peers.lock();
         let contact = peers.entry(peer).or_insert(Contact { heard_at: asked, caught_up_at: None });
         contact.heard_at = contact.heard_at.max(asked);
     }
 
     /// Notes that the peer's log ends where the leader's does.
-    pub fn caught_up(&self, peer: RaftNodeId) {
+    pub(crate) fn caught_up(&self, peer: RaftNodeId) {
         if let Some(contact) = self.peers.lock().get_mut(&peer) {
             contact.caught_up_at = Some(contact.heard_at);
         }
     }
 
-    pub fn ages(&self, peer: RaftNodeId, now: Instant) -> ContactAges {
+    pub(crate) fn ages(&self, peer: RaftNodeId, now: Instant) -> ContactAges {
         let contact = self.peers.lock().get(&peer).copied();
         let since = |at: Instant| now.saturating_duration_since(at);
         ContactAges {
@@ -56,7 +56,7 @@ impl Contacts {
     }
 
     /// Sets the voters, as `me` knows them.
-    pub fn set_voters(&self, me: RaftNodeId, voters: &[BTreeSet<RaftNodeId>]) {
+    pub(crate) fn set_voters(&self, me: RaftNodeId, voters: &[BTreeSet<RaftNodeId>]) {
         let mut known = self.voters.lock();
         if known.0 != me || known.1 != voters {
             *known = (me, voters.to_vec());
@@ -65,7 +65,7 @@ impl Contacts {
 
     /// Returns how long ago a majority last answered this node; `None` if it never did. The time counts from the
     /// requests, not from the answers.
-    pub fn quorum_age(&self, now: Instant) -> Option<Duration> {
+    pub(crate) fn quorum_age(&self, now: Instant) -> Option<Duration> {
         let (me, sets) = self.voters.lock().clone();
         let age_in = |set: &BTreeSet<RaftNodeId>| {
             let age =
@@ -79,12 +79,12 @@ impl Contacts {
     }
 
     /// Whether no majority has answered this node lately.
-    pub fn is_cut_off(&self, now: Instant) -> bool {
+    pub(crate) fn is_cut_off(&self, now: Instant) -> bool {
         self.quorum_age(now).is_none_or(|age| age > CUT_OFF_AFTER)
     }
 
     /// Forgets peers that are no members any more.
-    pub fn retain(&self, is_member: impl Fn(&RaftNodeId) -> bool) {
+    pub(crate) fn retain(&self, is_member: impl Fn(&RaftNodeId) -> bool) {
         self.peers.lock().retain(|peer, _| is_member(peer));
     }
 }

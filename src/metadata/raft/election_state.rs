@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// How long a voter hears no live leader before it campaigns. Each further place in line waits one more step. This is
 /// far above a leader's stalls on a loaded machine (75 ms is ordinary, a slow fsync can take 200). It can be this long
 /// because a silent failure is rare, and because brokers have to wait for their sessions (1.5 s) anyway.
-pub const SILENCE: Duration = Duration::from_millis(450);
+pub(crate) const SILENCE: Duration = Duration::from_millis(450);
 const SILENCE_STEP: Duration = Duration::from_millis(60);
 /// A voter that heard the leader within this time says so to a candidate.
 const HEARD_WITHIN: Duration = Duration::from_millis(250);
@@ -55,12 +55,12 @@ const PAUSE_MIN: Duration = Duration::from_millis(150);
 /// A candidate's question to another voter: "Would you vote for me?"
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreVote {
-    pub candidate: RaftNodeId,
-    pub last_log_id: Option<LogId>,
+    pub(crate) candidate: RaftNodeId,
+    pub(crate) last_log_id: Option<LogId>,
     /// How long the candidate's disk takes for a flush.
-    pub flush: Duration,
+    pub(crate) flush: Duration,
     /// The log entry with the newest list of members that the candidate knows.
-    pub members_at: Option<LogId>,
+    pub(crate) members_at: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,7 +78,7 @@ pub enum PreVoteAnswer {
 
 /// The Raft core's state that decisions are based on.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub(crate) struct View {
     pub leader: Option<RaftNodeId>,
     /// The voter sets, each of which needs a majority: one, or two while the members change.
     pub voters: Vec<BTreeSet<RaftNodeId>>,
@@ -94,17 +94,17 @@ pub struct View {
 }
 
 impl View {
-    pub fn is_voter(&self, node: RaftNodeId) -> bool {
+    fn is_voter(&self, node: RaftNodeId) -> bool {
         self.voters.iter().any(|set| set.contains(&node))
     }
 
     /// Whether `nodes` contains a majority of every voter set.
-    pub fn is_quorum(&self, nodes: &BTreeSet<RaftNodeId>) -> bool {
+    pub(crate) fn is_quorum(&self, nodes: &BTreeSet<RaftNodeId>) -> bool {
         !self.voters.is_empty() && self.voters.iter().all(|set| set.intersection(nodes).count() > set.len() / 2)
     }
 
     /// The voters other than `me` and the leader.
-    pub fn others(&self, me: RaftNodeId) -> BTreeSet<RaftNodeId> {
+    pub(crate) fn others(&self, me: RaftNodeId) -> BTreeSet<RaftNodeId> {
         let all = self.voters.iter().flatten().copied();
         all.filter(|node| *node != me && Some(*node) != self.leader).collect()
     }
@@ -119,14 +119,14 @@ impl View {
 
 /// A voter's reaction to another's pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PreVoteDecision {
+pub(crate) enum PreVoteDecision {
     Answer(PreVoteAnswer),
     /// Dial the leader first, and ask again with the result.
     Dial(RaftNodeId),
 }
 
 /// One voter's knowledge of its leader and of elections under way.
-pub struct ElectionState {
+pub(crate) struct ElectionState {
     me: RaftNodeId,
     /// How long the first voter in line hears no live leader before it campaigns: [`SILENCE`] in a node.
     silence: Duration,
@@ -164,7 +164,7 @@ struct Grant {
 }
 
 impl ElectionState {
-    pub fn new(me: RaftNodeId, silence: Duration, now: Instant) -> ElectionState {
+    pub(crate) fn new(me: RaftNodeId, silence: Duration, now: Instant) -> ElectionState {
         ElectionState {
             me,
             silence,
@@ -183,7 +183,7 @@ impl ElectionState {
     }
 
     /// Notes a message of a live leader.
-    pub fn heard_leader(&mut self, now: Instant) {
+    pub(crate) fn heard_leader(&mut self, now: Instant) {
         self.heard = now;
         self.gone = None;
         self.campaigns = 0;
@@ -193,7 +193,7 @@ impl ElectionState {
 
     /// Notes that the leader is gone: a dial was refused, or not answered after its connection broke. Returns whether
     /// that is news.
-    pub fn note_leader_gone(&mut self, leader: RaftNodeId, now: Instant) -> bool {
+    pub(crate) fn note_leader_gone(&mut self, leader: RaftNodeId, now: Instant) -> bool {
         let is_news = self.gone.is_none_or(|(known, _)| known != leader);
         if is_news {
             self.gone = Some((leader, now));
@@ -220,7 +220,7 @@ impl ElectionState {
     /// Returns when this voter is to campaign, as things stand; `None` while it leads or has no vote. Call it at least
     /// every 150 ms. A longer gap counts as a pause of this node, and the leader's silence does not grow during a
     /// pause.
-    pub fn campaign_at(&mut self, view: &View, now: Instant) -> Option<Instant> {
+    pub(crate) fn campaign_at(&mut self, view: &View, now: Instant) -> Option<Instant> {
         let away = now.saturating_duration_since(self.last_checked);
         self.last_checked = now;
         if away > PAUSE_MIN {
@@ -245,19 +245,19 @@ impl ElectionState {
     }
 
     /// Notes that another voter knows a newer list of members, without this node.
-    pub fn note_removal(&mut self, asked: &PreVote) {
+    pub(crate) fn note_removal(&mut self, asked: &PreVote) {
         self.outdated_members_at = asked.members_at;
     }
 
     /// Whether this node had a vote and is no member any more. Nobody sends it the log then, so it may learn this only
     /// from another voter. It becomes a member again when it joins.
-    pub fn is_removed(&self, view: &View) -> bool {
+    pub(crate) fn is_removed(&self, view: &View) -> bool {
         let left = self.voted && view.members_at.is_some() && !view.is_member;
         left || (self.outdated_members_at.is_some() && self.outdated_members_at == view.members_at)
     }
 
     /// Notes that a campaign begins. The next try waits for its outcome.
-    pub fn campaign_began(&mut self, view: &View, now: Instant) {
+    pub(crate) fn campaign_began(&mut self, view: &View, now: Instant) {
         let wait = RETRY + RETRY_STEP * view.place(self.me) + view.round_trip;
         self.not_before = now + wait * 2u32.pow(self.campaigns);
         self.campaigns = (self.campaigns + 1).min(RETRIES_DOUBLED_MAX);
@@ -265,19 +265,19 @@ impl ElectionState {
     }
 
     /// Notes that a majority let this voter campaign, and that it now stands for election.
-    pub fn election_began(&mut self, now: Instant) {
+    pub(crate) fn election_began(&mut self, now: Instant) {
         self.election = Some(now);
     }
 
     /// Notes the end of a campaign. The time that the answers took was no pause of this node.
-    pub fn campaign_ended(&mut self, now: Instant) {
+    pub(crate) fn campaign_ended(&mut self, now: Instant) {
         self.last_checked = now;
         self.asking = false;
     }
 
     /// Answers another voter's pre-vote. `mine` is the end of this voter's log, `dialed` the leader that was just found
     /// alive.
-    pub fn pre_vote_decision(
+    pub(crate) fn pre_vote_decision(
         &mut self,
         view: &View,
         asked: &PreVote,
@@ -340,7 +340,7 @@ impl ElectionState {
 
     /// Delays this voter's own campaign, so that it does not overtake the election of a candidate that asks for its
     /// vote.
-    pub fn delay_campaign(&mut self, view: &View, now: Instant) {
+    pub(crate) fn delay_campaign(&mut self, view: &View, now: Instant) {
         let wait = GRANT_WAIT + RETRY_STEP * view.place(self.me) + view.round_trip * ELECTION_ROUND_TRIPS;
         let until = now + wait * 2u32.pow(self.campaigns);
         self.not_before = self.not_before.max(until);
@@ -348,7 +348,7 @@ impl ElectionState {
 
     /// Whether to give up the lease on the leader of `current`, because this voter promised `candidate` its vote. True
     /// only once for each lease.
-    pub fn gives_up_lease(&mut self, candidate: RaftNodeId, current: Vote, now: Instant) -> bool {
+    pub(crate) fn gives_up_lease(&mut self, candidate: RaftNodeId, current: Vote, now: Instant) -> bool {
         let promised = self.promised(candidate, now);
         if !promised || self.given_up == Some(current) {
             return false;
@@ -366,14 +366,14 @@ impl ElectionState {
     }
 
     /// Notes that `candidate` asks for the vote that it was promised. The vote is about to be written.
-    pub fn note_vote_request(&mut self, candidate: RaftNodeId, now: Instant) {
+    pub(crate) fn note_vote_request(&mut self, candidate: RaftNodeId, now: Instant) {
         if self.promised(candidate, now) {
             self.election = Some(now);
         }
     }
 
     /// Whether this voter should leave the election to a stronger candidate that it promised its vote a moment ago.
-    pub fn yields_to_stronger(&self, view: &View, now: Instant) -> bool {
+    pub(crate) fn yields_to_stronger(&self, view: &View, now: Instant) -> bool {
         self.granted.is_some_and(|g| g.is_stronger && self.is_fresh(&g, view, now))
     }
 

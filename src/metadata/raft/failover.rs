@@ -40,7 +40,7 @@ const RECONNECT: Duration = Duration::from_millis(50);
 
 /// Cheap to clone. All clones share one voter's state.
 #[derive(Clone)]
-pub struct Failover {
+pub(crate) struct Failover {
     raft: Raft,
     me: RaftNodeId,
     transport: Transport,
@@ -55,7 +55,13 @@ pub struct Failover {
 
 impl Failover {
     /// Spawns its tasks on the current runtime; they end with the Raft core.
-    pub fn start(raft: Raft, me: RaftNodeId, transport: Transport, log: LogReader, silence: Duration) -> Failover {
+    pub(crate) fn start(
+        raft: Raft,
+        me: RaftNodeId,
+        transport: Transport,
+        log: LogReader,
+        silence: Duration,
+    ) -> Failover {
         let election_state = Arc::new(Mutex::new(ElectionState::new(me, silence, clock::now())));
         let (changed, followed, signs) = (Arc::default(), Arc::default(), Arc::default());
         let failover = Failover { raft, me, transport, log, election_state, changed, followed, signs };
@@ -66,7 +72,7 @@ impl Failover {
     }
 
     /// Notes a message that a leader sent under this vote.
-    pub fn heard_leader(&self, vote: &Vote) {
+    pub(crate) fn heard_leader(&self, vote: &Vote) {
         let current = self.raft.metrics().borrow().vote;
         if *vote >= current {
             let now = clock::now();
@@ -78,22 +84,22 @@ impl Failover {
     }
 
     /// Notes that the Raft core took a message of a leader that a majority answers.
-    pub fn note_followed(&self) {
+    pub(crate) fn note_followed(&self) {
         *self.followed.lock() = Some(clock::now());
     }
 
     /// Returns for how long this node has followed no leader that can commit; `None` if it never followed one.
-    pub fn followed_age(&self) -> Option<Duration> {
+    pub(crate) fn followed_age(&self) -> Option<Duration> {
         self.followed.lock().map(|at| clock::now().saturating_duration_since(at))
     }
 
     /// Returns how long a message to this member takes, there and back, if that is known.
-    pub fn round_trip(&self, member: RaftNodeId) -> Option<Duration> {
+    pub(crate) fn round_trip(&self, member: RaftNodeId) -> Option<Duration> {
         self.transport.round_trips().to(member)
     }
 
     /// Answers another voter's pre-vote.
-    pub async fn pre_vote(&self, asked: &PreVote) -> Result<PreVoteAnswer, LogStoreError> {
+    pub(crate) async fn pre_vote(&self, asked: &PreVote) -> Result<PreVoteAnswer, LogStoreError> {
         let mine = self.log.last_log_id()?;
         let mut dialed = None;
         loop {
@@ -123,7 +129,7 @@ impl Failover {
 
     /// Prepares the answer to a real vote request. If this voter promised the candidate its vote, it gives up its lease
     /// on the old leader.
-    pub async fn prepare_vote(&self, candidate: &Vote) -> Result<(), Fatal<RaftNodeId>> {
+    pub(crate) async fn prepare_vote(&self, candidate: &Vote) -> Result<(), Fatal<RaftNodeId>> {
         let Some(to) = candidate.leader_id().voted_for() else { return Ok(()) };
         // openraft's metrics lag behind while the core writes a vote. So the election state remembers that the lease
         // was given up.
@@ -169,17 +175,17 @@ impl Failover {
     }
 
     /// Returns how long a message to the farthest other voter takes, there and back.
-    pub fn voters_round_trip(&self) -> Duration {
+    pub(crate) fn voters_round_trip(&self) -> Duration {
         self.view().round_trip
     }
 
     /// Returns how long this node's disk takes for a flush, or zero if nothing can be waiting for one now.
-    pub fn flush_delay(&self) -> Duration {
+    pub(crate) fn flush_delay(&self) -> Duration {
         self.log.flush_delay(clock::now())
     }
 
     /// Whether this node had a vote and the group went on without it.
-    pub fn is_removed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         let view = self.view();
         self.election_state.lock().is_removed(&view)
     }

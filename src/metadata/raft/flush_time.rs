@@ -12,7 +12,7 @@ const OVER_AFTER: Duration = FLUSH_MAX.saturating_mul(2);
 
 /// The disk's thread writes the time, and elections and timeouts read it.
 #[derive(Debug, Default)]
-pub struct FlushTime {
+pub(crate) struct FlushTime {
     flushes: Mutex<Flushes>,
 }
 
@@ -26,7 +26,7 @@ struct Flushes {
 }
 
 impl FlushTime {
-    pub fn measure<T>(&self, flush: impl FnOnce() -> T) -> T {
+    pub(crate) fn measure<T>(&self, flush: impl FnOnce() -> T) -> T {
         self.flushes.lock().begins(clock::now());
         let result = flush();
         self.flushes.lock().ends(clock::now());
@@ -34,12 +34,12 @@ impl FlushTime {
     }
 
     /// Returns the recent flush time, at most a second. A flush under way counts with its time so far.
-    pub fn recent(&self, now: Instant) -> Duration {
+    pub(crate) fn recent(&self, now: Instant) -> Duration {
         self.flushes.lock().recent(now)
     }
 
     /// The same, but zero when the last flush ended two seconds ago or earlier.
-    pub fn delay(&self, now: Instant) -> Duration {
+    pub(crate) fn delay(&self, now: Instant) -> Duration {
         self.flushes.lock().delay(now)
     }
 }

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 /// Tells later starts that a write or a sync in this folder failed: see [`note_loss`].
 const LOSS_MARKER: &str = "lossy";
-pub const SLED_CONFIGURATION: &str = "conf";
+pub(crate) const SLED_CONFIGURATION: &str = "conf";
 const NOTE_BYTES_MAX: usize = 64 << 10;
 
-pub fn create(folder: &Path) -> io::Result<()> {
+pub(crate) fn create(folder: &Path) -> io::Result<()> {
     disk::create_dir_all(folder)?;
     disk::sync_dir(folder)?;
     if let Some(parent) = folder.parent().filter(|p| !p.as_os_str().is_empty()) {
@@ -20,7 +20,7 @@ pub fn create(folder: &Path) -> io::Result<()> {
 
 /// Makes a file's present content durable, if there is such a file. A killed process may have left it in the page
 /// cache.
-pub fn sync_if_there(folder: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn sync_if_there(folder: &Path, name: &str) -> io::Result<()> {
     match File::open(&folder.join(name)) {
         Ok(file) => file.sync_all().inspect_err(|error| note_loss(folder, &error.to_string())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -29,7 +29,7 @@ pub fn sync_if_there(folder: &Path, name: &str) -> io::Result<()> {
 }
 
 /// Returns the file's content, or `None` if there is no such file. Refuses more than `bound` bytes.
-pub fn read(file: &Path, bound: usize) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read(file: &Path, bound: usize) -> io::Result<Option<Vec<u8>>> {
     let open = match File::open_to_read(file) {
         Ok(open) => open,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -46,7 +46,7 @@ pub fn read(file: &Path, bound: usize) -> io::Result<Option<Vec<u8>>> {
 /// Replaces a file so that after a crash it holds either the old content or the new: temporary name, fdatasync, rename,
 /// fsync of the folder. A failed write or sync is noted as a loss, unless the disk was only full. A file that cannot
 /// even be opened is no loss.
-pub fn replace(folder: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
+pub(crate) fn replace(folder: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
     let opened = Replacement::open(folder, name)?;
     let replaced = opened.write(parts);
     if let Err(error) = &replaced
@@ -98,7 +98,7 @@ impl Replacement {
 ///
 /// On a disk that syncs nothing more, only the marker's empty file can be made. That is enough for as long as the page
 /// cache can mislead: until the next boot.
-pub fn note_loss(folder: &Path, why: &str) {
+pub(crate) fn note_loss(folder: &Path, why: &str) {
     let marker = folder.join(LOSS_MARKER);
     if disk::exists(&marker) {
         return;
@@ -110,7 +110,7 @@ pub fn note_loss(folder: &Path, why: &str) {
 }
 
 /// Returns the loss that an earlier run noted; `None` if none is known.
-pub fn noted_loss(folder: &Path) -> io::Result<Option<String>> {
+pub(crate) fn noted_loss(folder: &Path) -> io::Result<Option<String>> {
     let noted = read(&folder.join(LOSS_MARKER), NOTE_BYTES_MAX)?;
     Ok(noted.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_string()))
 }
@@ -120,7 +120,7 @@ pub fn noted_loss(folder: &Path) -> io::Result<Option<String>> {
 ///   cutting it first.
 /// - A configuration without its checksum at the end. Every open gives the same settings, and without the file sled
 ///   writes it anew.
-pub fn remove_half_made(folder: &Path) -> io::Result<()> {
+pub(crate) fn remove_half_made(folder: &Path) -> io::Result<()> {
     for disk::Entry { name, .. } in disk::list(folder)? {
         let path = folder.join(&name);
         let is_snapshot = name.starts_with("snap.") && name.ends_with(".generating");

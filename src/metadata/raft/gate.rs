@@ -12,14 +12,14 @@ use tonic::Status;
 
 /// Requests of one kind replace each other while they wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Entries,
     Heartbeat,
 }
 
 /// Bound: one request inside, and one waiting request of each kind.
 #[derive(Default)]
-pub struct Gate {
+pub(crate) struct Gate {
     inside: Arc<AsyncMutex<()>>,
     waiting: Mutex<[Option<Waiting>; 2]>,
 }
@@ -32,7 +32,7 @@ struct Waiting {
 
 impl Gate {
     /// Runs `work` once no other request is inside. The work then runs to its end, even if the caller gives up.
-    pub async fn pass<T: Send + 'static>(
+    pub(crate) async fn pass<T: Send + 'static>(
         &self,
         kind: Kind,
         vote: Vote,

@@ -24,14 +24,14 @@ pub enum WrongCluster {
 /// because it is needed before the log holds the command that names the cluster.
 ///
 /// Invariant: once known, the id never changes.
-pub struct ClusterIdentity {
+pub(crate) struct ClusterIdentity {
     folder: PathBuf,
     known: watch::Sender<Option<ClusterId>>,
     storing: Mutex<()>,
 }
 
 impl ClusterIdentity {
-    pub fn load(folder: PathBuf) -> io::Result<ClusterIdentity> {
+    pub(crate) fn load(folder: PathBuf) -> io::Result<ClusterIdentity> {
         let known = match folder::read(&folder.join(FILE), 64)? {
             None => None,
             Some(bytes) => {
@@ -42,16 +42,16 @@ impl ClusterIdentity {
         Ok(ClusterIdentity { folder, known: watch::Sender::new(known), storing: Mutex::new(()) })
     }
 
-    pub fn get(&self) -> Option<ClusterId> {
+    pub(crate) fn get(&self) -> Option<ClusterId> {
         *self.known.borrow()
     }
 
-    pub fn watch(&self) -> watch::Receiver<Option<ClusterId>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Option<ClusterId>> {
         self.known.subscribe()
     }
 
     /// Notes that this node belongs to `cluster`. Refused if it belongs to another one.
-    pub fn adopt(&self, cluster: ClusterId) -> Result<(), WrongCluster> {
+    pub(crate) fn adopt(&self, cluster: ClusterId) -> Result<(), WrongCluster> {
         let refuse_other = |known: Option<ClusterId>| match known {
             Some(mine) if mine != cluster => Err(WrongCluster::Other { mine, theirs: cluster }),
             known => Ok(known.is_some()),
@@ -70,7 +70,7 @@ impl ClusterIdentity {
     }
 
     /// As [`adopt`](Self::adopt), with the text that a message carries.
-    pub fn admit(&self, claimed: &str) -> Result<(), WrongCluster> {
+    pub(crate) fn admit(&self, claimed: &str) -> Result<(), WrongCluster> {
         self.adopt(parse(claimed)?)
     }
 }

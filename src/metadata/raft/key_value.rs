@@ -30,11 +30,11 @@ pub(super) struct WriteBatch {
 }
 
 impl WriteBatch {
-    pub fn insert(&mut self, key: &[u8], value: Vec<u8>) {
+    pub(crate) fn insert(&mut self, key: &[u8], value: Vec<u8>) {
         self.changes.push((key.to_vec(), Some(value)));
     }
 
-    pub fn remove(&mut self, key: Vec<u8>) {
+    pub(crate) fn remove(&mut self, key: Vec<u8>) {
         self.changes.push((key, None));
     }
 }

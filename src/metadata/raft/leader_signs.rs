@@ -13,10 +13,10 @@ pub struct LeaderSign {
 
 /// The signs of the two leaders that were heard last, the newer one first.
 #[derive(Debug, Default)]
-pub struct LeaderSigns(Mutex<[Option<(BrokerId, LeaderSign)>; 2]>);
+pub(crate) struct LeaderSigns(Mutex<[Option<(BrokerId, LeaderSign)>; 2]>);
 
 impl LeaderSigns {
-    pub fn note(&self, leader: BrokerId, sign: LeaderSign) {
+    pub(crate) fn note(&self, leader: BrokerId, sign: LeaderSign) {
         let mut signs = self.0.lock();
         if signs[0].is_some_and(|(newest, _)| newest != leader) {
             signs[1] = signs[0];
@@ -24,7 +24,7 @@ impl LeaderSigns {
         signs[0] = Some((leader, sign));
     }
 
-    pub fn of(&self, leader: BrokerId) -> Option<LeaderSign> {
+    pub(crate) fn of(&self, leader: BrokerId) -> Option<LeaderSign> {
         self.0.lock().iter().flatten().find(|(known, _)| *known == leader).map(|(_, sign)| *sign)
     }
 }

@@ -29,17 +29,17 @@ pub struct LogReader {
 
 impl LogReader {
     /// Returns how long a flush takes, by recent flushes.
-    pub fn flush_time(&self, now: Instant) -> Duration {
+    pub(crate) fn flush_time(&self, now: Instant) -> Duration {
         self.flushes.recent(now)
     }
 
     /// Returns how long a flush takes, or zero if nothing can be waiting for one now.
-    pub fn flush_delay(&self, now: Instant) -> Duration {
+    pub(crate) fn flush_delay(&self, now: Instant) -> Duration {
         self.flushes.delay(now)
     }
 
     /// Returns the id of the log's last entry, even if that entry is purged.
-    pub fn last_log_id(&self) -> Result<Option<LogId>, LogStoreError> {
+    pub(crate) fn last_log_id(&self) -> Result<Option<LogId>, LogStoreError> {
         let purged: Option<LogId> = read_meta(&*self.db, "purged index", PURGED)?;
         let Some(found) = self.db.range(&key(0, 0)[..]..&key(u64::MAX, u16::MAX)[..]).next_back() else {
             return Ok(purged);

@@ -42,7 +42,7 @@ pub struct LogStore {
 impl LogStore {
     /// As [`LogStore::open_with`], without a reserve.
     #[cfg(test)]
-    pub fn open(dir: &Path) -> Result<LogStore, LogStoreError> {
+    pub(crate) fn open(dir: &Path) -> Result<LogStore, LogStoreError> {
         LogStore::open_with(dir, Reserve::none(dir), Box::new(highwater_platform::disk::File::sync_data))
     }
 
@@ -103,7 +103,7 @@ impl LogStore {
         Ok((batch, true))
     }
 
-    pub fn reader(&self) -> LogReader {
+    pub(crate) fn reader(&self) -> LogReader {
         self.reader.clone()
     }
 }

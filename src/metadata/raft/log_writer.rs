@@ -78,7 +78,7 @@ impl Worker for DiskWriter {
 }
 
 impl DiskWriter {
-    pub fn new(
+    pub(crate) fn new(
         dir: PathBuf,
         db: Arc<dyn KeyValueStore>,
         jobs: Inbox<Job>,

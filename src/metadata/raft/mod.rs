@@ -21,17 +21,17 @@
 //! `reserve` keeps disk space for the log and the snapshot, so that a full disk does not end the node.
 
 mod appends;
-pub mod applied_times;
-pub mod client;
+pub(crate) mod applied_times;
+pub(crate) mod client;
 pub mod contacts;
 pub mod election_state;
-pub mod failover;
+pub(crate) mod failover;
 mod flush_time;
 mod folder;
 mod gate;
-pub mod identity;
+pub(crate) mod identity;
 mod key_value;
-pub mod leader_signs;
+pub(crate) mod leader_signs;
 mod log_error;
 mod log_reader;
 pub mod log_store;
@@ -42,7 +42,7 @@ mod round_trips;
 pub mod server;
 mod sled_store;
 pub mod snapshot;
-pub mod state_machine;
+pub(crate) mod state_machine;
 #[cfg(test)]
 mod storage_tests;
 pub mod types;

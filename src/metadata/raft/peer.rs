@@ -21,7 +21,7 @@ impl RaftNetworkFactory<Types> for Transport {
 }
 
 /// One peer, as one Raft task calls it.
-pub struct Peer {
+pub(crate) struct Peer {
     caller: Caller,
     appends: Appends,
 }

@@ -68,7 +68,7 @@ impl Reserve {
 
     /// No reserve at all.
     #[cfg(test)]
-    pub fn none(folder: &Path) -> Arc<Reserve> {
+    pub(crate) fn none(folder: &Path) -> Arc<Reserve> {
         Reserve::open_sized(folder, FreeSpace::of(folder), 0).unwrap()
     }
 
@@ -100,7 +100,7 @@ impl Reserve {
     }
 
     /// Called before a write: gives back of the reserve until `bytes` find space, with a margin.
-    pub fn make_room(&self, bytes: u64) {
+    pub(crate) fn make_room(&self, bytes: u64) {
         // Check each time: it costs a thousandth of the fdatasync that follows.
         let is_short = |free_space: &FreeSpace| free_space.free().is_ok_and(|free| free < MARGIN.saturating_add(bytes));
         if self.whole > 0 && is_short(&self.free_space) {
@@ -109,7 +109,7 @@ impl Reserve {
     }
 
     /// Called now and then between writes, because others may have filled the disk, or freed space.
-    pub fn adjust(&self) {
+    pub(crate) fn adjust(&self) {
         if self.whole == 0 {
             return;
         }
@@ -122,7 +122,7 @@ impl Reserve {
 
     /// Bytes held now.
     #[cfg(test)]
-    pub fn held(&self) -> u64 {
+    fn held(&self) -> u64 {
         self.held.lock().bytes
     }
 

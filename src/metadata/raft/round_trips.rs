@@ -13,12 +13,12 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 /// Calls to peers write the round trips, and timeouts are based on them. Bound: [`KEPT`] for each member, by
 /// [`retain`](Self::retain).
 #[derive(Debug, Default)]
-pub struct RoundTrips {
+pub(crate) struct RoundTrips {
     peers: Mutex<BTreeMap<RaftNodeId, VecDeque<Duration>>>,
 }
 
 impl RoundTrips {
-    pub fn record(&self, peer: RaftNodeId, time: Duration) {
+    pub(crate) fn record(&self, peer: RaftNodeId, time: Duration) {
         let mut peers = self.peers.lock();
         let kept = peers.entry(peer).or_default();
         kept.push_front(time.min(ROUND_TRIP_MAX));
@@ -26,17 +26,17 @@ impl RoundTrips {
     }
 
     /// Returns the shortest recent round trip to a peer; `None` before its first answer.
-    pub fn to(&self, peer: RaftNodeId) -> Option<Duration> {
+    pub(crate) fn to(&self, peer: RaftNodeId) -> Option<Duration> {
         self.peers.lock().get(&peer)?.iter().min().copied()
     }
 
     /// Returns the longest of the known round trips to `peers`.
-    pub fn longest(&self, peers: impl IntoIterator<Item = RaftNodeId>) -> Option<Duration> {
+    pub(crate) fn longest(&self, peers: impl IntoIterator<Item = RaftNodeId>) -> Option<Duration> {
         peers.into_iter().filter_map(|peer| self.to(peer)).max()
     }
 
     /// Forgets peers that are no members any more.
-    pub fn retain(&self, is_member: impl Fn(&RaftNodeId) -> bool) {
+    pub(crate) fn retain(&self, is_member: impl Fn(&RaftNodeId) -> bool) {
         self.peers.lock().retain(|peer, _| is_member(peer));
     }
 }

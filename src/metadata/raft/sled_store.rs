@@ -69,7 +69,7 @@ pub(super) struct SledStore {
 impl SledStore {
     /// Opens or creates the store in `dir`. Blocks until an earlier holder lets go of the lock. Refuses a folder in
     /// which an earlier run could not write or sync.
-    pub fn open(dir: &Path, reserve: Arc<Reserve>, sync: SyncFile) -> Result<SledStore, LogStoreError> {
+    pub(crate) fn open(dir: &Path, reserve: Arc<Reserve>, sync: SyncFile) -> Result<SledStore, LogStoreError> {
         folder::create(dir)?;
         if let Some(why) = folder::noted_loss(dir)? {
             return Err(LogStoreError::Lossy(why));

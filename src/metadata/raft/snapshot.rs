@@ -49,10 +49,10 @@ struct Header {
 }
 
 /// A snapshot as it was read back.
-pub type StoredSnapshot = (SnapshotMeta, Image);
+pub(crate) type StoredSnapshot = (SnapshotMeta, Image);
 
 /// The node's one snapshot file.
-pub struct SnapshotStore {
+pub(crate) struct SnapshotStore {
     folder: PathBuf,
     reserve: Arc<Reserve>,
     /// The metadata of the snapshot in the file. Locked while the file is written, so that there is one writer at a
@@ -62,7 +62,7 @@ pub struct SnapshotStore {
 
 impl SnapshotStore {
     /// Opens the store, and returns the content of its file.
-    pub fn open(
+    pub(crate) fn open(
         folder: PathBuf,
         reserve: Arc<Reserve>,
     ) -> Result<(Arc<SnapshotStore>, Option<StoredSnapshot>), SnapshotError> {
@@ -77,7 +77,7 @@ impl SnapshotStore {
     }
 
     /// The file's meta and body.
-    pub fn read(&self) -> Result<Option<(SnapshotMeta, Vec<u8>)>, SnapshotError> {
+    pub(crate) fn read(&self) -> Result<Option<(SnapshotMeta, Vec<u8>)>, SnapshotError> {
         let bound = SNAPSHOT_BYTES_MAX + PREFIX_BYTES + HEADER_BYTES_MAX;
         let Some(mut bytes) = folder::read(&self.folder.join(FILE), bound)? else { return Ok(None) };
         let (header, body_at) = parse(&bytes)?;
@@ -93,7 +93,7 @@ impl SnapshotStore {
 
     /// Saves a snapshot. If a newer one was installed while this one was built, this one is dropped: the file never
     /// goes back.
-    pub fn save(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), SnapshotError> {
+    pub(crate) fn save(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), SnapshotError> {
         let mut current = self.current.lock();
         if current.as_ref().is_some_and(|kept| kept.last_log_id > meta.last_log_id) {
             return Ok(());

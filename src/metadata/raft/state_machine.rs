@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// the start.
 ///
 /// It holds nothing of sled, so that a task that outlives the Raft core's shutdown keeps no lock.
-pub struct StateMachine {
+pub(crate) struct StateMachine {
     image: Image,
     last_applied: Option<LogId>,
     membership: Membership,
@@ -31,7 +31,7 @@ pub struct StateMachine {
 
 impl StateMachine {
     /// Opens the folder's snapshot, and publishes the state that it holds.
-    pub fn open(
+    pub(crate) fn open(
         folder: &Path,
         reserve: Arc<Reserve>,
         publisher: Arc<Publisher>,
@@ -74,7 +74,7 @@ impl StateMachine {
 }
 
 /// Builds a snapshot from a clone of the image. The clone costs nothing, so building never holds up applying.
-pub struct SnapshotBuilder {
+pub(crate) struct SnapshotBuilder {
     image: Image,
     meta: SnapshotMeta,
     snapshots: Arc<SnapshotStore>,

@@ -25,7 +25,7 @@ impl fmt::Display for RaftNodeId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftNode {
     /// "host:port" of its cluster port; the name is looked up at each connection.
-    pub address: String,
+    pub(crate) address: String,
 }
 
 openraft::declare_raft_types!(
@@ -40,25 +40,25 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft::TokioRuntime,
 );
 
-pub type Raft = openraft::Raft<Types>;
+pub(crate) type Raft = openraft::Raft<Types>;
 pub type Entry = openraft::Entry<Types>;
 pub type LogId = openraft::LogId<RaftNodeId>;
 pub type Vote = openraft::Vote<RaftNodeId>;
-pub type Membership = openraft::StoredMembership<RaftNodeId, RaftNode>;
-pub type RaftMetrics = openraft::RaftMetrics<RaftNodeId, RaftNode>;
+pub(crate) type Membership = openraft::StoredMembership<RaftNodeId, RaftNode>;
+pub(crate) type RaftMetrics = openraft::RaftMetrics<RaftNodeId, RaftNode>;
 pub type SnapshotMeta = openraft::SnapshotMeta<RaftNodeId, RaftNode>;
-pub type Snapshot = openraft::Snapshot<Types>;
-pub type StorageError = openraft::StorageError<RaftNodeId>;
-pub type StorageIoError = openraft::StorageIOError<RaftNodeId>;
+pub(crate) type Snapshot = openraft::Snapshot<Types>;
+pub(crate) type StorageError = openraft::StorageError<RaftNodeId>;
+pub(crate) type StorageIoError = openraft::StorageIOError<RaftNodeId>;
 
 /// Bound of one encoded command. `controller/plan.rs` splits larger changes.
 pub const COMMAND_BYTES_MAX: usize = 256 << 10;
 /// Bound of one entry of the Raft log: a command or a membership.
-pub const ENTRY_BYTES_MAX: usize = COMMAND_BYTES_MAX + (64 << 10);
+pub(crate) const ENTRY_BYTES_MAX: usize = COMMAND_BYTES_MAX + (64 << 10);
 /// Bound of one AppendEntries, unless a single entry is larger.
-pub const APPEND_BYTES_MAX: usize = 1 << 20;
+pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
 /// The size of one piece of a snapshot that is sent to a follower.
-pub const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
+pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 /// Bound of one message between nodes, on both sides; larger than any of the above.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// The most bytes that the gRPC message adds to its payload.

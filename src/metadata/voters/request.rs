@@ -82,7 +82,7 @@ pub enum VoterError {
 
 impl VoterError {
     /// Whether the same change may succeed in a moment. Nothing has changed so far.
-    pub fn is_transient(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         use VoterError::{InProgress, NotCaughtUp, NotLost, Unreachable};
         // `NotLost` is passing because a folder that was lost just now has also answered just now.
         matches!(self, NotCaughtUp { .. } | Unreachable(_) | NotLost(_) | InProgress)

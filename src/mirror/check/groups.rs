@@ -16,7 +16,7 @@ const GROUPS_PER_REQUEST: usize = 200;
 const GROUP_RESOURCE: i8 = 32;
 const SET_ON_GROUP: i8 = 8;
 
-pub async fn check(
+pub(crate) async fn check(
     source: &Source,
     selection: &Selection,
     metadata: &SourceMetadata,

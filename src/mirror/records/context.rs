@@ -21,13 +21,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// The most that one response may hold. At 100 ms of round trip, one connection then carries about 100 MB/s.
-pub const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// The responses of all fetchers of a broker together. Each is copied once before its append.
 const ALL_RESPONSES_BYTES: usize = 128 << 20;
 const RESPONSE_BYTES_MIN: usize = 16 << 10;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct CopyContext {
+pub(crate) struct CopyContext {
     pub config: Arc<NodeConfig>,
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
@@ -43,7 +43,7 @@ pub struct CopyContext {
 }
 
 impl CopyContext {
-    pub fn new(
+    pub(crate) fn new(
         config: Arc<NodeConfig>,
         quorum: Quorum,
         local_partitions: LocalPartitions,
@@ -62,7 +62,7 @@ impl CopyContext {
         }
     }
 
-    pub fn source(&self, link: &Link) -> Source {
+    pub(crate) fn source(&self, link: &Link) -> Source {
         self.close_unused_sources(&self.quorum.image());
         let mut sources = self.sources.lock();
         if let Some(source) = sources.get(&link.name).filter(|it| it.is_for(&link.settings, &link.source_cluster_id)) {
@@ -73,16 +73,16 @@ impl CopyContext {
         source
     }
 
-    pub fn close_unused_sources(&self, image: &Image) {
+    pub(crate) fn close_unused_sources(&self, image: &Image) {
         self.sources.lock().retain(|name, _| image.mirrors.links.contains_key(name));
     }
 
-    pub fn configs<'a>(&'a self, image: &'a Image) -> ConfigLayers<'a> {
+    pub(crate) fn configs<'a>(&'a self, image: &'a Image) -> ConfigLayers<'a> {
         ConfigLayers::new(&image.configs, &self.config.kafka, self.config.node_id)
     }
 
     /// Returns how many bytes a fetcher may ask for now, or else when to ask again.
-    pub fn allowance(&self) -> Result<usize, Instant> {
+    pub(crate) fn allowance(&self) -> Result<usize, Instant> {
         let rate = self.configs(&self.quorum.image()).get(THROTTLED_RATE);
         if let Some(later) = self.throttle.lock().wait(rate, clock::now()) {
             return Err(later);
@@ -92,12 +92,12 @@ impl CopyContext {
         Ok((all / self.fetchers.load(Ordering::Relaxed).max(1)).clamp(RESPONSE_BYTES_MIN, RESPONSE_BYTES_MAX))
     }
 
-    pub fn note_fetched(&self, bytes: usize) {
+    pub(crate) fn note_fetched(&self, bytes: usize) {
         self.throttle.lock().take(bytes);
     }
 
     /// Sends changes to the controller once. The sender repeats those that the image does not show.
-    pub async fn report(&self, changes: Vec<MirrorChange>) {
+    pub(crate) async fn report(&self, changes: Vec<MirrorChange>) {
         if !changes.is_empty()
             && let Err(error) = self.controller.submit(Intent::ChangeMirrors(changes), REPORT_TIMEOUT).await
         {

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub struct PartitionCopy {
+pub(crate) struct PartitionCopy {
     pub id: TopicPartition,
     pub topic: Arc<str>,
     /// This broker's leader epoch.
@@ -78,7 +78,7 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    pub fn fetch_offset(self) -> Option<Offset> {
+    pub(crate) fn fetch_offset(self) -> Option<Offset> {
         match self {
             Phase::Locating => None,
             Phase::Comparing { from, .. } | Phase::Skipping { from } | Phase::Copying { from } => Some(from),
@@ -119,7 +119,7 @@ impl PartitionCopy {
         context.findings.notify_one();
     }
 
-    pub fn progress(&self, context: &CopyContext, image: &Image) -> Option<PartitionProgress> {
+    pub(crate) fn progress(&self, context: &CopyContext, image: &Image) -> Option<PartitionProgress> {
         let (topic, mirrored) = (image.mirrors.topics.get(&self.id.topic)?, image.mirrors.partition(self.id)?);
         let (link, (_, status)) = (topic.link.clone()?, self.leader(context)?);
         let key_problem = self.keys.lock().problem().filter(|_| !topic.needs_new_copy);

@@ -41,7 +41,7 @@ const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
 /// A partition that a fetcher is to copy.
 #[derive(Clone)]
-pub struct Assigned {
+pub(crate) struct Assigned {
     pub copy: Arc<PartitionCopy>,
     pub source_topic_id: TopicId,
     /// The source's leader. The fetcher's broker is another one if the leader has named a replica to read from.
@@ -55,7 +55,7 @@ impl PartialEq for Assigned {
     }
 }
 
-pub type Assignment = BTreeMap<TopicPartition, Assigned>;
+pub(crate) type Assignment = BTreeMap<TopicPartition, Assigned>;
 
 /// The fetch of one partition.
 #[derive(Clone, PartialEq)]
@@ -68,7 +68,7 @@ struct Wanted {
 }
 
 /// Invariant: each assigned partition is in `session` or in `waiting`, except while its response is taken in.
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     context: Arc<CopyContext>,
     source: Source,
     broker: BrokerId,
@@ -87,7 +87,12 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    pub fn new(context: Arc<CopyContext>, source: Source, broker: BrokerId, leaders_changed: Arc<Notify>) -> Fetcher {
+    pub(crate) fn new(
+        context: Arc<CopyContext>,
+        source: Source,
+        broker: BrokerId,
+        leaders_changed: Arc<Notify>,
+    ) -> Fetcher {
         context.fetchers.fetch_add(1, Ordering::Relaxed);
         Fetcher {
             context,
@@ -105,7 +110,7 @@ impl Fetcher {
         }
     }
 
-    pub async fn run(mut self, mut assignments: watch::Receiver<Assignment>) {
+    pub(crate) async fn run(mut self, mut assignments: watch::Receiver<Assignment>) {
         let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
         assignments.mark_changed();
         while let Ok(has_changed) = assignments.has_changed() {

@@ -31,7 +31,7 @@ const ENDS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The copies of a link that this broker leads.
 #[derive(Clone, Default)]
-pub struct Share {
+pub(crate) struct Share {
     pub active: Vec<Arc<PartitionCopy>>,
     /// Paused, stopped and promoted partitions.
     pub idle: Vec<Arc<PartitionCopy>>,
@@ -51,7 +51,7 @@ struct Dispatcher {
 }
 
 /// Runs until it is dropped. Its fetchers end with it.
-pub async fn run(context: Arc<CopyContext>, name: String, source: Source, shares: watch::Receiver<Share>) {
+pub(crate) async fn run(context: Arc<CopyContext>, name: String, source: Source, shares: watch::Receiver<Share>) {
     let dispatcher = Dispatcher {
         context: context.clone(),
         name,

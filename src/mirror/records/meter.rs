@@ -19,7 +19,7 @@ const READ_REPLICA_MS: u64 = 60_000;
 
 /// The replica to which the source's leader has sent the copy (KIP-392).
 #[derive(Clone, Copy)]
-pub struct ReadReplica {
+pub(crate) struct ReadReplica {
     pub broker: BrokerId,
     pub source_epoch: LeaderEpoch,
     pub since_ms: i64,
@@ -27,11 +27,11 @@ pub struct ReadReplica {
 
 /// The time of a fetcher's last response. It holds for all partitions in its session, also for those that the response
 /// leaves out because they have no news.
-pub type Contact = Arc<AtomicI64>;
+pub(crate) type Contact = Arc<AtomicI64>;
 
 /// All times are milliseconds since 1970, and zero while unknown.
 #[derive(Default)]
-pub struct Meter {
+pub(crate) struct Meter {
     pub source_start: Offset,
     pub source_end: Option<Offset>,
     /// The source is known to continue this log.
@@ -57,17 +57,17 @@ pub struct Meter {
 
 impl Meter {
     /// Returns the source's broker to fetch from.
-    pub fn broker_to_read(&self, leader: BrokerId, source_epoch: LeaderEpoch, now_ms: i64) -> BrokerId {
+    pub(crate) fn broker_to_read(&self, leader: BrokerId, source_epoch: LeaderEpoch, now_ms: i64) -> BrokerId {
         let holds =
             |it: &ReadReplica| it.source_epoch == source_epoch && now_ms.abs_diff(it.since_ms) < READ_REPLICA_MS;
         self.read_replica.filter(holds).map_or(leader, |replica| replica.broker)
     }
 
-    pub fn join(&mut self, session: &Contact) {
+    pub(crate) fn join(&mut self, session: &Contact) {
         self.session = Some(session.clone());
     }
 
-    pub fn leave(&mut self, session: &Contact) {
+    pub(crate) fn leave(&mut self, session: &Contact) {
         if self.session.as_ref().is_some_and(|own| Arc::ptr_eq(own, session)) {
             if self.error().is_none() {
                 self.error = None;
@@ -78,30 +78,30 @@ impl Meter {
         }
     }
 
-    pub fn note_error(&mut self, error: String, now_ms: i64) {
+    pub(crate) fn note_error(&mut self, error: String, now_ms: i64) {
         self.error = Some((error, now_ms));
     }
 
     /// Returns the last error, until a later fetch of the partition has succeeded.
-    pub fn error(&self) -> Option<&str> {
+    pub(crate) fn error(&self) -> Option<&str> {
         let (error, at_ms) = self.error.as_ref()?;
         self.session.as_ref().is_none_or(|session| session.load(Ordering::Relaxed) <= *at_ms).then_some(error)
     }
 
-    pub fn contact_ms(&self) -> i64 {
+    pub(crate) fn contact_ms(&self) -> i64 {
         self.contact_ms.max(self.session.as_ref().map_or(0, |session| session.load(Ordering::Relaxed)))
     }
 
     /// Returns the last time at which the source had no record that is not copied.
-    pub fn complete_ms(&self) -> i64 {
+    pub(crate) fn complete_ms(&self) -> i64 {
         if self.is_complete() { self.contact_ms() } else { self.complete_ms }
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.source_end.is_some_and(|end| end <= self.copied_end)
     }
 
-    pub fn note_source_end(&mut self, end: Offset, now_ms: i64) {
+    pub(crate) fn note_source_end(&mut self, end: Offset, now_ms: i64) {
         self.complete_ms = self.complete_ms();
         self.source_end = Some(end);
         self.contact_ms = now_ms;
@@ -116,14 +116,14 @@ impl Meter {
         }
     }
 
-    pub fn note_copied_end(&mut self, end: Offset) {
+    pub(crate) fn note_copied_end(&mut self, end: Offset) {
         self.copied_end = end;
         while let Some((_, at_ms)) = self.ends_ahead.pop_front_if(|(ahead, _)| *ahead <= end) {
             self.complete_ms = self.complete_ms.max(at_ms);
         }
     }
 
-    pub fn count(&mut self, bytes: u64, records: u64, now_ms: i64) {
+    pub(crate) fn count(&mut self, bytes: u64, records: u64, now_ms: i64) {
         let (byte_rate, record_rate) = self.rates(now_ms);
         self.rates = (byte_rate + bytes as f64 / RATE_SECONDS, record_rate + records as f64 / RATE_SECONDS);
         self.rates_ms = now_ms;
@@ -132,14 +132,14 @@ impl Meter {
     }
 
     /// Returns bytes and records a second.
-    pub fn rates(&self, now_ms: i64) -> (f64, f64) {
+    pub(crate) fn rates(&self, now_ms: i64) -> (f64, f64) {
         let kept = (-((now_ms - self.rates_ms).max(0) as f64) / 1_000.0 / RATE_SECONDS).exp();
         (self.rates.0 * kept, self.rates.1 * kept)
     }
 
     /// Returns the time since the copy was last complete. `since_ms` is when the link began to copy the topic. `None` if
     /// only an earlier leader has seen it complete.
-    pub fn lag_ms(&self, since_ms: i64, now_ms: i64) -> Option<u64> {
+    pub(crate) fn lag_ms(&self, since_ms: i64, now_ms: i64) -> Option<u64> {
         let complete_ms = self.complete_ms();
         if complete_ms == 0 && !self.is_first_leader {
             return None;

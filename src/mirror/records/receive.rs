@@ -29,7 +29,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// The fetcher's next step for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     Fetch {
         offset: Offset,
         last_epoch: Option<LeaderEpoch>,

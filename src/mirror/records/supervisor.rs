@@ -28,7 +28,7 @@ const SPACING: Duration = Duration::from_millis(25);
 const KEY_COMPARISONS_MAX: usize = 4;
 
 /// The copies of the partitions that this broker leads.
-pub type LedCopies = Arc<ArcSwap<Vec<Arc<PartitionCopy>>>>;
+pub(crate) type LedCopies = Arc<ArcSwap<Vec<Arc<PartitionCopy>>>>;
 
 struct Supervisor {
     context: Arc<CopyContext>,
@@ -38,7 +38,7 @@ struct Supervisor {
     key_comparisons: JoinSet<()>,
 }
 
-pub async fn run(context: Arc<CopyContext>, copies: LedCopies, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(context: Arc<CopyContext>, copies: LedCopies, mut stop: watch::Receiver<bool>) {
     let (tasks, key_comparisons) = (JoinSet::new(), JoinSet::new());
     let supervisor = Supervisor { context, copies, links: BTreeMap::new(), tasks, key_comparisons };
     tokio::select! {

@@ -24,7 +24,7 @@ const ATTEMPTS_END: Duration = Duration::from_secs(20);
 const IDLE_CONNECTIONS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub(crate) enum Target {
     Any,
     Broker(BrokerId),
 }
@@ -32,7 +32,7 @@ pub enum Target {
 /// The client of one source. Cheap to clone.
 #[derive(Clone)]
 pub struct Source {
-    pub access: Arc<SourceAccess>,
+    pub(crate) access: Arc<SourceAccess>,
     known: Arc<Mutex<KnownBrokers>>,
 }
 
@@ -46,13 +46,13 @@ struct KnownBrokers {
 
 impl Source {
     /// With a `cluster_id`, connections to any other cluster fail.
-    pub fn new(settings: LinkSettings, cluster_id: Option<String>, credentials: CredentialsDir) -> Source {
+    pub(crate) fn new(settings: LinkSettings, cluster_id: Option<String>, credentials: CredentialsDir) -> Source {
         let access = SourceAccess { settings, credentials, cluster_id, tokens: Mutex::default() };
         Source { access: Arc::new(access), known: Arc::default() }
     }
 
     /// Whether this client was made with these arguments.
-    pub fn is_for(&self, settings: &LinkSettings, cluster_id: &str) -> bool {
+    pub(crate) fn is_for(&self, settings: &LinkSettings, cluster_id: &str) -> bool {
         let own = &self.access;
         (&own.settings.bootstrap, &own.settings.credentials) == (&settings.bootstrap, &settings.credentials)
             && own.cluster_id.as_deref() == Some(cluster_id)
@@ -69,12 +69,12 @@ impl Source {
     }
 
     /// Lets another broker serve the next call to any broker, because the last one may have stale metadata.
-    pub fn turn_to_next_broker(&self) {
+    pub(crate) fn turn_to_next_broker(&self) {
         self.known.lock().turn += 1;
     }
 
     /// Sends a request in the highest of `versions` that the broker serves. The request may arrive twice.
-    pub async fn call<R: Request + Clone + Sync>(
+    pub(crate) async fn call<R: Request + Clone + Sync>(
         &self,
         target: Target,
         versions: RangeInclusive<i16>,
@@ -84,7 +84,7 @@ impl Source {
     }
 
     /// Like [`Source::call`], for a request whose fields depend on its version. Also returns that version.
-    pub async fn call_with<R: Request>(
+    pub(crate) async fn call_with<R: Request>(
         &self,
         target: Target,
         versions: RangeInclusive<i16>,
@@ -97,7 +97,7 @@ impl Source {
     }
 
     /// Opens a connection that belongs to the caller alone.
-    pub async fn connect(&self, broker: BrokerId) -> Result<Connection, SourceError> {
+    pub(crate) async fn connect(&self, broker: BrokerId) -> Result<Connection, SourceError> {
         self.access.open(&self.address_of(broker).await?).await
     }
 

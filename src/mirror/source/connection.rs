@@ -15,15 +15,15 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Version 12 is the first with the last fetched epoch, and 13 the first with topic ids.
-pub const FETCH_VERSIONS: RangeInclusive<i16> = 12..=16;
-pub const METADATA_VERSIONS: RangeInclusive<i16> = 9..=12;
+pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 12..=16;
+pub(crate) const METADATA_VERSIONS: RangeInclusive<i16> = 9..=12;
 
 const CLIENT_ID: &str = "highwater-mirror";
 /// Time for each step of opening a connection.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The facts that every connection to one source needs.
-pub struct SourceAccess {
+pub(crate) struct SourceAccess {
     pub settings: LinkSettings,
     pub credentials: CredentialsDir,
     /// `None` accepts any cluster, because no link exists yet.
@@ -33,7 +33,7 @@ pub struct SourceAccess {
 }
 
 impl SourceAccess {
-    pub async fn open(&self, address: &str) -> Result<Connection, SourceError> {
+    pub(crate) async fn open(&self, address: &str) -> Result<Connection, SourceError> {
         let client = self.credentials.load(&self.settings).await?;
         let mut connection = Connection::open_with(&client.kafka_connector, address, CLIENT_ID, STEP_TIMEOUT).await?;
         connection.negotiate(STEP_TIMEOUT).await.map_err(|error| {
@@ -62,7 +62,7 @@ impl SourceAccess {
 
     /// Makes one call in the highest of `versions` that the broker serves, after a new login if one is due. Also
     /// returns that version. The connection is of no use after an error.
-    pub async fn call<R: Request>(
+    pub(crate) async fn call<R: Request>(
         &self,
         connection: &mut Connection,
         versions: RangeInclusive<i16>,

@@ -16,22 +16,22 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const NAME_BYTES_MAX: usize = 200;
 
 #[derive(Clone, Debug)]
-pub struct CredentialsDir(Arc<Path>);
+pub(crate) struct CredentialsDir(Arc<Path>);
 
 impl CredentialsDir {
-    pub fn of(config: &NodeConfig) -> CredentialsDir {
+    pub(crate) fn of(config: &NodeConfig) -> CredentialsDir {
         match config.kafka.text(CREDENTIALS_DIR) {
             "" => CredentialsDir::at(config.data_dir.join(DEFAULT_DIR)),
             path => CredentialsDir::at(path.into()),
         }
     }
 
-    pub fn at(path: PathBuf) -> CredentialsDir {
+    fn at(path: PathBuf) -> CredentialsDir {
         CredentialsDir(path.into())
     }
 
     /// Reads a link's file. Each login reads it again, so a new password or token needs no restart.
-    pub async fn load(&self, link: &LinkSettings) -> Result<ClientSettings, SourceError> {
+    pub(crate) async fn load(&self, link: &LinkSettings) -> Result<ClientSettings, SourceError> {
         let Some(name) = link.credentials.clone() else { return Ok(ClientSettings::default()) };
         let (directory, bootstrap) = (self.clone(), link.bootstrap.clone());
         let read = threads::spawn_blocking(move || directory.read(&name, &bootstrap)).await;

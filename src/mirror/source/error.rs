@@ -29,11 +29,11 @@ pub enum SourceError {
 }
 
 impl SourceError {
-    pub fn code(code: i16, subject: impl Display) -> SourceError {
+    pub(crate) fn code(code: i16, subject: impl Display) -> SourceError {
         SourceError::Code { code, subject: printable(subject) }
     }
 
-    pub fn malformed(reason: impl Display) -> SourceError {
+    pub(crate) fn malformed(reason: impl Display) -> SourceError {
         SourceError::Malformed(printable(reason))
     }
 }
@@ -68,6 +68,6 @@ fn describe(code: i16) -> String {
 }
 
 /// Shortens a text of the source, and escapes the characters that could steer a terminal or forge a log line.
-pub fn printable(text: impl Display) -> String {
+pub(crate) fn printable(text: impl Display) -> String {
     escaped(&text.to_string()).chars().take(TEXT_CHARS_MAX).collect()
 }

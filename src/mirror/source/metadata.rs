@@ -33,9 +33,9 @@ pub struct SourceTopic {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourcePartition {
-    pub leader: Option<BrokerId>,
-    pub epoch: LeaderEpoch,
-    pub replicas: usize,
+    leader: Option<BrokerId>,
+    epoch: LeaderEpoch,
+    replicas: usize,
 }
 
 impl SourceMetadata {

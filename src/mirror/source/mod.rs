@@ -8,8 +8,8 @@
 //! ```
 
 pub mod client;
-pub mod connection;
-pub mod credentials;
+pub(crate) mod connection;
+pub(crate) mod credentials;
 pub mod error;
 pub mod metadata;
 pub mod offsets;

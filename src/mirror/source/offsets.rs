@@ -15,7 +15,7 @@ use kafka_protocol::messages::{self, ListOffsetsRequest};
 use std::collections::BTreeMap;
 
 /// No log gets this far. The bound keeps sums of offsets from overflowing.
-pub const OFFSET_MAX: Offset = Offset(1 << 62);
+pub(crate) const OFFSET_MAX: Offset = Offset(1 << 62);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
@@ -28,7 +28,7 @@ pub enum OffsetQuery {
 
 /// A partition of the source, and the leader epoch in which it is asked for.
 #[derive(Clone, Copy, Debug)]
-pub struct LedPartition<'a> {
+pub(crate) struct LedPartition<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub epoch: LeaderEpoch,
@@ -62,7 +62,7 @@ impl Source {
     }
 
     /// Like [`Source::offsets`], for partitions that one broker leads.
-    pub async fn offsets_at(
+    pub(crate) async fn offsets_at(
         &self,
         leader: BrokerId,
         partitions: &[LedPartition<'_>],
@@ -89,7 +89,7 @@ impl Source {
     }
 
     /// Reads batches from `offset` on, with `read_uncommitted`. The last batch may be cut off.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         metadata: &SourceMetadata,
         topic: &str,
@@ -102,7 +102,7 @@ impl Source {
     }
 
     /// Like [`Source::read`]. Also returns whether the source may have held records back, as a quota makes it do.
-    pub async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         metadata: &SourceMetadata,
         (topic, partition): (&str, i32),

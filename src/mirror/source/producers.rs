@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 impl Source {
     /// Tells for each partition whether a producer has begun or ended a transaction there. A partition is missing from
     /// the result if its leader does not tell.
-    pub async fn have_transactions(
+    pub(crate) async fn have_transactions(
         &self,
         metadata: &SourceMetadata,
         partitions: &[(String, i32)],

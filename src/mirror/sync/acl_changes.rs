@@ -17,7 +17,7 @@ use std::ops::Bound;
 const RECEIPT_PREFIX: &str = "seen:";
 
 #[derive(Debug, Default)]
-pub struct AclChanges {
+pub(crate) struct AclChanges {
     /// Denials come first, so that no client has more permissions than at the source in between.
     pub added: Vec<Acl>,
     /// Denials come last.
@@ -38,7 +38,12 @@ pub struct MovedClients<'a> {
 
 impl AclChanges {
     /// `is_in_scope` selects the ACLs that the link copies.
-    pub fn of(image: &Image, link: &Link, source: &BTreeSet<Acl>, is_in_scope: impl Fn(&Acl) -> bool) -> AclChanges {
+    pub(crate) fn of(
+        image: &Image,
+        link: &Link,
+        source: &BTreeSet<Acl>,
+        is_in_scope: impl Fn(&Acl) -> bool,
+    ) -> AclChanges {
         let (moved, mut changes) = (MovedClients::of(image, link), AclChanges::default());
         for acl in source.iter().filter(|acl| is_in_scope(acl) && !link.copied_acls.contains(&receipt(acl))) {
             if !exists(image, acl) {
@@ -101,7 +106,7 @@ impl<'a> MovedClients<'a> {
 }
 
 /// Whether the pattern matches one of the names.
-pub fn covers(pattern: &ResourcePattern, names: &BTreeSet<&str>) -> bool {
+pub(crate) fn covers(pattern: &ResourcePattern, names: &BTreeSet<&str>) -> bool {
     let name = pattern.name.as_str();
     let mut from_name = names.range::<str, _>((Bound::Included(name), Bound::Unbounded));
     match pattern.pattern_type {

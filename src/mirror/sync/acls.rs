@@ -137,7 +137,7 @@ fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl
 
 /// Makes this cluster's ACLs follow those that were `found` at the source. An ACL is listed in the image before it is
 /// added and until it is removed, so a crash in between leaves none behind. Returns problems for the operator.
-pub async fn copy(
+pub(crate) async fn copy(
     context: &SyncContext,
     found: &SourceAcls,
     link: &str,

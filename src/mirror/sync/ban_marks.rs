@@ -17,21 +17,21 @@ const MARK_PREFIX: &str = "highwater-promotion-";
 #[derive(Clone, Debug, Default)]
 pub struct MarkedBan {
     /// The ids of the clusters whose promotions need the ban.
-    pub clusters: BTreeSet<String>,
+    pub(crate) clusters: BTreeSet<String>,
     /// The ban itself exists.
-    pub is_in_force: bool,
+    pub(crate) is_in_force: bool,
 }
 
 pub fn write_ban(topic: &str) -> Acl {
     denial(topic, "*".into())
 }
 
-pub fn mark(topic: &str, cluster_id: &str) -> Acl {
+pub(crate) fn mark(topic: &str, cluster_id: &str) -> Acl {
     denial(topic, format!("{MARK_PREFIX}{cluster_id}"))
 }
 
 /// Takes the marks and their bans out of `acls`, and returns them by topic.
-pub fn take_marked(acls: &mut BTreeSet<Acl>) -> BTreeMap<String, MarkedBan> {
+pub(crate) fn take_marked(acls: &mut BTreeSet<Acl>) -> BTreeMap<String, MarkedBan> {
     let mut marked = BTreeMap::<String, MarkedBan>::new();
     acls.retain(|acl| {
         let cluster = acl.entry.principal.name.strip_prefix(MARK_PREFIX);

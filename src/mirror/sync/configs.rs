@@ -43,9 +43,9 @@ const ALWAYS_SET: [&str; 3] = [topic::CLEANUP_POLICY.name(), topic::RETENTION_BY
 /// The value in force of one config at the source.
 #[derive(Clone, Debug)]
 pub struct SourceConfig {
-    pub name: String,
-    pub value: String,
-    pub is_set_on_topic: bool,
+    name: String,
+    value: String,
+    is_set_on_topic: bool,
 }
 
 /// The configs of one copy.

@@ -19,7 +19,7 @@ pub struct SyncContext {
 
 impl SyncContext {
     /// Submits an intent, and returns the result of each of its items.
-    pub async fn submit(&self, intent: Intent) -> Result<Vec<Result<(), IntentError>>, SyncError> {
+    pub(crate) async fn submit(&self, intent: Intent) -> Result<Vec<Result<(), IntentError>>, SyncError> {
         match self.controller.submit(intent, INTENT_TIMEOUT).await? {
             IntentAnswer::Results(results) => Ok(results),
             IntentAnswer::Topics(results) => Ok(results.into_iter().map(|result| result.map(drop)).collect()),
@@ -34,7 +34,7 @@ impl SyncContext {
     }
 
     /// Waits until this node's image has all committed changes.
-    pub async fn catch_up(&self) -> Result<(), SyncError> {
+    pub(crate) async fn catch_up(&self) -> Result<(), SyncError> {
         let IntentAnswer::Quorum(report) = self.controller.submit(Intent::DescribeQuorum, INTENT_TIMEOUT).await? else {
             return Err(mismatch());
         };

@@ -19,7 +19,7 @@ pub enum SyncError {
 
 impl SyncError {
     /// Turns the error code of a response into a result. `action` completes "the source refuses to".
-    pub fn check(code: i16, action: &'static str) -> Result<(), SyncError> {
+    pub(crate) fn check(code: i16, action: &'static str) -> Result<(), SyncError> {
         if code == 0 { Ok(()) } else { Err(SyncError::Refused { action, code }) }
     }
 

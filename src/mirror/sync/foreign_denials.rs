@@ -6,7 +6,7 @@ use highwater_metadata::access::principal::Principal;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 
 /// The parts of such a denial that are understood. A part that is `None` may stand for anything, and so may its host.
-pub struct ForeignDenial {
+pub(crate) struct ForeignDenial {
     resource_type: Option<ResourceType>,
     /// A literal name, or with `is_prefix` the beginning of names.
     name: Option<String>,
@@ -18,7 +18,7 @@ pub struct ForeignDenial {
 }
 
 impl ForeignDenial {
-    pub fn of(resource: &DescribeAclsResource, entry: &AclDescription) -> ForeignDenial {
+    pub(crate) fn of(resource: &DescribeAclsResource, entry: &AclDescription) -> ForeignDenial {
         let (name, pattern_type) = (resource.resource_name.as_str(), PatternType::from_code(resource.pattern_type));
         let is_prefix = pattern_type == Some(PatternType::Prefixed);
         ForeignDenial {
@@ -33,7 +33,7 @@ impl ForeignDenial {
     }
 
     /// Whether the denial may refuse a request that this ACL allows.
-    pub fn limits(&self, Acl { pattern, entry }: &Acl) -> bool {
+    pub(crate) fn limits(&self, Acl { pattern, entry }: &Acl) -> bool {
         let is_prefix = pattern.pattern_type == PatternType::Prefixed;
         let shares_names = self.name.as_ref().is_none_or(|name| {
             [name.as_str(), "*"].contains(&pattern.name.as_str())

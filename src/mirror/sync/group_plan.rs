@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// A group as the source showed it in one round.
-pub struct FetchedGroup {
+pub(crate) struct FetchedGroup {
     pub listed: ListedGroup,
     pub found: SourceOffsets,
 }
 
 /// One link in one image.
 #[derive(Clone, Copy)]
-pub struct LinkView<'a> {
+pub(crate) struct LinkView<'a> {
     pub image: &'a Image,
     pub link: &'a Link,
     pub selection: &'a Selection,
@@ -25,7 +25,7 @@ pub struct LinkView<'a> {
 
 impl<'a> LinkView<'a> {
     /// Whether a group needs its offsets in this topic before it may start here.
-    pub fn counts(&self, topic: &str) -> bool {
+    pub(crate) fn counts(&self, topic: &str) -> bool {
         match self.mirror(topic) {
             Some((_, mirror)) => !mirror.is_promoted() && mirror.state != MirrorState::FailingOver,
             None => self.selection.has_topic(topic) && !self.link.removed_topics.contains(topic),
@@ -33,21 +33,21 @@ impl<'a> LinkView<'a> {
     }
 
     /// Returns the partition of an offset that the link copies now.
-    pub fn copied_partition(&self, offset: &GroupOffset) -> Option<TopicPartition> {
+    pub(crate) fn copied_partition(&self, offset: &GroupOffset) -> Option<TopicPartition> {
         let (id, _) = self.mirror(&offset.topic).filter(|(_, mirror)| mirror.is_copying() && !self.link.paused)?;
         let id = TopicPartition::new(id, offset.partition);
         self.image.mirrors.partition(id).is_some_and(|partition| !partition.has_parted()).then_some(id)
     }
 
     /// Returns the time from which members here count as a move of the group.
-    pub fn mirrored_since_ms(&self, group: &FetchedGroup) -> i64 {
+    fn mirrored_since_ms(&self, group: &FetchedGroup) -> i64 {
         let topics = group.found.offsets.iter().filter(|offset| self.counts(&offset.topic));
         topics.filter_map(|offset| Some(self.mirror(&offset.topic)?.1.since_ms)).min().unwrap_or(i64::MAX)
     }
 
     /// Chooses the released offsets, capped at the high watermarks. Without a released one the group keeps its offset
     /// here, or gets the log start, because `auto.offset.reset` could make it skip records.
-    pub fn plan(
+    pub(crate) fn plan(
         &self,
         group: &FetchedGroup,
         (released, here): (&[GroupOffset], &[GroupOffset]),
@@ -71,7 +71,7 @@ impl<'a> LinkView<'a> {
     }
 
     /// Compares the offsets that are stored `here` with the source's. `awaited` names a partition that holds them back.
-    pub fn compare(
+    pub(crate) fn compare(
         &self,
         group: &FetchedGroup,
         here: &[GroupOffset],
@@ -143,7 +143,7 @@ impl<'a> LinkView<'a> {
 }
 
 /// Finds the offset for the partition of `wanted` in a sorted list.
-pub fn same_partition<'a>(offsets: &'a [GroupOffset], wanted: &GroupOffset) -> Option<&'a GroupOffset> {
+pub(crate) fn same_partition<'a>(offsets: &'a [GroupOffset], wanted: &GroupOffset) -> Option<&'a GroupOffset> {
     let found = offsets.binary_search_by(|one| (&one.topic, one.partition).cmp(&(&wanted.topic, wanted.partition)));
     offsets.get(found.ok()?)
 }

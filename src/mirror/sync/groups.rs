@@ -70,7 +70,7 @@ pub struct GroupProgress {
 
 impl GroupProgress {
     /// Counts the group as behind, because its offsets have not been compared lately.
-    pub fn mark_unchecked(&mut self) {
+    pub(crate) fn mark_unchecked(&mut self) {
         let remark = |topic: &String| (topic.clone(), "its offsets cannot be compared with the source's now".into());
         (self.behind, self.remarks) = (self.topics.clone(), self.topics.iter().map(remark).collect());
     }

@@ -25,12 +25,12 @@ use std::time::{Duration, Instant};
 const SHORT_WAIT: Duration = Duration::from_millis(1_500);
 
 /// Sorted offsets by group.
-pub type OffsetsByGroup = BTreeMap<String, Vec<GroupOffset>>;
+pub(crate) type OffsetsByGroup = BTreeMap<String, Vec<GroupOffset>>;
 type PartitionName = (String, i32);
 
 /// Bound: two sets of offsets for each group that this broker coordinates, and the partitions of the link.
 #[derive(Debug, Default)]
-pub struct HeldOffsets {
+pub(crate) struct HeldOffsets {
     pub released: OffsetsByGroup,
     waiting: Option<WaitingOffsets>,
     /// Remembered, because the source forgets a producer after a day without writes.
@@ -63,7 +63,7 @@ struct PartitionEnds {
 
 impl HeldOffsets {
     /// Releases the offsets whose results are here. `newest` was read from the source before this call.
-    pub async fn advance(
+    pub(crate) async fn advance(
         &mut self,
         context: &SyncContext,
         source: &Source,
@@ -112,7 +112,7 @@ impl HeldOffsets {
     }
 
     /// Releases the offsets in topics that a promotion has sealed, without a wait for other topics.
-    pub fn release_topics(&mut self, newest: OffsetsByGroup, topics: &[String]) {
+    pub(crate) fn release_topics(&mut self, newest: OffsetsByGroup, topics: &[String]) {
         let topics = BTreeSet::from_iter(topics);
         self.waiting = None;
         for (group, offsets) in newest {
@@ -124,7 +124,7 @@ impl HeldOffsets {
     }
 
     /// Returns a partition for which offsets wait, and for how long they have.
-    pub fn obstacle(&self) -> Option<(String, Duration)> {
+    pub(crate) fn obstacle(&self) -> Option<(String, Duration)> {
         let waiting = self.waiting.as_ref()?;
         let (topic, partition) = waiting.partitions.keys().next()?;
         Some((format!("{topic}-{partition}"), clock::now().saturating_duration_since(waiting.since)))

@@ -27,5 +27,5 @@ mod offsets;
 mod pace;
 pub mod selection;
 pub mod source_groups;
-pub mod topics;
+pub(crate) mod topics;
 pub mod write_ban;

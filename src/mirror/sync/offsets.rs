@@ -27,7 +27,7 @@ const HELD_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The groups of one link as of its last round. Bound: the groups of the source that this broker coordinates.
 #[derive(Debug, Default)]
-pub struct OffsetCopier {
+pub(crate) struct OffsetCopier {
     groups: BTreeMap<String, KnownGroup>,
     held: HeldOffsets,
 }
@@ -41,12 +41,12 @@ struct KnownGroup {
 }
 
 impl OffsetCopier {
-    pub fn progress(&self) -> BTreeMap<String, GroupProgress> {
+    pub(crate) fn progress(&self) -> BTreeMap<String, GroupProgress> {
         self.groups.iter().map(|(name, group)| (name.clone(), group.progress.clone())).collect()
     }
 
     /// Tells the operator about offsets that have been held back for long.
-    pub fn held_problem(&self) -> Option<String> {
+    pub(crate) fn held_problem(&self) -> Option<String> {
         let (partition, _) = self.held.obstacle().filter(|(_, waited)| *waited > HELD_PATIENCE)?;
         Some(format!(
             "newer ones wait until the transactions in {partition} have ended and are copied, so a failover now would \
@@ -56,7 +56,7 @@ impl OffsetCopier {
 
     /// Copies all offsets that it can get, and then returns the first failure. The last round before a promotion names
     /// its `sealed_topics`. It accepts no offset that an open transaction may change.
-    pub async fn round(
+    pub(crate) async fn round(
         &mut self,
         context: &SyncContext,
         source: &Source,

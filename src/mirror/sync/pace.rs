@@ -17,7 +17,7 @@ const RECENT_SAMPLES: usize = 6;
 
 /// Bound: the mirror partitions that this broker leads.
 #[derive(Debug, Default)]
-pub struct SourcePace(BTreeMap<TopicPartition, VecDeque<Sample>>);
+pub(crate) struct SourcePace(BTreeMap<TopicPartition, VecDeque<Sample>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Sample {
@@ -36,7 +36,7 @@ pub struct Pace {
 
 impl SourcePace {
     /// Forgets the partitions that are not being copied, so that a pause or an outage does not count as a slow copy.
-    pub fn note(&mut self, progress: &[PartitionProgress], at: Instant) {
+    pub(crate) fn note(&mut self, progress: &[PartitionProgress], at: Instant) {
         let mut before = std::mem::take(&mut self.0);
         for one in progress.iter().filter(|one| one.is_copying) {
             let Some(source_end) = one.source_end else { continue };
@@ -50,7 +50,7 @@ impl SourcePace {
         }
     }
 
-    pub fn of(&self, id: TopicPartition) -> Pace {
+    pub(crate) fn of(&self, id: TopicPartition) -> Pace {
         self.0.get(&id).map(pace).unwrap_or_default()
     }
 }

@@ -62,7 +62,7 @@ impl Selection {
     }
 
     /// Whether the topic would be copied if the link had [`UNDERSCORED_TOPICS`].
-    pub fn overlooks_topic(&self, name: &str) -> bool {
+    pub(crate) fn overlooks_topic(&self, name: &str) -> bool {
         self.matches(name) && !self.has_topic(name)
     }
 
@@ -70,7 +70,7 @@ impl Selection {
         !is_brokers_topic(name) && self.topics.is_match(name) && !self.excluded_topics.is_match(name)
     }
 
-    pub fn topics_in<'a>(&self, metadata: &'a SourceMetadata) -> Vec<(&'a String, &'a SourceTopic)> {
+    pub(crate) fn topics_in<'a>(&self, metadata: &'a SourceMetadata) -> Vec<(&'a String, &'a SourceTopic)> {
         metadata.topics.iter().filter(|(name, topic)| !topic.is_internal && self.has_topic(name)).collect()
     }
 

@@ -13,7 +13,7 @@ use highwater_metadata::intent::{Intent, IntentError, PartitionsIntent, TopicInt
 use std::collections::BTreeMap;
 
 /// The reason for each topic that could not be created or brought up to date.
-pub type TopicProblems = BTreeMap<String, String>;
+pub(crate) type TopicProblems = BTreeMap<String, String>;
 
 /// The outcome of a round.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ enum Namesake {
 }
 
 /// Makes one round. The configs of existing copies are compared only `with_configs`, because they are many.
-pub async fn copy(
+pub(crate) async fn copy(
     context: &SyncContext,
     source: &Source,
     link: &Link,
@@ -119,7 +119,7 @@ pub async fn copy(
     Ok(MetadataCopy { problems, left_behind: Vec::from_iter(left_behind) })
 }
 
-pub fn intent(name: &str, topic: &SourceTopic, selection: &Selection, plan: ConfigPlan) -> TopicIntent {
+pub(crate) fn intent(name: &str, topic: &SourceTopic, selection: &Selection, plan: ConfigPlan) -> TopicIntent {
     TopicIntent {
         name: name.into(),
         partitions: count(topic),

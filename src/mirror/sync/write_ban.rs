@@ -17,7 +17,7 @@ const ACLS_PER_REQUEST: usize = 1_000;
 pub struct WriteBans {
     source: Source,
     cluster_id: String,
-    pub found: SourceAcls,
+    pub(crate) found: SourceAcls,
 }
 
 impl WriteBans {

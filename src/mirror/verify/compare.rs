@@ -24,7 +24,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn add(&mut self, more: Tally) {
+    pub(crate) fn add(&mut self, more: Tally) {
         self.batches += more.batches;
         self.records += more.records;
         self.bytes += more.bytes;

@@ -114,13 +114,11 @@ impl Store {
 
     async fn write(&self, name: &str, parts: Vec<Bytes>, mode: PutMode) -> Result<(), StoreError> {
         let payload = PutPayload::from_iter(parts);
-        let bytes = payload.content_length();
         let attempt = move |objects: Arc<dyn ObjectStore>, path: Path| {
             let (payload, mode) = (payload.clone(), mode.clone());
             async move { Ok(objects.put_opts(&path, payload, mode.into()).await?) }
         };
         self.perform(Operation::Put, name, attempt).await?;
-        self.counts().add_bytes(Operation::Put, bytes);
         Ok(())
     }
 
@@ -148,9 +146,7 @@ impl Store {
                 Ok(found.bytes().await?)
             }
         };
-        let bytes = self.perform(Operation::Get, name, attempt).await?;
-        self.counts().add_bytes(Operation::Get, bytes.len());
-        Ok(bytes)
+        self.perform(Operation::Get, name, attempt).await
     }
 
     pub async fn size(&self, name: &str) -> Result<u64, StoreError> {

@@ -28,7 +28,6 @@ impl Operation {
 #[derive(Default)]
 pub struct StoreCounts {
     requests: [AtomicU64; Operation::ALL.len()],
-    bytes: [AtomicU64; Operation::ALL.len()],
     errors: [AtomicU64; StoreErrorKind::ALL.len()],
 }
 
@@ -37,20 +36,12 @@ impl StoreCounts {
         self.requests[operation as usize].load(Relaxed)
     }
 
-    pub fn bytes(&self, operation: Operation) -> u64 {
-        self.bytes[operation as usize].load(Relaxed)
-    }
-
     pub fn errors(&self, kind: StoreErrorKind) -> u64 {
         self.errors[kind as usize].load(Relaxed)
     }
 
     pub(super) fn add_requests(&self, operation: Operation, count: usize) {
         self.requests[operation as usize].fetch_add(count as u64, Relaxed);
-    }
-
-    pub(super) fn add_bytes(&self, operation: Operation, bytes: usize) {
-        self.bytes[operation as usize].fetch_add(bytes as u64, Relaxed);
     }
 
     pub(super) fn add_error(&self, kind: StoreErrorKind) {

@@ -89,12 +89,12 @@ pub(super) struct Failure {
 const CAUSE_CHARS_MAX: usize = 160;
 
 impl Failure {
-    pub fn new(kind: StoreErrorKind, cause: impl ToString) -> Failure {
+    pub(crate) fn new(kind: StoreErrorKind, cause: impl ToString) -> Failure {
         let cause = cause.to_string().chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect();
         Failure { kind, cause }
     }
 
-    pub fn of(self, action: String) -> StoreError {
+    pub(crate) fn of(self, action: String) -> StoreError {
         StoreError { kind: self.kind, action, cause: self.cause }
     }
 

@@ -14,13 +14,13 @@ pub(super) struct StoreRuntime(Option<Runtime>);
 
 impl StoreRuntime {
     #[allow(clippy::disallowed_methods, reason = "only platform may start threads")]
-    pub fn start() -> io::Result<StoreRuntime> {
+    pub(crate) fn start() -> io::Result<StoreRuntime> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(THREADS).max_blocking_threads(BLOCKING_THREADS_MAX).thread_name("store");
         Ok(StoreRuntime(Some(builder.enable_all().build()?)))
     }
 
-    pub fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    pub(crate) fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         match &self.0 {
             Some(runtime) => runtime.spawn(work),
             None => tokio::spawn(work),
@@ -28,7 +28,7 @@ impl StoreRuntime {
     }
 
     /// Runs `work` and waits for it. Dropping the future cancels the work. Returns `None` while the node stops.
-    pub async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+    pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
         let mut task = AbortOnDrop(self.spawn(work));
         (&mut task.0).await.ok()
     }

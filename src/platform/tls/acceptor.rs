@@ -67,7 +67,7 @@ impl Acceptor {
     }
 
     /// As [`Acceptor::accept`], and also returns the reason of a failure.
-    pub async fn try_accept(&self, socket: TcpStream, peer: SocketAddr) -> Result<Stream, HandshakeError> {
+    pub(crate) async fn try_accept(&self, socket: TcpStream, peer: SocketAddr) -> Result<Stream, HandshakeError> {
         let Some(port) = &self.port else { return Ok(Stream::plain(socket, peer)) };
         let mut permit = port.pending.admit(peer.ip());
         let result = tokio::select! {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 ///
 /// Keys and signatures are aws-lc-rs's. The cipher suites are ring's, because aws-lc-rs uses vector AES instructions only
 /// on processors with AVX-512.
-pub fn provider() -> Arc<CryptoProvider> {
+fn provider() -> Arc<CryptoProvider> {
     let cipher_suites = ring::default_provider().cipher_suites;
     let mut provider = CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() };
     provider.cipher_suites.sort_by_key(|suite| !suite_name(suite).contains("AES_128"));

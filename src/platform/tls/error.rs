@@ -104,7 +104,7 @@ pub(super) fn refusal(reason: impl Into<String>) -> rustls::Error {
 }
 
 /// Describes an error of a TLS connection.
-pub fn explain_io(error: &io::Error) -> String {
+pub(crate) fn explain_io(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(inner) => explain(inner),
         None => error.to_string(),

@@ -21,7 +21,7 @@ const POLICY_EXTENSIONS: [&[u8]; 3] = [&[6, 3, 85, 29, 32], &[6, 3, 85, 29, 33],
 
 /// A certificate in the form that webpki gets.
 #[derive(Debug)]
-pub struct Readable<'a> {
+pub(crate) struct Readable<'a> {
     pub certificate: CertificateDer<'a>,
     /// Present if the certificate was rewritten.
     signed: Option<SignedPart<'a>>,
@@ -35,7 +35,7 @@ struct SignedPart<'a> {
 
 impl<'a> Readable<'a> {
     /// Leaves all other certificates unchanged, malformed ones too.
-    pub fn of(certificate: &'a [u8]) -> Readable<'a> {
+    pub(crate) fn of(certificate: &'a [u8]) -> Readable<'a> {
         let rewrite = || {
             let [original, algorithm, signature] = children(certificate, SEQUENCE)?[..] else { return None };
             let rewritten = rewrite_signed_part(original)?;
@@ -48,7 +48,7 @@ impl<'a> Readable<'a> {
 
 /// A signature algorithm that checks the bytes that the issuer has signed, in place of their rewritten form.
 #[derive(Debug)]
-pub struct OriginalSignature<'a> {
+pub(crate) struct OriginalSignature<'a> {
     pub algorithm: &'a dyn SignatureVerificationAlgorithm,
     pub chain: &'a [Readable<'a>],
 }

@@ -12,16 +12,8 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The content of a file at one moment. It has no `Debug`, because it may hold a key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PemFile {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     text: String,
-}
-
-pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    PemFile::read(path)?.certificates()
-}
-
-pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PemFile::read(path)?.key()
 }
 
 #[allow(clippy::disallowed_methods, reason = "only this room may call it")]
@@ -55,7 +47,7 @@ impl PemFile {
     }
 
     /// Returns the revocation lists: at least one, so that a file that is being copied revokes no less than before.
-    pub fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+    pub(crate) fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
         self.sections(FileProblem::NoRevocationList)
     }
 
@@ -68,7 +60,7 @@ impl PemFile {
     }
 
     /// Returns the first key, in PKCS#1, PKCS#8 or SEC1 format.
-    pub fn key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
+    pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, TlsError> {
         if ["BEGIN ENCRYPTED", "Proc-Type: 4,ENCRYPTED"].iter().any(|mark| self.text.contains(mark)) {
             return Err(FileProblem::EncryptedKey.at(&self.path));
         }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 pub const HANDSHAKES_MAX: usize = 1_024;
 
 #[derive(Default)]
-pub struct PendingHandshakes {
+pub(crate) struct PendingHandshakes {
     table: Mutex<Table>,
 }
 
@@ -26,7 +26,7 @@ struct Table {
 }
 
 /// Counts one handshake until it is dropped.
-pub struct Permit<'a> {
+pub(crate) struct Permit<'a> {
     pending: &'a PendingHandshakes,
     address: IpAddr,
     number: u64,
@@ -35,7 +35,7 @@ pub struct Permit<'a> {
 }
 
 impl PendingHandshakes {
-    pub fn admit(&self, address: IpAddr) -> Permit<'_> {
+    pub(crate) fn admit(&self, address: IpAddr) -> Permit<'_> {
         let (sender, revoked) = oneshot::channel();
         let mut table = self.table.lock();
         table.last_number += 1;

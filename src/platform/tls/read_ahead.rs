@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 const BUFFER_BYTES: usize = 128 << 10;
 
 /// A socket that reads ahead while much data arrives. It holds no buffer while it waits.
-pub struct ReadAhead {
+pub(crate) struct ReadAhead {
     socket: TcpStream,
     buffer: Vec<u8>,
     /// Bytes of `buffer` that the reader has taken.
@@ -21,12 +21,12 @@ pub struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub fn new(socket: TcpStream) -> ReadAhead {
+    pub(crate) fn new(socket: TcpStream) -> ReadAhead {
         ReadAhead { socket, buffer: Vec::new(), taken: 0, is_enabled: false, expects_more: false }
     }
 
     /// Allows the buffer. To be called after the handshake.
-    pub fn enable(&mut self) {
+    pub(crate) fn enable(&mut self) {
         self.is_enabled = true;
     }
 

@@ -13,7 +13,7 @@ Examples:
   highwater config check server.properties
   highwater config convert server.properties --to highwater.toml
   highwater config init --nodes host-a,host-b,host-c")]
-pub struct Config {
+pub(crate) struct Config {
     #[command(subcommand)]
     command: Command,
 }
@@ -37,7 +37,7 @@ enum Command {
     Init(Init),
 }
 
-pub fn run(config: Config, format: Format) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(config: Config, format: Format) -> anyhow::Result<ExitCode> {
     match config.command {
         Command::Check(sources) => check::check(&sources, format),
         Command::Convert { sources, to } => check::convert(&sources, to.as_deref()),

@@ -26,7 +26,7 @@ const SEVERITIES: [(Severity, &str); 3] =
     [(Severity::Error, "error"), (Severity::Warning, "warning"), (Severity::Note, "note")];
 
 #[derive(Debug, Args)]
-pub struct Sources {
+pub(crate) struct Sources {
     /// A TOML file or Kafka's server.properties. Without it, environment variables must give the settings
     #[arg(env = "HIGHWATER_CONFIG")]
     file: Option<PathBuf>,
@@ -35,7 +35,7 @@ pub struct Sources {
     set: Vec<(String, String)>,
 }
 
-pub fn check(sources: &Sources, format: Format) -> anyhow::Result<ExitCode> {
+pub(crate) fn check(sources: &Sources, format: Format) -> anyhow::Result<ExitCode> {
     let Loaded { config, mut findings, .. } = load(sources.file.as_deref(), &sources.set);
     if let Some(config) = &config {
         check_start(config, &mut findings);
@@ -67,7 +67,7 @@ pub fn check(sources: &Sources, format: Format) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-pub fn convert(sources: &Sources, to: Option<&Path>) -> anyhow::Result<ExitCode> {
+pub(crate) fn convert(sources: &Sources, to: Option<&Path>) -> anyhow::Result<ExitCode> {
     let Loaded { keys, findings, .. } = load(sources.file.as_deref(), &sources.set);
     lines(&findings).for_each(|line| output::note(&line));
     if findings.has_errors() {

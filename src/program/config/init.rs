@@ -20,7 +20,7 @@ const HEAD: &str = "# Anybody who reaches these ports can read and change all da
                     # `highwater security init` for a cluster with TLS and logins.\n";
 
 #[derive(Debug, Args)]
-pub struct Init {
+pub(crate) struct Init {
     /// The machines, by the names or addresses under which clients and other nodes reach them. They get the ids 1, 2, …
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST,…")]
     nodes: Vec<String>,
@@ -55,7 +55,7 @@ impl Node<'_> {
     }
 }
 
-pub fn run(init: &Init, format: Format) -> anyhow::Result<()> {
+pub(crate) fn run(init: &Init, format: Format) -> anyhow::Result<()> {
     let nodes = nodes(init)?;
     let mut files = Vec::new();
     for node in &nodes {

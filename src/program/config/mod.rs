@@ -1,5 +1,5 @@
 //! `highwater config`: checks, converts and writes the configuration files of nodes.
 
-pub mod args;
+pub(crate) mod args;
 mod check;
 mod init;

@@ -46,12 +46,12 @@ pub(super) struct DiskJudge {
 }
 
 impl DiskJudge {
-    pub fn new(canary_interval: Duration) -> DiskJudge {
+    pub(crate) fn new(canary_interval: Duration) -> DiskJudge {
         let slow_after = canary_interval + Duration::from_secs(2);
         DiskJudge { slow_after, slow_since: None, last_trouble: None, relapses: 0 }
     }
 
-    pub fn observe(&mut self, sample: DiskSample, now: Instant) -> Option<Handicap> {
+    pub(crate) fn observe(&mut self, sample: DiskSample, now: Instant) -> Option<Handicap> {
         let times = sample.write_time.zip(sample.peers_write_time);
         let is_slow = times.is_some_and(|(own, peers)| own >= SLOW_WRITE_MIN.max(peers * SLOW_FACTOR));
         self.slow_since = is_slow.then(|| self.slow_since.unwrap_or(now));
@@ -80,7 +80,7 @@ pub(super) struct ErrorJudge {
 
 impl ErrorJudge {
     /// Takes the number of errors since the start. Returns whether they last.
-    pub fn observe(&mut self, total: u64, now: Instant) -> bool {
+    pub(crate) fn observe(&mut self, total: u64, now: Instant) -> bool {
         self.first_and_last.take_if(|(_, last)| now - *last > ERRORS_LAST);
         if std::mem::replace(&mut self.total, total) < total {
             self.first_and_last.get_or_insert((now, now)).1 = now;

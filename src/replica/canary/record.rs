@@ -21,7 +21,7 @@ const VALUE_BYTES: usize = 4_096;
 const LOG_BYTES_MAX: u64 = 256 << 10;
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 
-pub struct CanaryLog {
+pub(crate) struct CanaryLog {
     folder: LogFolder,
     flusher: Flusher,
     config: LogConfig,
@@ -30,7 +30,7 @@ pub struct CanaryLog {
 
 impl CanaryLog {
     /// `defaults` are the configs of a topic that sets none. Their limits do not apply to the canary.
-    pub fn new(folder: LogFolder, flusher: Flusher, defaults: LogConfig) -> Arc<CanaryLog> {
+    pub(crate) fn new(folder: LogFolder, flusher: Flusher, defaults: LogConfig) -> Arc<CanaryLog> {
         let config = LogConfig {
             segment_bytes: 2 * LOG_BYTES_MAX,
             segment_ms: i64::MAX,
@@ -45,7 +45,7 @@ impl CanaryLog {
     }
 
     /// Returns once a new record is durable and was read back unchanged. Calls must not overlap.
-    pub async fn write_and_read(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) async fn write_and_read(self: &Arc<Self>) -> io::Result<()> {
         let own = self.clone();
         let (batch, offset) = threads::spawn_blocking(move || own.append()).await??;
         let (done, flushed) = oneshot::channel();

@@ -38,7 +38,7 @@ struct DiskTest {
 }
 
 /// Runs until it is dropped.
-pub async fn run(registry: Arc<PartitionRegistry>) {
+pub(crate) async fn run(registry: Arc<PartitionRegistry>) {
     // This cannot fail, because the registry holds the sender.
     let _ = registry.ready.subscribe().wait_for(|are_logs_open| *are_logs_open).await;
     let interval = registry.config.kafka.get(CANARY_INTERVAL);

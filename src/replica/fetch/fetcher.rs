@@ -70,7 +70,7 @@ enum Disconnect {
     Broken(String),
 }
 
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     node: Arc<ReplicaContext>,
     leader: BrokerId,
     /// Whether the topics are synced. A fetch then waits for the flush of the records that the previous one brought.
@@ -88,7 +88,7 @@ pub struct Fetcher {
 }
 
 impl Fetcher {
-    pub fn new(node: Arc<ReplicaContext>, leader: BrokerId, synced: bool, mailbox: Arc<Mailbox>) -> Fetcher {
+    pub(crate) fn new(node: Arc<ReplicaContext>, leader: BrokerId, synced: bool, mailbox: Arc<Mailbox>) -> Fetcher {
         let answer_bytes_max = node.config.fetch_bytes_max;
         Fetcher {
             compacted: node.compacted.subscribe(),
@@ -105,7 +105,7 @@ impl Fetcher {
     }
 
     /// Runs until the task is aborted.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
         let mut session = FetchSession::default();
         loop {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// All fetchers of this node. Bound: one for each (leader, durability) that ever led a partition followed here.
-pub struct Fetchers {
+pub(crate) struct Fetchers {
     node: Arc<ReplicaContext>,
     tasks: JoinSet<()>,
     mailboxes: BTreeMap<(BrokerId, bool), Arc<Mailbox>>,
@@ -22,7 +22,7 @@ pub struct Fetchers {
 }
 
 impl Fetchers {
-    pub fn new(node: Arc<ReplicaContext>) -> Fetchers {
+    pub(crate) fn new(node: Arc<ReplicaContext>) -> Fetchers {
         Fetchers {
             node,
             tasks: JoinSet::new(),
@@ -33,7 +33,13 @@ impl Fetchers {
     }
 
     /// Makes `partition` follow `leader` in `epoch`. The fetcher acts on it at the next [`kick`](Fetchers::kick).
-    pub fn follow(&mut self, partition: &Arc<Partition>, leader: BrokerId, epoch: LeaderEpoch, durability: Durability) {
+    pub(crate) fn follow(
+        &mut self,
+        partition: &Arc<Partition>,
+        leader: BrokerId,
+        epoch: LeaderEpoch,
+        durability: Durability,
+    ) {
         let key = (leader, durability == Durability::Sync);
         if self.assigned.get(&partition.id).is_some_and(|known| *known != key) {
             self.forget(partition.id);
@@ -48,13 +54,13 @@ impl Fetchers {
         self.urgent.insert(key);
     }
 
-    pub fn forget(&mut self, id: TopicPartition) {
+    pub(crate) fn forget(&mut self, id: TopicPartition) {
         if let Some(mailbox) = self.assigned.remove(&id).and_then(|key| self.mailboxes.get(&key)) {
             mailbox.put(Order::Forget(id));
         }
     }
 
-    pub fn kick(&mut self) {
+    pub(crate) fn kick(&mut self) {
         for key in std::mem::take(&mut self.urgent) {
             if let Some(mailbox) = self.mailboxes.get(&key) {
                 mailbox.kick();
@@ -63,7 +69,7 @@ impl Fetchers {
     }
 
     /// Ends all fetchers, each between two steps.
-    pub async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.tasks.shutdown().await;
     }
 }

@@ -11,21 +11,21 @@ use highwater_platform::clock;
 use highwater_platform::disk::faults::{Fault, Operation, arm};
 use std::time::Duration;
 
-pub fn number(word: &str) -> i64 {
+pub(crate) fn number(word: &str) -> i64 {
     word.parse().unwrap_or_else(|_| panic!("{word} is no number"))
 }
 
-pub fn has(words: &[&str], word: &str) -> bool {
+pub(crate) fn has(words: &[&str], word: &str) -> bool {
     words.contains(&word)
 }
 
 /// Returns the word after `name`.
-pub fn after<'a>(words: &[&'a str], name: &str) -> Option<&'a str> {
+pub(crate) fn after<'a>(words: &[&'a str], name: &str) -> Option<&'a str> {
     words.iter().position(|word| *word == name).and_then(|at| words.get(at + 1).copied())
 }
 
 impl World {
-    pub async fn act(&mut self, words: &[&str]) -> Vec<String> {
+    pub(crate) async fn act(&mut self, words: &[&str]) -> Vec<String> {
         let mut said = match words {
             ["topic", durability, "min", min, rest @ ..] => {
                 let durability = if *durability == "sync" { Durability::Sync } else { Durability::PageCache };

@@ -12,7 +12,7 @@ use highwater_platform::clock;
 use uuid::Uuid;
 
 impl World {
-    pub fn controller(&mut self, words: &[&str]) -> Vec<String> {
+    pub(crate) fn controller(&mut self, words: &[&str]) -> Vec<String> {
         let brokers = |words: &[&str]| words.iter().map(|word| BrokerId(number(word) as i32)).collect::<Vec<_>>();
         let command = match words {
             ["fences", fenced @ ..] => {
@@ -74,14 +74,14 @@ impl World {
     }
 
     /// Rule 17: the controller hands over the partitions that others can lead. The broker stays registered.
-    pub fn asks_to_stop(&mut self, broker: i32) -> Vec<String> {
+    pub(crate) fn asks_to_stop(&mut self, broker: i32) -> Vec<String> {
         let epoch = self.process(broker).node.epoch();
         self.commit(&Command::BeginShutdown { broker: BrokerId(broker), epoch }).1
     }
 
     /// Sends the broker's proposals to the controller. With `lost` they are committed, but the answer does not arrive.
     /// With `delayed` a proposal is still under way when its sender stops waiting.
-    pub fn proposes(&mut self, broker: i32, rest: &[&str]) -> Vec<String> {
+    pub(crate) fn proposes(&mut self, broker: i32, rest: &[&str]) -> Vec<String> {
         let proposed = self.proposed.remove(&broker).unwrap_or_default();
         if proposed.is_empty() {
             return vec!["nothing to propose".into()];
@@ -106,7 +106,7 @@ impl World {
     }
 
     /// Delivers the delayed proposals. Nobody waits for their answers any more.
-    pub fn delayed_arrive(&mut self) -> Vec<String> {
+    pub(crate) fn delayed_arrive(&mut self) -> Vec<String> {
         let mut said = Vec::new();
         for (broker, epoch, proposal) in std::mem::take(&mut self.delayed) {
             self.alter_isr(broker, epoch, &proposal, &mut said);
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    pub fn reports(&mut self, broker: i32) -> Vec<String> {
+    pub(crate) fn reports(&mut self, broker: i32) -> Vec<String> {
         let partition = self.process(broker).partition.clone();
         let report = match partition.damage_report() {
             None => return vec!["nothing to report".into()],

@@ -15,7 +15,7 @@ use highwater_log::disk::flusher::Flushable;
 use std::sync::Arc;
 
 /// A fetch that found nothing and waits at a broker for a change.
-pub struct ParkedFetch {
+pub(crate) struct ParkedFetch {
     at: Arc<Partition>,
     watcher: Arc<Watcher>,
     request: ReadRequest,
@@ -25,7 +25,7 @@ pub struct ParkedFetch {
 }
 
 impl ParkedFetch {
-    pub fn is_at(&self, partition: &Arc<Partition>) -> bool {
+    pub(crate) fn is_at(&self, partition: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.at, partition)
     }
 }
@@ -34,7 +34,7 @@ type Answer = Result<ReadOutcome, PartitionError>;
 
 impl World {
     /// With `in E` the consumer names the leader epoch that it knows. With `waiting` it waits if there are no records.
-    pub fn consume(&mut self, broker: i32, offset: i64, rest: &[&str]) -> Vec<String> {
+    pub(crate) fn consume(&mut self, broker: i32, offset: i64, rest: &[&str]) -> Vec<String> {
         let request = ReadRequest {
             any_replica: has(rest, "nearby"),
             offset: Offset(offset),
@@ -59,7 +59,7 @@ impl World {
     /// One round of a follower: it flushes if it must, fetches, and applies the answer unless that is `lost`. With
     /// `claiming E` it fetches in another epoch than the one it knows. With `waiting` the leader parks the fetch if it
     /// has no news.
-    pub async fn fetch(&mut self, broker: i32, leader: i32, rest: &[&str]) -> Vec<String> {
+    pub(crate) async fn fetch(&mut self, broker: i32, leader: i32, rest: &[&str]) -> Vec<String> {
         let process = self.process(broker);
         let (partition, node) = (process.partition.clone(), process.node.clone());
         let epoch = partition.status().leader_epoch;
@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Reads again for parked fetches whose partition changed, and answers those for which there is news.
-    pub fn answer_parked(&mut self) -> Vec<String> {
+    pub(crate) fn answer_parked(&mut self) -> Vec<String> {
         let mut said = Vec::new();
         self.parked.retain(|parked| {
             if parked.watcher.take().is_empty() {
@@ -126,12 +126,12 @@ impl World {
     }
 
     /// Makes the node's disk slow: its log becomes durable only when the script says so.
-    pub fn hold_flushes(&mut self, broker: i32) {
+    pub(crate) fn hold_flushes(&mut self, broker: i32) {
         self.machines.get_mut(&broker).unwrap().holds_flushes = true;
         self.process(broker).partition.pretend_queued_for_flush();
     }
 
-    pub async fn flush(&mut self, broker: i32) {
+    pub(crate) async fn flush(&mut self, broker: i32) {
         let process = self.process(broker);
         sync_all(&process.node.flusher, vec![process.partition.clone()]).await;
         if self.machines[&broker].holds_flushes {
@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    pub fn begin_flush(&mut self, broker: i32) -> Vec<String> {
+    pub(crate) fn begin_flush(&mut self, broker: i32) -> Vec<String> {
         let Some(task) = self.process(broker).partition.begin_flush() else { return vec!["nothing to flush".into()] };
         let said = vec![format!("up to {}", task.end)];
         self.machines.get_mut(&broker).unwrap().flush = Some(task);
@@ -147,7 +147,7 @@ impl World {
         said
     }
 
-    pub fn end_flush(&mut self, broker: i32) -> Vec<String> {
+    pub(crate) fn end_flush(&mut self, broker: i32) -> Vec<String> {
         let task = self.machines.get_mut(&broker).unwrap().flush.take().expect("a flush was begun");
         let partition = &self.process(broker).partition;
         let synced = task.sync();

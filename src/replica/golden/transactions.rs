@@ -11,7 +11,7 @@ use highwater_records::control::Outcome;
 use highwater_records::validate::ValidBatches;
 
 impl World {
-    pub fn transaction(&mut self, broker: i32, producer: &str, words: &[&str]) -> Vec<String> {
+    pub(crate) fn transaction(&mut self, broker: i32, producer: &str, words: &[&str]) -> Vec<String> {
         vec![self.try_transaction(broker, producer, words).unwrap_or_else(|error| error_name(&error))]
     }
 

@@ -32,7 +32,7 @@ use uuid::Uuid;
 
 /// How a process begins.
 #[derive(Clone, Copy, Default)]
-pub struct Restart {
+pub(crate) struct Restart {
     pub clean: bool,
     pub rebooted: bool,
     pub wiped: bool,
@@ -43,7 +43,7 @@ pub struct Restart {
 }
 
 /// The running process of one broker.
-pub struct Process {
+pub(crate) struct Process {
     pub node: Arc<ReplicaContext>,
     pub partition: Arc<Partition>,
     pub queues: Arc<TaskQueues>,
@@ -52,7 +52,7 @@ pub struct Process {
     strays_set_aside: bool,
 }
 
-pub struct Machine {
+pub(crate) struct Machine {
     pub data: TempDir,
     pub process: Option<Process>,
     pub boot: u32,
@@ -70,7 +70,7 @@ pub struct Machine {
     pub flush: Option<FlushTask>,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub image: Image,
     /// The image before the topic was created.
     pub early: Image,
@@ -91,12 +91,12 @@ fn endpoint() -> Endpoint {
     Endpoint { listener: "x".into(), host: "h".into(), port: 1 }
 }
 
-pub fn list(brokers: &[BrokerId]) -> String {
+fn list(brokers: &[BrokerId]) -> String {
     let all: Vec<String> = brokers.iter().map(|b| b.to_string()).collect();
     if all.is_empty() { "-".into() } else { all.join(" ") }
 }
 
-pub fn error_name(error: &PartitionError) -> String {
+pub(crate) fn error_name(error: &PartitionError) -> String {
     use PartitionError::*;
     let name = match error {
         PartitionError::MovedToBucket { .. } => "OFFSET_MOVED_TO_TIERED_STORAGE",
@@ -123,7 +123,7 @@ pub fn error_name(error: &PartitionError) -> String {
 }
 
 /// "a@0 b@1": values with their leader epochs.
-pub fn values(bytes: &Bytes) -> String {
+pub(crate) fn values(bytes: &Bytes) -> String {
     let mut all = Vec::new();
     for at in batches(bytes) {
         let Ok(at) = at else {
@@ -149,7 +149,7 @@ pub fn values(bytes: &Bytes) -> String {
 }
 
 impl World {
-    pub fn empty() -> World {
+    pub(crate) fn empty() -> World {
         World {
             image: Image::default(),
             early: Image::default(),
@@ -165,7 +165,7 @@ impl World {
     }
 
     /// Commits a command. Returns the answer, and the events as watchers see them.
-    pub fn commit(&mut self, command: &Command) -> (Answer, Vec<String>) {
+    pub(crate) fn commit(&mut self, command: &Command) -> (Answer, Vec<String>) {
         self.index += 1;
         let applied = self.image.apply(RaftIndex(self.index), command);
         self.image.assert_consistent();
@@ -186,12 +186,12 @@ impl World {
         (applied.answer, told.collect())
     }
 
-    pub fn epoch(&self, broker: i32) -> BrokerEpoch {
+    pub(crate) fn epoch(&self, broker: i32) -> BrokerEpoch {
         self.image.brokers.get(&BrokerId(broker)).map_or(BrokerEpoch(-1), |b| b.epoch)
     }
 
     /// Starts brokers 1 to `brokers`, with topic `t` on `replicas`.
-    pub fn begin(&mut self, durability: Durability, min_isr: &str, replicas: &[i32], brokers: i32) {
+    pub(crate) fn begin(&mut self, durability: Durability, min_isr: &str, replicas: &[i32], brokers: i32) {
         self.durability = durability;
         for broker in 1..=brokers {
             let machine = Machine {
@@ -230,7 +230,7 @@ impl World {
         }
     }
 
-    pub fn register(&mut self, broker: i32, data_lost: bool) -> Vec<String> {
+    pub(crate) fn register(&mut self, broker: i32, data_lost: bool) -> Vec<String> {
         let machine = self.machines.get_mut(&broker).expect("a known broker");
         machine.processes += 1;
         let number = |kind: u128, n: u32| Uuid::from_u128(kind << 64 | u128::from(n) << 8 | broker as u128);
@@ -257,7 +257,7 @@ impl World {
     }
 
     /// Starts the process and opens its log. It acts on no image yet.
-    pub fn start(&mut self, broker: i32, how: Restart) {
+    pub(crate) fn start(&mut self, broker: i32, how: Restart) {
         let (epoch, durability) = (self.epoch(broker), self.durability);
         let machine = self.machines.get_mut(&broker).expect("a known broker");
         assert!(machine.process.is_none(), "broker {broker} runs already");
@@ -295,7 +295,7 @@ impl World {
     }
 
     /// Ends the process at once. A killed one answers nobody.
-    pub fn crash(&mut self, broker: i32, clean: bool) -> Vec<String> {
+    pub(crate) fn crash(&mut self, broker: i32, clean: bool) -> Vec<String> {
         let mut said = Vec::new();
         if !clean {
             self.waiting.retain(|(at, what, _)| {
@@ -318,26 +318,26 @@ impl World {
         said
     }
 
-    pub fn process(&self, broker: i32) -> &Process {
+    pub(crate) fn process(&self, broker: i32) -> &Process {
         self.machines[&broker].process.as_ref().unwrap_or_else(|| panic!("broker {broker} does not run"))
     }
 
-    pub fn up(&self) -> Vec<i32> {
+    pub(crate) fn up(&self) -> Vec<i32> {
         self.machines.iter().filter(|(_, machine)| machine.process.is_some()).map(|(broker, _)| *broker).collect()
     }
 
-    pub fn hosts(&self, broker: i32) -> bool {
+    pub(crate) fn hosts(&self, broker: i32) -> bool {
         self.process(broker).partition.role_snapshot() != RoleSnapshot::Stopped
     }
 
-    pub fn see(&mut self, broker: i32) -> Vec<String> {
+    pub(crate) fn see(&mut self, broker: i32) -> Vec<String> {
         self.see_image(broker, self.image.clone())
     }
 
     /// Acts on an image as the reconciler does. A partition that is hosted and assigned takes its role, one that is
     /// only assigned is opened, and the folder of one that is only hosted is removed. Once the image contains this
     /// process's registration, folders of unknown partitions are set aside.
-    pub fn see_image(&mut self, broker: i32, image: Image) -> Vec<String> {
+    pub(crate) fn see_image(&mut self, broker: i32, image: Image) -> Vec<String> {
         let (me, mut said, durability) = (BrokerId(broker), Vec::new(), self.durability);
         let machine = self.machines.get_mut(&broker).expect("a known broker");
         machine.seen = image.clone();
@@ -375,7 +375,7 @@ impl World {
         said
     }
 
-    pub fn folder_line(&self, broker: i32) -> String {
+    pub(crate) fn folder_line(&self, broker: i32) -> String {
         let found = self.process(broker).logs.found().unwrap();
         let mut names: Vec<&str> =
             found.iter().map(|found| if found.id == id() { "the topic's" } else { "the other topic's" }).collect();
@@ -384,7 +384,7 @@ impl World {
     }
 
     /// Performs the flushes that are due. Suspicions and proposals are left for the script.
-    pub async fn run_due_flushes(&mut self) {
+    pub(crate) async fn run_due_flushes(&mut self) {
         if self.durability == Durability::Sync {
             for machine in self.machines.values().filter(|machine| !machine.holds_flushes) {
                 if let Some(process) = &machine.process {
@@ -401,7 +401,7 @@ impl World {
     }
 
     /// Returns the replies that have arrived.
-    pub fn replies(&mut self) -> Vec<String> {
+    pub(crate) fn replies(&mut self) -> Vec<String> {
         let mut said = Vec::new();
         self.waiting.retain_mut(|(_, what, wait)| match wait.0.try_recv() {
             Ok(Ok(_)) => {
@@ -421,7 +421,7 @@ impl World {
         said
     }
 
-    pub fn partition_line(&self) -> String {
+    pub(crate) fn partition_line(&self) -> String {
         let Some(partition) = self.image.partition(id()) else { return "there is no such topic".into() };
         let leader = partition.leader.map_or("-".to_string(), |b| b.to_string());
         let (isr, elr) = (list(&partition.isr), list(&partition.elr));
@@ -434,7 +434,7 @@ impl World {
     }
 
     /// Returns the records that a node holds, read back from its disk.
-    pub fn log_line(&self, broker: i32) -> String {
+    pub(crate) fn log_line(&self, broker: i32) -> String {
         let partition = &self.process(broker).partition;
         let status = partition.status();
         let guard = partition.lock_state();
@@ -452,7 +452,7 @@ impl World {
     }
 
     /// Takes the messages that a node has for its integrity task.
-    pub fn take_integrity_events(&mut self, broker: i32) -> Vec<IntegrityEvent> {
+    pub(crate) fn take_integrity_events(&mut self, broker: i32) -> Vec<IntegrityEvent> {
         let machine = self.machines.get_mut(&broker).expect("a known broker");
         let process = machine.process.as_mut().expect("a running broker");
         std::iter::from_fn(|| process.receivers.integrity_events.try_recv().ok()).collect()

@@ -27,7 +27,7 @@ struct Mark {
 
 /// The records that a replica does not have yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missing {
+pub(crate) struct Missing {
     /// Their size, too large by one mark at most.
     pub bytes: u64,
     /// When the oldest of them was appended.
@@ -36,24 +36,24 @@ pub struct Missing {
 
 /// Invariant: the ends and totals of `marks` rise, and lie above those of `start`.
 #[derive(Debug)]
-pub struct Backlog {
+pub(crate) struct Backlog {
     start: Mark,
     marks: VecDeque<Mark>,
 }
 
 impl Backlog {
     /// Begins with a leader epoch, whose first record will lie at `start`.
-    pub fn new(start: Offset, now: Instant) -> Backlog {
+    pub(crate) fn new(start: Offset, now: Instant) -> Backlog {
         Backlog { start: Mark { end: start, total: 0, began: now }, marks: VecDeque::new() }
     }
 
     /// The offset below which nothing is remembered.
-    pub fn start(&self) -> Offset {
+    pub(crate) fn start(&self) -> Offset {
         self.start.end
     }
 
     /// The size of all remembered appends.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.newest().total - self.start.total
     }
 
@@ -61,7 +61,7 @@ impl Backlog {
         self.marks.back().unwrap_or(&self.start)
     }
 
-    pub fn append(&mut self, end: Offset, bytes: u64, now: Instant) {
+    pub(crate) fn append(&mut self, end: Offset, bytes: u64, now: Instant) {
         let total = self.newest().total + bytes;
         let before = self.marks.len().checked_sub(2).map_or(self.start.total, |at| self.marks[at].total);
         match self.marks.back_mut() {
@@ -80,7 +80,7 @@ impl Backlog {
     }
 
     /// Forgets the appends below `offset`. Every replica that counts has them.
-    pub fn forget_below(&mut self, offset: Offset) {
+    pub(crate) fn forget_below(&mut self, offset: Offset) {
         while let Some(oldest) = self.marks.front().copied().filter(|mark| mark.end <= offset) {
             self.start = oldest;
             self.marks.pop_front();
@@ -91,7 +91,7 @@ impl Backlog {
     }
 
     /// Returns the records that a replica whose log ends at `end` still has to fetch; `None` if there are none.
-    pub fn missing_from(&self, end: Offset) -> Option<Missing> {
+    pub(crate) fn missing_from(&self, end: Offset) -> Option<Missing> {
         if end < self.start.end {
             return Some(Missing { bytes: self.bytes(), since: self.start.began });
         }

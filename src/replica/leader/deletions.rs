@@ -8,7 +8,7 @@ impl LeaderState {
     /// Returns the offset up to which every replica is compacted, this leader up to `own`. No replica has a value that
     /// a tombstone below this offset deletes, so these tombstones may go. Replicas on dead brokers count, because they
     /// may come back.
-    pub fn compacted_everywhere(&self, own: Offset) -> Offset {
+    pub(crate) fn compacted_everywhere(&self, own: Offset) -> Offset {
         self.others.iter().map(|follower| follower.clean_end).fold(own, Offset::min)
     }
 
@@ -18,7 +18,7 @@ impl LeaderState {
     ///
     /// `deletions_end` is the follower's own offset up to which it knows all deletions. A member of the ISR is never
     /// meant, because it had every record that was committed. The caller makes sure that no member of the ELR is.
-    pub fn has_missed_deletions(
+    pub(crate) fn has_missed_deletions(
         &self,
         fetch: &FollowerFetch,
         deletions_end: Offset,

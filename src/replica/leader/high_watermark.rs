@@ -3,7 +3,7 @@
 use highwater_ids::Offset;
 
 /// Returns the lowest durable end of all members, or `None` while one of them has not reported its end.
-pub fn lowest(ends: impl IntoIterator<Item = Option<Offset>>) -> Option<Offset> {
+pub(crate) fn lowest(ends: impl IntoIterator<Item = Option<Offset>>) -> Option<Offset> {
     let mut lowest: Option<Offset> = None;
     for end in ends {
         let end = end?;

@@ -11,7 +11,7 @@ const SAMPLE_TIME: Duration = Duration::from_secs(10);
 const SAMPLE_TIME_MIN: Duration = Duration::from_secs(2);
 
 /// The brokers as this node's image and its fetch handler know them.
-pub trait Peers {
+pub(crate) trait Peers {
     /// The epoch of a broker's registration.
     fn registered(&self, broker: BrokerId) -> Option<BrokerEpoch>;
     /// The same for a broker that may join an ISR: it is neither fenced nor shutting down.
@@ -26,7 +26,7 @@ pub trait Peers {
 
 /// One follower, as its fetches in this leader epoch show it.
 #[derive(Clone, Debug)]
-pub struct Progress {
+pub(crate) struct Progress {
     pub broker: BrokerId,
     /// The broker epoch of the newest fetch.
     pub broker_epoch: Option<BrokerEpoch>,
@@ -61,7 +61,7 @@ struct CatchUpSample {
 
 /// How badly a follower keeps up, as a reason to leave the ISR. The worst value is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Slowness {
+pub(crate) struct Slowness {
     /// How long the follower has been silent, or has not advanced although there were records to fetch.
     pub standstill: Duration,
     /// The age of the oldest record that the follower lacks.
@@ -69,7 +69,7 @@ pub struct Slowness {
 }
 
 impl Progress {
-    pub fn new(broker: BrokerId, now: Instant) -> Progress {
+    pub(crate) fn new(broker: BrokerId, now: Instant) -> Progress {
         Progress {
             broker,
             broker_epoch: None,
@@ -84,7 +84,7 @@ impl Progress {
         }
     }
 
-    pub fn on_fetch(&mut self, epoch: BrokerEpoch, end: Offset, log_start: Offset, now: Instant) {
+    pub(crate) fn on_fetch(&mut self, epoch: BrokerEpoch, end: Offset, log_start: Offset, now: Instant) {
         if self.end != Some(end) {
             self.advanced_at = now;
         }
@@ -96,7 +96,7 @@ impl Progress {
 
     /// Notes from time to time where the follower's log and the leader's log end. `log_end` is `None` for a follower in
     /// the ISR, which is not compared with the producers.
-    pub fn sample_catch_up(&mut self, log_end: Option<Offset>, now: Instant) {
+    pub(crate) fn sample_catch_up(&mut self, log_end: Option<Offset>, now: Instant) {
         let (Some(log_end), Some(end)) = (log_end, self.end) else {
             self.catch_up_sample = None;
             return;
@@ -110,7 +110,7 @@ impl Progress {
 
     /// Returns whether producers append more than half as many records as the follower fetches. The follower would then
     /// take long to catch up, or never would.
-    pub fn is_outrun(&self, log_end: Offset, now: Instant) -> bool {
+    pub(crate) fn is_outrun(&self, log_end: Offset, now: Instant) -> bool {
         let (Some(catch_up_sample), Some(end)) = (&self.catch_up_sample, self.end) else { return false };
         if now.saturating_duration_since(catch_up_sample.began) < SAMPLE_TIME_MIN {
             return catch_up_sample.was_outrun;
@@ -119,19 +119,19 @@ impl Progress {
     }
 
     /// Starts the follower's time to keep up now, because it was let into the ISR a moment ago.
-    pub fn start_grace_time(&mut self, now: Instant) {
+    pub(crate) fn start_grace_time(&mut self, now: Instant) {
         self.judged_from = self.judged_from.max(now);
     }
 
     /// Returns how long the follower has been silent. `seen` is when its broker last fetched any partition.
-    pub fn silence(&self, seen: Option<Instant>, now: Instant) -> Duration {
+    pub(crate) fn silence(&self, seen: Option<Instant>, now: Instant) -> Duration {
         let newest = seen.map_or(self.fetched_at, |seen| seen.max(self.fetched_at));
         now.saturating_duration_since(newest)
     }
 
     /// Returns the records that the follower lacks, and since when they count against it. Before the follower's first
     /// fetch, these are all records that the backlog remembers.
-    pub fn missing(&self, backlog: &Backlog) -> Option<Missing> {
+    pub(crate) fn missing(&self, backlog: &Backlog) -> Option<Missing> {
         match self.end {
             Some(end) => {
                 let missing = backlog.missing_from(end)?;
@@ -141,7 +141,7 @@ impl Progress {
         }
     }
 
-    pub fn slowness(&self, backlog: &Backlog, seen: Option<Instant>, now: Instant) -> Slowness {
+    pub(crate) fn slowness(&self, backlog: &Backlog, seen: Option<Instant>, now: Instant) -> Slowness {
         let silence = self.silence(seen, now);
         let Some(missing) = self.missing(backlog) else {
             return Slowness { standstill: silence, lag: Duration::ZERO };
@@ -153,7 +153,7 @@ impl Progress {
 
 /// How the controller answered a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProposalOutcome {
+pub(crate) enum ProposalOutcome {
     /// Committed; the image will show it.
     Accepted,
     /// An epoch was out of date. This node's image is behind, and will show a newer one.
@@ -164,7 +164,7 @@ pub enum ProposalOutcome {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProposalStage {
+pub(crate) enum ProposalStage {
     InFlight,
     /// Answered. The proposal ends when the image shows its outcome.
     AwaitingImage,
@@ -175,7 +175,7 @@ pub enum ProposalStage {
 /// A proposal whose outcome the image has not shown yet. Invariant: until then `additions` count for the high
 /// watermark.
 #[derive(Clone, Debug)]
-pub struct PendingProposal {
+pub(crate) struct PendingProposal {
     pub proposal: IsrProposal,
     pub additions: Vec<BrokerId>,
     pub stage: ProposalStage,

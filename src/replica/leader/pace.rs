@@ -7,7 +7,7 @@ use std::time::Instant;
 
 /// Whether the replicas in sync keep pace with the producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Pace {
+pub(crate) enum Pace {
     Good,
     /// Producers should wait before they append more.
     Behind,
@@ -18,9 +18,9 @@ pub enum Pace {
 /// A follower that the ISR needs for its minimum stays in it while the follower advances, and through a standstill of
 /// this many times `replica.lag.time.max.ms`. Without it no acks=all request could succeed, and producers would have to
 /// send the waiting records again.
-pub const NEEDED_PATIENCE: u32 = 5;
+pub(crate) const NEEDED_PATIENCE: u32 = 5;
 /// Producers wait while an in-sync replica lacks more than this many bytes.
-pub const AHEAD_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const AHEAD_BYTES_MAX: u64 = 64 << 20;
 /// Producers also wait while an in-sync replica lacks more than this many bytes and the oldest of them are older than
 /// half of `replica.lag.time.max.ms`. A healthy follower lacks far less.
 const AHEAD_BYTES_OF_SLOW: u64 = 4 << 20;
@@ -28,7 +28,7 @@ const AHEAD_BYTES_OF_SLOW: u64 = 4 << 20;
 impl LeaderState {
     /// Judges by the slowest replica that the high watermark waits for, this node's own disk included. While the ISR is
     /// below its minimum, the followers that would complete it count too, because they must be able to catch up.
-    pub fn pace(&self, now: Instant) -> Pace {
+    pub(crate) fn pace(&self, now: Instant) -> Pace {
         let own = self.backlog.missing_from(self.ends.counted);
         let others = self.others.iter().filter(|p| self.is_waited_for(p.broker));
         let all = own.into_iter().chain(others.filter_map(|p| p.missing(&self.backlog)));

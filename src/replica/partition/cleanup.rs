@@ -22,7 +22,7 @@ impl Partition {
     }
 
     /// Like [`delete_records`](Partition::delete_records), up to the high watermark.
-    pub fn delete_replicated_records(&self) -> Result<Offset, PartitionError> {
+    pub(crate) fn delete_replicated_records(&self) -> Result<Offset, PartitionError> {
         self.delete(None)
     }
 
@@ -58,7 +58,7 @@ impl Partition {
 
     /// Returns the lowest log start among this leader and the followers on live brokers. No replica that could lead
     /// next has a record below it.
-    pub fn low_watermark(&self) -> Result<Offset, PartitionError> {
+    pub(crate) fn low_watermark(&self) -> Result<Offset, PartitionError> {
         let image = self.node.image.load();
         let guard = self.state.lock();
         let (log, leader) = guard.leading(LeaderEpoch::NONE)?;

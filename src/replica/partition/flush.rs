@@ -130,7 +130,7 @@ impl Partition {
 
 /// Hands each log to the flusher, which syncs them in parallel. Returns once the flusher has dealt with everything that
 /// the logs hold now. Their durable ends show whether it succeeded.
-pub async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
+pub(crate) async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
     // Nothing is sent: the channel closes with the last of its senders.
     let (open, mut closed) = mpsc::channel::<()>(1);
     let mut by_disk: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();

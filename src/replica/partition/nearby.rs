@@ -29,7 +29,10 @@ impl LeaderState {
 
 /// Returns the log to read for a consumer: the leader's, or an in-sync follower's if one may serve the request. A
 /// follower that fell out of sync may stand still, so its consumers go back to the leader.
-pub fn readable<'a>(state: &'a PartitionState, request: &ReadRequest) -> Result<&'a PartitionLog, PartitionError> {
+pub(crate) fn readable<'a>(
+    state: &'a PartitionState,
+    request: &ReadRequest,
+) -> Result<&'a PartitionLog, PartitionError> {
     match state.leading(request.current_leader_epoch) {
         Ok((log, _)) => {
             // The consumer may come from the source, and must not reset its position because the link lags.
@@ -53,7 +56,7 @@ pub fn readable<'a>(state: &'a PartitionState, request: &ReadRequest) -> Result<
     }
 }
 
-pub fn in_range(asked: Offset, log: &PartitionLog) -> Result<(), PartitionError> {
+pub(crate) fn in_range(asked: Offset, log: &PartitionLog) -> Result<(), PartitionError> {
     let (start, end) = (log.log_start(), log.log_end());
     if asked < start || asked > end { Err(PartitionError::OutOfRange { asked, start, end }) } else { Ok(()) }
 }

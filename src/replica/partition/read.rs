@@ -273,7 +273,7 @@ impl Partition {
     }
 }
 
-pub fn unreadable(error: ReadError) -> PartitionError {
+pub(crate) fn unreadable(error: ReadError) -> PartitionError {
     match error {
         ReadError::OutOfRange { asked, start, end } => PartitionError::OutOfRange { asked, start, end },
         ReadError::Disk(_) | ReadError::Damaged(_) => PartitionError::Storage(error.to_string()),

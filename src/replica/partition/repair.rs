@@ -47,7 +47,7 @@ impl Repair<'_> {
     /// If the log holds a later epoch, that epoch is damaged, because no leader ever had it. One of the other replicas
     /// in the ISR or the ELR must then lead, and the records are fetched again from it. If there is no other, the
     /// records stay and are given the epoch that leads now.
-    pub fn prepare_to_lead(self, newest: LeaderEpoch) -> bool {
+    pub(crate) fn prepare_to_lead(self, newest: LeaderEpoch) -> bool {
         let Repair { partition, log, integrity, actions, .. } = self;
         if let Some((epoch, from)) = log.latest_epoch().filter(|(epoch, _)| *epoch > newest) {
             let reason = format!("the log has leader epoch {epoch}, but the newest that ever led is {newest}");
@@ -85,7 +85,7 @@ impl Repair<'_> {
     }
 
     /// Goes on with the damage, because the controller knows no other replica that is in sync.
-    pub fn go_on_alone(self, leads: bool) {
+    pub(crate) fn go_on_alone(self, leads: bool) {
         let Repair { partition, log, integrity, actions, .. } = self;
         let first = integrity.on_refusal();
         // A replica that does not lead waits for a leader from which it can fetch the damaged records. A leader has
@@ -134,7 +134,7 @@ impl Repair<'_> {
     }
 
     /// Returns the offset from which a follower fills its damage. If there is nothing to fill, it cuts the damage off.
-    pub fn begin(self) -> Result<Option<Offset>, FollowError> {
+    pub(crate) fn begin(self) -> Result<Option<Offset>, FollowError> {
         match fill_start(self.log) {
             _ if self.log.is_offline() => Err(FollowError::Superseded),
             None => self.cut().map(|()| None),
@@ -149,7 +149,12 @@ impl Repair<'_> {
     /// A leader whose log was compacted may have no records in the damaged range. They do not fit then.
     ///
     /// `asked` is the offset of the newest fetch. Returns true if the next fetch begins elsewhere.
-    pub fn fill(self, batches: Option<&ValidBatches>, asked: Offset, gaps_end: Offset) -> Result<bool, FollowError> {
+    pub(crate) fn fill(
+        self,
+        batches: Option<&ValidBatches>,
+        asked: Offset,
+        gaps_end: Offset,
+    ) -> Result<bool, FollowError> {
         let Some(damage) = self.log.damage().cloned() else { return Ok(true) };
         let Some(batches) = batches.filter(|batches| !batches.batches.is_empty()) else { return Ok(false) };
         if let Some(first) = batches.headers().next().filter(|first| first.base_offset >= damage.to)
@@ -184,7 +189,7 @@ impl Repair<'_> {
     }
 
     /// Cuts the log at the damage.
-    pub fn cut(self) -> Result<(), FollowError> {
+    pub(crate) fn cut(self) -> Result<(), FollowError> {
         let (partition, before, high_watermark) = (self.partition, self.log.log_end(), self.watermarks.high());
         let end = self.log.cut_damage().map_err(|error| {
             logging::error!(?partition, %error, "the log cannot be truncated at its damage; check the disk");
@@ -200,7 +205,7 @@ impl Repair<'_> {
     }
 
     /// Handles a leader that has no records where the damage begins.
-    pub fn on_out_of_range(self, leader_start: Offset) -> Result<(), FollowError> {
+    pub(crate) fn on_out_of_range(self, leader_start: Offset) -> Result<(), FollowError> {
         if leader_start <= self.log.log_start() || leader_start > self.log.log_end() {
             return self.cut();
         }

@@ -20,18 +20,18 @@ use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::Image;
 use std::fmt::Debug;
 
-pub mod actions;
-pub mod flushing;
-pub mod integrity;
-pub mod mirror;
-pub mod parked;
-pub mod refusals;
-pub mod role;
-pub mod tier;
-pub mod watermarks;
+pub(crate) mod actions;
+pub(crate) mod flushing;
+pub(crate) mod integrity;
+pub(crate) mod mirror;
+pub(crate) mod parked;
+pub(crate) mod refusals;
+pub(crate) mod role;
+pub(crate) mod tier;
+pub(crate) mod watermarks;
 
 /// Invariant between the parts: replies wait in `watermarks` only while `role` leads.
-pub struct PartitionState {
+pub(crate) struct PartitionState {
     /// `None` only once the partition is stopped.
     pub log: Option<PartitionLog>,
     pub(super) role: Role,
@@ -53,7 +53,7 @@ pub struct PartitionState {
 }
 
 impl PartitionState {
-    pub fn new(log: PartitionLog, known: Offset, config: &TopicConfig) -> PartitionState {
+    pub(crate) fn new(log: PartitionLog, known: Offset, config: &TopicConfig) -> PartitionState {
         PartitionState {
             watermarks: Watermarks::new(known, &log),
             log: Some(log),
@@ -69,26 +69,26 @@ impl PartitionState {
         }
     }
 
-    pub fn hosted_log(&self) -> Result<&PartitionLog, PartitionError> {
+    pub(crate) fn hosted_log(&self) -> Result<&PartitionLog, PartitionError> {
         self.log.as_ref().ok_or(PartitionError::NotHosted)
     }
 
-    pub fn online_log(&self) -> Option<&PartitionLog> {
+    pub(crate) fn online_log(&self) -> Option<&PartitionLog> {
         self.log.as_ref().filter(|log| !log.is_offline())
     }
 
     /// Returns the log and the leader's state, by the rules of [`Role::leading`].
-    pub fn leading(&self, given: LeaderEpoch) -> Result<(&PartitionLog, &LeaderState), PartitionError> {
+    pub(crate) fn leading(&self, given: LeaderEpoch) -> Result<(&PartitionLog, &LeaderState), PartitionError> {
         Ok((self.hosted_log()?, self.role.leading(given)?))
     }
 
     /// Whether only a link may write to this partition.
-    pub fn is_read_only_mirror(&self) -> bool {
+    pub(crate) fn is_read_only_mirror(&self) -> bool {
         self.mirror.as_deref().is_some_and(MirrorRules::is_read_only)
     }
 
     /// As [`Watermarks::outcome`], with the log start that clients see. Followers get the local one.
-    pub fn consumer_outcome(&self, log: &PartitionLog) -> ReadOutcome {
+    pub(crate) fn consumer_outcome(&self, log: &PartitionLog) -> ReadOutcome {
         ReadOutcome {
             log_start: visible_start(&self.tier, log, self.watermarks.high()),
             ..self.watermarks.outcome(log)
@@ -96,26 +96,26 @@ impl PartitionState {
     }
 
     /// Tells a leader how far its own log is durable, which may raise the high watermark.
-    pub fn on_synced(&mut self, actions: &mut PendingActions) {
+    pub(crate) fn on_synced(&mut self, actions: &mut PendingActions) {
         if let (Some(log), Some(leader)) = (&self.log, self.role.leader_mut()) {
             self.watermarks.apply(leader.on_own_ends(self.flushing.ends(log)), actions);
         }
     }
 
     /// Returns `None` unless the partition is tiered and still hosted here.
-    pub fn tiered(&mut self) -> Option<(&mut TierState, LocalCopy<'_>)> {
+    pub(crate) fn tiered(&mut self) -> Option<(&mut TierState, LocalCopy<'_>)> {
         let (tier, log, high_watermark) = (self.tier.as_deref_mut()?, self.log.as_ref()?, self.watermarks.high());
         Some((tier, LocalCopy { log, role: &self.role, integrity: &self.integrity, high_watermark }))
     }
 
     /// Shows a tiered partition its entry in the image, and whether it is a mirror.
-    pub fn show_tier(&mut self, image: &Image, id: TopicPartition, actions: &mut PendingActions) {
+    pub(crate) fn show_tier(&mut self, image: &Image, id: TopicPartition, actions: &mut PendingActions) {
         let is_mirror = self.is_read_only_mirror();
         self.tier.iter_mut().for_each(|tier| tier.show(image, id, is_mirror, actions));
     }
 
     /// Brings the partition's share in the gauges up to date. Called after each change of its role, ISR or damage.
-    pub fn update_gauge_flags(&mut self, actions: &mut PendingActions) {
+    pub(crate) fn update_gauge_flags(&mut self, actions: &mut PendingActions) {
         let now = GaugeFlags {
             leader: self.role.is_leader(),
             under_replicated: self.role.leader().is_some_and(LeaderState::is_under_replicated),
@@ -127,13 +127,13 @@ impl PartitionState {
     }
 
     /// Returns the next step for noted damage; `None` if there is no damage.
-    pub fn damage_step(&self) -> Option<Step> {
+    pub(crate) fn damage_step(&self) -> Option<Step> {
         self.log.as_ref()?.damage()?;
         Some(self.integrity.step(self.role.epoch()))
     }
 
     /// Returns whether this replica follows in `epoch` and fetches only the damaged range.
-    pub fn is_filling(&self, epoch: LeaderEpoch) -> bool {
+    pub(crate) fn is_filling(&self, epoch: LeaderEpoch) -> bool {
         self.role.follows_in(epoch)
             && self.damage_step() == Some(Step::Repair)
             && self.log.as_ref().and_then(fill_start).is_some()
@@ -154,7 +154,7 @@ impl PartitionState {
 }
 
 /// Returns the leader epoch of the last record before `offset`; −1 if there is none.
-pub fn epoch_before(log: &PartitionLog, offset: Offset) -> LeaderEpoch {
+pub(crate) fn epoch_before(log: &PartitionLog, offset: Offset) -> LeaderEpoch {
     let last = if offset > log.log_start() { log.epoch_at(Offset(offset.0 - 1)) } else { None };
     last.unwrap_or(LeaderEpoch::NONE)
 }

@@ -36,7 +36,7 @@ pub struct BucketSearch {
 
 impl BucketPart {
     /// Returns `None` unless the bucket has records below the local start.
-    pub fn of(
+    pub(crate) fn of(
         state: &PartitionState,
         node: &ReplicaContext,
         id: TopicPartition,
@@ -53,7 +53,7 @@ impl BucketPart {
 
     /// Reads from the bucket. With `wake`, a read that needs a download returns no records, and calls it at the end of
     /// the download. Without it the thread waits.
-    pub fn read(
+    pub(crate) fn read(
         self,
         request: &ReadRequest,
         outcome: &ReadOutcome,
@@ -70,7 +70,7 @@ impl BucketPart {
     }
 
     /// Returns about when the first record at or after `offset` was written, if only the bucket has that offset.
-    pub fn time_at(self, offset: Offset) -> Result<Option<i64>, PartitionError> {
+    pub(crate) fn time_at(self, offset: Offset) -> Result<Option<i64>, PartitionError> {
         if offset >= self.log.offsets.end {
             return Ok(None);
         }
@@ -81,7 +81,7 @@ impl BucketPart {
         self.fetches.wait_for(self.log, LAG_WAIT, |log| async move { log.time_at(offset).await }).map_err(unreadable)
     }
 
-    pub fn search(self, spec: OffsetSpec, local: Option<FoundOffset>, upper: Offset) -> BucketSearch {
+    pub(crate) fn search(self, spec: OffsetSpec, local: Option<FoundOffset>, upper: Offset) -> BucketSearch {
         BucketSearch { part: self, spec, local, upper }
     }
 }

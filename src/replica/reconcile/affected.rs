@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 /// The partitions and configs that a change of the image may concern.
 #[derive(Debug, Default, PartialEq)]
-pub struct Affected {
+pub(crate) struct Affected {
     pub partitions: BTreeSet<TopicPartition>,
     /// Topics whose configs changed.
     pub topics: BTreeSet<String>,
@@ -18,7 +18,7 @@ pub struct Affected {
 
 impl Affected {
     /// Adds the partitions and configs that one event concerns. `me` is this broker.
-    pub fn add(&mut self, event: &Event, me: BrokerId) {
+    pub(crate) fn add(&mut self, event: &Event, me: BrokerId) {
         let mut range = |topic: TopicId, from: i32, to: i32| {
             self.partitions.extend((from..to).map(|number| TopicPartition::new(topic, number)));
         };

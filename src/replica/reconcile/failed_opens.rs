@@ -19,7 +19,7 @@ const OPEN_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The action that is due for a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub(crate) enum Due {
     /// Open it again. If this broker is to lead the partition, also hand it over to another replica.
     Open,
     /// Report it to the controller, as long as the image relies on this copy.
@@ -34,11 +34,11 @@ struct Failed {
 
 /// Bound: the partitions assigned here.
 #[derive(Default)]
-pub struct FailedOpens(BTreeMap<TopicPartition, Failed>);
+pub(crate) struct FailedOpens(BTreeMap<TopicPartition, Failed>);
 
 impl FailedOpens {
     /// Notes that a log could not be opened. Returns how often an action was due for the log before.
-    pub fn note(&mut self, id: TopicPartition, is_transient: bool, now: Instant) -> u32 {
+    pub(crate) fn note(&mut self, id: TopicPartition, is_transient: bool, now: Instant) -> u32 {
         let due = if is_transient { Due::Open } else { Due::Report };
         let first = if is_transient { now + PAUSE_MIN } else { now };
         let failed = self.0.entry(id).or_insert(Failed { due, at: first, turns: 0 });
@@ -51,18 +51,18 @@ impl FailedOpens {
     }
 
     /// Returns whether the log has failed before. Nobody waits for its next attempt then.
-    pub fn contains(&self, id: TopicPartition) -> bool {
+    pub(crate) fn contains(&self, id: TopicPartition) -> bool {
         self.0.contains_key(&id)
     }
 
     /// Removes a log that is open, or no longer wanted here. Returns whether it was among the failed ones.
-    pub fn forget(&mut self, id: TopicPartition) -> bool {
+    pub(crate) fn forget(&mut self, id: TopicPartition) -> bool {
         self.0.remove(&id).is_some()
     }
 
     /// Called when the image has news of this partition. Returns true if the log must not be opened again. Its report
     /// is then due at once.
-    pub fn is_final(&mut self, id: TopicPartition, now: Instant) -> bool {
+    pub(crate) fn is_final(&mut self, id: TopicPartition, now: Instant) -> bool {
         let failed = self.0.get_mut(&id).filter(|failed| failed.due == Due::Report);
         failed.is_some_and(|failed| {
             failed.at = now;
@@ -70,21 +70,21 @@ impl FailedOpens {
         })
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = TopicPartition> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = TopicPartition> {
         self.0.keys().copied()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// When something is due next.
-    pub fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.0.values().map(|failed| failed.at).min()
     }
 
     /// Returns the actions that are due now. Each log has its next turn after a longer pause.
-    pub fn take_due(&mut self, now: Instant) -> Vec<(TopicPartition, Due)> {
+    pub(crate) fn take_due(&mut self, now: Instant) -> Vec<(TopicPartition, Due)> {
         let due = self.0.iter_mut().filter(|(_, failed)| failed.at <= now);
         due.map(|(id, failed)| {
             failed.turns = failed.turns.saturating_add(1);

@@ -14,14 +14,14 @@ const DELETIONS_MAX: usize = 8;
 
 /// The deletions that are under way.
 #[derive(Default)]
-pub struct Deletions(JoinSet<()>);
+pub(crate) struct Deletions(JoinSet<()>);
 
 impl Deletions {
     /// Removes the folders of partitions that the image has taken from this broker.
     ///
     /// Does not wait for deleted topics, because a failover must not wait for thousands of folders. A partition that
     /// has only moved away may come back, so its folder is gone when this returns.
-    pub async fn delete(&mut self, folders: &FolderSet, image: &Image, ids: Vec<TopicPartition>) {
+    pub(crate) async fn delete(&mut self, folders: &FolderSet, image: &Image, ids: Vec<TopicPartition>) {
         if self.0.len() >= DELETIONS_MAX {
             self.0.join_next().await;
         }
@@ -37,7 +37,7 @@ impl Deletions {
         }
     }
 
-    pub async fn finish(&mut self) {
+    pub(crate) async fn finish(&mut self) {
         while self.0.join_next().await.is_some() {}
     }
 }
@@ -59,7 +59,7 @@ fn delete_folders(folders: &FolderSet, ids: &[TopicPartition], of_deleted_topics
 ///
 /// Rule 13: the image must have caught up, because only then does it tell of everything that was deleted while this
 /// node was away. This node did not see the deletion happen, so it destroys nothing at once.
-pub async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, grace_ms: i64) {
+pub(crate) async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, grace_ms: i64) {
     let searched = folders.clone();
     let strays = match threads::spawn_blocking(move || searched.found()).await {
         Ok(Ok(found)) => strays(found, image, me),
@@ -91,12 +91,12 @@ pub async fn set_strays_aside(folders: FolderSet, image: &Image, me: BrokerId, g
     .await;
 }
 
-pub fn is_assigned(image: &Image, id: TopicPartition, me: BrokerId) -> bool {
+pub(crate) fn is_assigned(image: &Image, id: TopicPartition, me: BrokerId) -> bool {
     image.partition(id).is_some_and(|p| p.replicas.contains(&me))
 }
 
 /// Rule 13: returns the folders that belong to no partition assigned to this node. The image must have caught up.
-pub fn strays(found: Vec<PartitionFolder>, image: &Image, me: BrokerId) -> Vec<TopicPartition> {
+pub(crate) fn strays(found: Vec<PartitionFolder>, image: &Image, me: BrokerId) -> Vec<TopicPartition> {
     found.into_iter().map(|folder| folder.id).filter(|id| !is_assigned(image, *id, me)).collect()
 }
 

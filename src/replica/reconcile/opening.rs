@@ -20,7 +20,7 @@ const OPENING_MAX: usize = 8;
 /// While logs wait to be opened, the opened ones are handed over at this interval, many at a time.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 
-pub struct Job {
+pub(crate) struct Job {
     pub id: TopicPartition,
     pub topic: Arc<str>,
     pub config: Arc<TopicConfig>,
@@ -28,7 +28,7 @@ pub struct Job {
     pub known: Offset,
 }
 
-pub struct Opened {
+pub(crate) struct Opened {
     pub id: TopicPartition,
     pub outcome: Result<Arc<Partition>, FolderError>,
 }
@@ -41,7 +41,7 @@ struct Queue {
 }
 
 /// Opens logs on a few threads. Bound: the caller sees to it that each partition is opened once at a time.
-pub struct Opener {
+pub(crate) struct Opener {
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
     folder: FolderSet,
@@ -53,13 +53,13 @@ pub struct Opener {
 }
 
 impl Opener {
-    pub fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: FolderSet) -> Opener {
+    pub(crate) fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: FolderSet) -> Opener {
         let (done, opened) = mpsc::unbounded_channel();
         let (queue, handed_over_at) = (Arc::default(), clock::now());
         Opener { node, queues, folder, queue, handed_over_at, tasks: JoinSet::new(), done, opened }
     }
 
-    pub fn open(&mut self, job: Job) {
+    pub(crate) fn open(&mut self, job: Job) {
         let mut queue = self.queue.lock();
         queue.jobs.push_back(job);
         if queue.workers == OPENING_MAX {
@@ -82,7 +82,7 @@ impl Opener {
     }
 
     /// Waits for at least one opened log, and returns at most `most`. Safe to cancel.
-    pub async fn opened(&mut self, most: usize) -> Vec<Opened> {
+    pub(crate) async fn opened(&mut self, most: usize) -> Vec<Opened> {
         let pause = (self.handed_over_at + HAND_OVER_INTERVAL).saturating_duration_since(clock::now());
         if !pause.is_zero() && self.queue.lock().jobs.len() > OPENING_MAX {
             tokio::time::sleep(pause).await;
@@ -94,7 +94,7 @@ impl Opener {
         batch
     }
 
-    pub async fn stop(&mut self) {
+    pub(crate) async fn stop(&mut self) {
         self.queue.lock().jobs.clear();
         while self.tasks.join_next().await.is_some() {}
         // Logs that were opened and not adopted are closed here, so that a clean stop is clean for them too.

@@ -12,10 +12,10 @@ const INLINE_MAX: usize = 8;
 const APPLYING_THREADS: usize = 8;
 
 /// A partition with its role before and after.
-pub type RoleChange = (Arc<Partition>, RoleSnapshot, RoleSnapshot);
+pub(crate) type RoleChange = (Arc<Partition>, RoleSnapshot, RoleSnapshot);
 
 /// Shows the image to all `partitions`, which take up their roles.
-pub async fn apply_all(partitions: Vec<Arc<Partition>>, image: Arc<Image>) -> Vec<RoleChange> {
+pub(crate) async fn apply_all(partitions: Vec<Arc<Partition>>, image: Arc<Image>) -> Vec<RoleChange> {
     fn apply(partitions: &[Arc<Partition>], image: &Image) -> Vec<RoleChange> {
         let now = clock::now();
         let moved = partitions.iter().map(|partition| {

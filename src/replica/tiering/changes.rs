@@ -12,7 +12,7 @@ use highwater_tier::revision::NextRevision;
 
 /// Returns the change to commit, or `None` if a closer look shows that nothing is due. `map_bytes_max` is the memory
 /// for the keys of a compaction.
-pub async fn write(
+pub(crate) async fn write(
     partition: &Partition,
     objects: CachedObjects,
     BucketStep { epoch, entry, config, work }: BucketStep,

@@ -16,17 +16,17 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 type Waiting = (TierChange, oneshot::Sender<Result<(), StepError>>);
 
 /// Bound: two changes for each partition.
-pub struct Commits(mpsc::UnboundedSender<Waiting>);
+pub(crate) struct Commits(mpsc::UnboundedSender<Waiting>);
 
 impl Commits {
     /// Returns the handle, and the task that serves it.
-    pub fn new(broker: BrokerId, controller: Arc<dyn ControllerChannel>) -> (Commits, impl Future<Output = ()>) {
+    pub(crate) fn new(broker: BrokerId, controller: Arc<dyn ControllerChannel>) -> (Commits, impl Future<Output = ()>) {
         let (sender, waiting) = mpsc::unbounded_channel();
         (Commits(sender), send(broker, controller, waiting))
     }
 
     /// Returns once this node's image has the change.
-    pub async fn commit(&self, change: TierChange) -> Result<(), StepError> {
+    pub(crate) async fn commit(&self, change: TierChange) -> Result<(), StepError> {
         let (reply, outcome) = oneshot::channel();
         self.0.send((change, reply)).map_err(|_| StepError::Outdated)?;
         outcome.await.unwrap_or(Err(StepError::Outdated))

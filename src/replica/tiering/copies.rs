@@ -16,7 +16,7 @@ const DOWNLOAD_BYTES_MIN: u64 = 64 << 20;
 /// After this time an empty follower fetches from the leader instead.
 const SHORTCUT_WAIT: Duration = Duration::from_secs(5);
 
-pub async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopyStep) -> Result<(), StepError> {
+pub(crate) async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopyStep) -> Result<(), StepError> {
     match step {
         CopyStep::Release { entry, offsets, is_deep, unconfirmed_at } => {
             // The records before a known fault are not downloaded again and again.
@@ -39,7 +39,7 @@ pub async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopySt
 
 /// Checks that the bucket has the records that a follower gives up by beginning at the tiered end: its own, and those
 /// that it does not copy from the leader. A reassignment would otherwise remove their last copy with the old replicas.
-pub async fn check_restart(
+pub(crate) async fn check_restart(
     partition: &Partition,
     objects: &CachedObjects,
     entry: &TieredPartition,

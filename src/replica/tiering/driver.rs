@@ -87,7 +87,7 @@ struct Driver {
     compactions: usize,
 }
 
-pub async fn run(registry: Arc<PartitionRegistry>) {
+pub(crate) async fn run(registry: Arc<PartitionRegistry>) {
     let (commits, sending) = Commits::new(registry.node.broker, registry.controller.clone());
     let jobs = Jobs::new(registry, commits);
     let driver = Driver {

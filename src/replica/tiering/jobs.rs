@@ -27,7 +27,7 @@ const UPLOAD_SHARES: u32 = 16;
 const OUTDATED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The parts that the steps of all partitions share.
-pub struct Jobs {
+pub(crate) struct Jobs {
     pub registry: Arc<PartitionRegistry>,
     commits: Commits,
     uploads: Semaphore,
@@ -37,7 +37,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    pub fn new(registry: Arc<PartitionRegistry>, commits: Commits) -> Arc<Jobs> {
+    pub(crate) fn new(registry: Arc<PartitionRegistry>, commits: Commits) -> Arc<Jobs> {
         let uploads = Semaphore::new(UPLOAD_SHARES as usize);
         Arc::new(Jobs {
             registry,
@@ -50,13 +50,13 @@ impl Jobs {
     }
 
     /// Deletes the objects of failed steps, as long as the node runs.
-    pub async fn delete_abandoned(&self) {
+    pub(crate) async fn delete_abandoned(&self) {
         if let Some(bucket) = &self.registry.node.config.bucket {
             self.abandoned.delete(bucket, || bucket.check_writable(&self.registry.quorum.image()).is_ok()).await;
         }
     }
 
-    pub async fn run_local(&self, partition: &Arc<Partition>, step: LocalStep) -> Result<(), StepError> {
+    pub(crate) async fn run_local(&self, partition: &Arc<Partition>, step: LocalStep) -> Result<(), StepError> {
         let node = &self.registry.node;
         match step {
             LocalStep::Trim => {
@@ -93,7 +93,7 @@ impl Jobs {
     }
 
     /// Returns whether the step has succeeded.
-    pub async fn run_copy(&self, partition: &Arc<Partition>, step: CopyStep) -> bool {
+    pub(crate) async fn run_copy(&self, partition: &Arc<Partition>, step: CopyStep) -> bool {
         let (CopyStep::Release { entry, .. } | CopyStep::Download { entry, .. }) = step;
         let outcome = match self.objects(partition) {
             Ok(objects) => copies::run(partition.clone(), objects, step).await,
@@ -115,7 +115,7 @@ impl Jobs {
         outcome.is_ok()
     }
 
-    pub async fn run_in_bucket(
+    pub(crate) async fn run_in_bucket(
         &self,
         partition: &Arc<Partition>,
         step: BucketStep,
@@ -192,7 +192,7 @@ impl Jobs {
     }
 
     /// Shows a failure in the partition's status and in the log.
-    pub fn report(&self, partition: &Partition, error: &StepError) {
+    pub(crate) fn report(&self, partition: &Partition, error: &StepError) {
         if matches!(error, StepError::Outdated | StepError::NotWritable(BucketError::NotProbed)) {
             return;
         }

@@ -20,7 +20,7 @@ const DOWNLOAD_WAIT: Duration = Duration::from_secs(3);
 ///
 /// With `accepts_loss`, a lost state object does not hold the replica up. That is for an elected replica, because the
 /// partition would otherwise stay without a leader. Followers get a new object with the leader's next upload.
-pub async fn restart(
+pub(crate) async fn restart(
     partition: Arc<Partition>,
     objects: Option<CachedObjects>,
     (epoch, entry): (LeaderEpoch, TieredPartition),
@@ -59,7 +59,7 @@ async fn producers(objects: &CachedObjects, id: ObjectId) -> Result<DetachedProd
 }
 
 /// Ends the transactions that began below the tiered end, with the outcomes that the bucket records.
-pub async fn end_transactions(
+pub(crate) async fn end_transactions(
     partition: Arc<Partition>,
     objects: CachedObjects,
     epoch: LeaderEpoch,

@@ -14,7 +14,7 @@ use std::ops::Range;
 
 /// The circumstances of one decision.
 #[derive(Clone, Copy)]
-pub struct Circumstances<'a> {
+pub(crate) struct Circumstances<'a> {
     pub config: &'a TierConfig,
     pub now_ms: i64,
     pub may_compact: bool,
@@ -24,7 +24,7 @@ pub struct Circumstances<'a> {
 
 /// A step that writes no object. It never waits for a [`BucketStep`], so a hanging upload delays no deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LocalStep {
+pub(crate) enum LocalStep {
     /// Drops the local records that are deleted, and finds those that local retention has passed.
     Trim,
     /// Commits a log start. The first one creates the partition's entry.
@@ -37,7 +37,7 @@ pub enum LocalStep {
 
 /// A step that reads the bucket, and then changes the disk's copy of the uploaded records.
 #[derive(Clone, Debug)]
-pub enum CopyStep {
+pub(crate) enum CopyStep {
     /// Drops `offsets` from the disk, as far as the bucket has them. With `is_deep` their checksums are compared too.
     Release { entry: TieredPartition, offsets: Range<Offset>, is_deep: bool, unconfirmed_at: Option<Offset> },
     /// Puts about `bytes` of older records in front of the log.
@@ -45,7 +45,7 @@ pub enum CopyStep {
 }
 
 /// A step that leads to the next revision. A partition has one under way at a time.
-pub struct BucketStep {
+pub(crate) struct BucketStep {
     pub epoch: LeaderEpoch,
     pub entry: TieredPartition,
     /// The topic's configs for the whole partition.
@@ -53,7 +53,7 @@ pub struct BucketStep {
     pub work: BucketWork,
 }
 
-pub enum BucketWork {
+pub(crate) enum BucketWork {
     Upload(Box<Upload>),
     /// Removes the segments below the log start from the list, and those that retention has passed.
     Expire(Expiry),
@@ -61,7 +61,7 @@ pub enum BucketWork {
 }
 
 /// Records that are due. One step uploads the first segment's worth of them.
-pub struct Upload {
+pub(crate) struct Upload {
     pub source: UploadSource,
     pub aborted: AbortedReader,
     pub offsets: Range<Offset>,
@@ -73,7 +73,7 @@ pub struct Upload {
 
 /// The retention of a partition at one moment. A negative limit is none.
 #[derive(Clone, Copy, Debug)]
-pub struct Expiry {
+pub(crate) struct Expiry {
     pub now_ms: i64,
     pub retention_ms: i64,
     pub retention_bytes: i64,
@@ -83,14 +83,14 @@ pub struct Expiry {
 
 impl Expiry {
     /// Whether a segment goes that has this largest timestamp, and behind which the bucket has `bytes_behind`.
-    pub fn has_expired(&self, newest_ms: i64, bytes_behind: u64) -> bool {
+    pub(crate) fn has_expired(&self, newest_ms: i64, bytes_behind: u64) -> bool {
         let is_old = self.retention_ms >= 0 && self.now_ms.saturating_sub(newest_ms) > self.retention_ms;
         is_old || u64::try_from(self.retention_bytes).is_ok_and(|max| bytes_behind + self.pending_bytes >= max)
     }
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum StepError {
+pub(crate) enum StepError {
     #[error(transparent)]
     Tier(#[from] TierError),
     #[error(transparent)]

@@ -29,7 +29,7 @@ struct Built {
 }
 
 /// Writes the objects of the next revision. Nothing refers to them before the commit, so they are written at once.
-pub async fn write(
+pub(crate) async fn write(
     objects: CachedObjects,
     entry: &TieredPartition,
     config: LogConfig,
@@ -126,7 +126,7 @@ fn end_state(
 }
 
 /// Builds a segment from the first `bytes_max` of offsets that were uploaded before.
-pub fn build_again(
+pub(crate) fn build_again(
     source: &UploadSource,
     aborted: &AbortedReader,
     id: ObjectId,
@@ -147,7 +147,7 @@ pub fn build_again(
 }
 
 /// Reads the producers at the tiered end from the log, in place of a lost state object.
-pub fn state_again(
+pub(crate) fn state_again(
     source: &UploadSource,
     aborted: &AbortedReader,
     end: Offset,

@@ -15,7 +15,7 @@ pub mod permissions;
 pub mod resource;
 pub mod settings;
 #[cfg(test)]
-pub mod testing;
+mod testing;
 #[cfg(test)]
 mod tests;
 pub mod validation;

@@ -5,7 +5,7 @@ use highwater_metadata::access::acl::{Operation, ResourceType};
 /// The name of the only resource of the type `Cluster`.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// Stands for all resources, all users or all hosts.
-pub const WILDCARD: &str = "*";
+pub(crate) const WILDCARD: &str = "*";
 
 /// One resource, which need not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

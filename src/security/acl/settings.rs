@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclSettings {
-    pub super_users: BTreeSet<Principal>,
+    pub(crate) super_users: BTreeSet<Principal>,
     /// Whether everybody may use a resource that no ACL matches.
-    pub allows_without_acl: bool,
+    pub(crate) allows_without_acl: bool,
 }
 
 impl AclSettings {

@@ -11,7 +11,7 @@ use highwater_metadata::image::access::Access;
 use std::sync::Arc;
 
 /// Returns an ACL for topics and all hosts. A name such as `logs*` is a prefix.
-pub fn acl(permission: Permission, user: &str, operation: Operation, topic: &str) -> Acl {
+pub(crate) fn acl(permission: Permission, user: &str, operation: Operation, topic: &str) -> Acl {
     let (pattern_type, name) = match topic.strip_suffix('*') {
         Some(prefix) if !prefix.is_empty() => (PatternType::Prefixed, prefix),
         _ => (PatternType::Literal, topic),
@@ -23,7 +23,7 @@ pub fn acl(permission: Permission, user: &str, operation: Operation, topic: &str
 }
 
 /// The revision is the number of ACLs.
-pub fn access(acls: &[Acl]) -> Access {
+pub(crate) fn access(acls: &[Acl]) -> Access {
     let mut access = Access { revision: acls.len() as u64, ..Access::default() };
     for acl in acls {
         access.acls.entry(acl.pattern.clone()).or_default().insert(acl.entry.clone());
@@ -31,7 +31,7 @@ pub fn access(acls: &[Acl]) -> Access {
     access
 }
 
-pub fn permissions(acls: &[Acl], user: &str) -> Arc<Permissions> {
+pub(crate) fn permissions(acls: &[Acl], user: &str) -> Arc<Permissions> {
     let authorizer = Authorizer::new(AclSettings::default());
     authorizer.permissions(&access(acls), &Principal::user(user), [127, 0, 0, 1].into()).expect("no super user")
 }

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 const OLDER_FILES: u32 = 7;
 
 /// Returns the paths of all files that the log at `path` may have, the newest first.
-pub fn newest_first(path: &Path) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn newest_first(path: &Path) -> impl Iterator<Item = PathBuf> {
     std::iter::once(path.to_path_buf())
         .chain((1..=OLDER_FILES).map(|number| path.with_added_extension(number.to_string())))
 }
 
-pub struct AuditFiles {
+pub(crate) struct AuditFiles {
     pub path: PathBuf,
     pub file_bytes: u64,
 }
 
 impl AuditFiles {
     /// Appends whole lines and syncs them. Opens the file each time, so other programs may move it away.
-    pub fn append(&self, lines: &str) -> io::Result<()> {
+    pub(crate) fn append(&self, lines: &str) -> io::Result<()> {
         if disk::path_kind(&self.path).is_ok_and(|kind| kind != PathKind::File) {
             return Err(io::Error::other("it is not a regular file"));
         }

@@ -16,7 +16,7 @@ const POLL_PERIODS: u8 = 6;
 const POLLS_MAX: usize = 1_024;
 
 #[derive(Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     pub lines: String,
     /// The fingerprints of this period's lines, by class and caller. Unauthenticated callers share one budget.
     accepted: BTreeMap<(Class, String), Vec<Option<u64>>>,
@@ -28,7 +28,7 @@ pub struct Queue {
 
 impl Queue {
     /// Charges a line to its budget, or counts it as omitted. A period has one line for each fingerprint.
-    pub fn admit(&mut self, class: Class, caller: &str, fingerprint: Option<u64>) -> bool {
+    pub(crate) fn admit(&mut self, class: Class, caller: &str, fingerprint: Option<u64>) -> bool {
         let is_admitted = match class {
             Class::Change => self.lines.len() < QUEUED_CHANGES_BYTES_MAX,
             _ => self.lines.len() < QUEUED_BYTES_MAX && self.charge(class, caller, fingerprint),
@@ -40,7 +40,7 @@ impl Queue {
     }
 
     /// Like [`Queue::admit`], for a call that clients poll. A repeat of `call` needs no line, and is not counted.
-    pub fn admit_poll(&mut self, class: Class, caller: &str, call: String) -> bool {
+    pub(crate) fn admit_poll(&mut self, class: Class, caller: &str, call: String) -> bool {
         let is_admitted = !self.polls.contains(&call) && self.admit(class, caller, None);
         if is_admitted && self.polls.len() < POLLS_MAX {
             self.polls.insert(call);
@@ -58,12 +58,12 @@ impl Queue {
         true
     }
 
-    pub fn push(&mut self, line: &str) {
+    pub(crate) fn push(&mut self, line: &str) {
         self.lines.extend([line, "\n"]);
     }
 
     /// Renews the budgets, and queues a line that counts the omitted ones.
-    pub fn end_period(&mut self) {
+    pub(crate) fn end_period(&mut self) {
         self.accepted.clear();
         self.poll_periods = (self.poll_periods + 1) % POLL_PERIODS;
         if self.poll_periods == 0 {

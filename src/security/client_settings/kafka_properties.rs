@@ -32,7 +32,7 @@ const REFUSED_KEYS: [(&str, &str); 2] = [
 
 /// The certificates and the key of a client, in memory.
 #[derive(Default)]
-pub struct TlsMaterial {
+pub(crate) struct TlsMaterial {
     /// `None` stands for the system's CAs.
     pub trusted: Option<PemFile>,
     /// The client's own chain of certificates, and its key.
@@ -42,7 +42,7 @@ pub struct TlsMaterial {
 }
 
 /// Tells a properties file from our TOML, whose keys have no dots.
-pub fn is_properties(path: &Path, text: &str) -> bool {
+pub(crate) fn is_properties(path: &Path, text: &str) -> bool {
     let has_dotted_key = |line: &str| {
         let key = line.trim_start().split(['=', ':', ' ', '\t']).next().unwrap_or_default();
         key.contains('.') && !key.starts_with(['#', '!'])
@@ -54,7 +54,7 @@ pub fn is_properties(path: &Path, text: &str) -> bool {
 }
 
 /// Returns the file's settings under the keys of our TOML file, and the certificates that it names.
-pub fn read(file: &Path, text: &str) -> anyhow::Result<(BTreeMap<String, String>, TlsMaterial)> {
+pub(crate) fn read(file: &Path, text: &str) -> anyhow::Result<(BTreeMap<String, String>, TlsMaterial)> {
     let given = Given { file, values: parse(text)? };
     if let Some((key, remedy)) = REFUSED_KEYS.iter().find(|(key, _)| given.get(key).is_some()) {
         bail!("`{key}` is not supported; {remedy}");

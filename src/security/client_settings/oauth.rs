@@ -5,15 +5,18 @@ use anyhow::ensure;
 use highwater_platform::tls::pem::PemFile;
 use std::collections::BTreeMap;
 
-pub const URL: &str = "oauth_token_url";
-pub const CLIENT_ID: &str = "oauth_client_id";
-pub const CLIENT_SECRET: &str = "oauth_client_secret";
-pub const SCOPE: &str = "oauth_scope";
-pub const EXTENSIONS: &str = "oauth_extensions";
-pub const CA: &str = "oauth_ca";
+pub(crate) const URL: &str = "oauth_token_url";
+pub(crate) const CLIENT_ID: &str = "oauth_client_id";
+pub(crate) const CLIENT_SECRET: &str = "oauth_client_secret";
+pub(crate) const SCOPE: &str = "oauth_scope";
+pub(crate) const EXTENSIONS: &str = "oauth_extensions";
+pub(crate) const CA: &str = "oauth_ca";
 
 /// Returns `None` if the settings name no endpoint. `trusted` holds the endpoint's CAs.
-pub fn endpoint(values: &BTreeMap<String, String>, trusted: Option<PemFile>) -> anyhow::Result<Option<TokenEndpoint>> {
+pub(crate) fn endpoint(
+    values: &BTreeMap<String, String>,
+    trusted: Option<PemFile>,
+) -> anyhow::Result<Option<TokenEndpoint>> {
     let get = |key: &str| values.get(key).cloned();
     let Some(url) = get(URL) else {
         let stray = [CLIENT_ID, CLIENT_SECRET, SCOPE, EXTENSIONS, CA].into_iter().find(|key| values.contains_key(*key));

@@ -20,14 +20,14 @@ use rsasl::validate::{Validate, ValidationError};
 use serde_json::Value;
 
 /// The conditions that a bearer token must meet.
-pub struct BearerRules {
+pub(crate) struct BearerRules {
     keys: IssuerKeys,
     validation: Validation,
     user_claim: String,
 }
 
 /// A token, with everything that its verification needs.
-pub struct UnverifiedToken {
+pub(crate) struct UnverifiedToken {
     message: Message,
     keys: Vec<DecodingKey>,
     validation: Validation,
@@ -35,7 +35,7 @@ pub struct UnverifiedToken {
 }
 
 impl BearerRules {
-    pub async fn open(configs: &BrokerConfigs) -> Result<BearerRules, ConfigError> {
+    pub(crate) async fn open(configs: &BrokerConfigs) -> Result<BearerRules, ConfigError> {
         let required = [JWKS_URL, BEARER_ISSUER, BEARER_AUDIENCE, BEARER_ALGORITHMS, BEARER_USER_CLAIM];
         let missing: Vec<_> = required.into_iter().filter(|key| configs.text(*key).is_empty()).map(Key::name).collect();
         if !missing.is_empty() {
@@ -59,7 +59,7 @@ impl BearerRules {
     }
 
     /// Reads the client's message and finds the issuer's keys for it. Keys and URLs inside the token are never used.
-    pub async fn prepare(&self, message: &[u8]) -> Result<UnverifiedToken, Refusal> {
+    pub(crate) async fn prepare(&self, message: &[u8]) -> Result<UnverifiedToken, Refusal> {
         let message = Message::parse(message).ok_or(Refusal::Malformed("it holds no bearer token"))?;
         let header = jsonwebtoken::decode_header(&message.token)
             .map_err(|_| InvalidBearer("it is not a signed JSON Web Token"))?;
@@ -78,7 +78,7 @@ impl BearerRules {
 
 impl UnverifiedToken {
     /// Returns the user, and the time in milliseconds at which its session ends.
-    pub fn verify(self) -> Result<(String, i64), Refusal> {
+    pub(crate) fn verify(self) -> Result<(String, i64), Refusal> {
         let claims = self.verified_claims()?;
         // The library accepts a list of issuers, and would let one of them speak for the others.
         if !claims["iss"].is_string() {

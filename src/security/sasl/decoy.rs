@@ -6,7 +6,7 @@ use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 use highwater_metadata::image::Image;
 use std::collections::BTreeMap;
 
-pub struct UserKeys {
+pub(crate) struct UserKeys {
     pub mechanism: ScramMechanism,
     pub credential: ScramCredential,
     is_decoy: bool,
@@ -14,7 +14,7 @@ pub struct UserKeys {
 
 impl UserKeys {
     /// Returns the keys of the wanted mechanism, or without one the user's strongest.
-    pub fn find(image: &Image, user: &str, wanted: Option<ScramMechanism>) -> UserKeys {
+    pub(crate) fn find(image: &Image, user: &str, wanted: Option<ScramMechanism>) -> UserKeys {
         let choose = |all: &BTreeMap<ScramMechanism, ScramCredential>| {
             let (mechanism, credential) = wanted.map_or(all.last_key_value(), |wanted| all.get_key_value(&wanted))?;
             Some(UserKeys { mechanism: *mechanism, credential: credential.clone(), is_decoy: false })
@@ -30,7 +30,7 @@ impl UserKeys {
     }
 
     /// Turns the outcome of a check against these keys into a result. A decoy never passes.
-    pub fn judge<T>(&self, user: &str, passed: Option<T>) -> Result<T, Refusal> {
+    pub(crate) fn judge<T>(&self, user: &str, passed: Option<T>) -> Result<T, Refusal> {
         if self.is_decoy {
             return Err(Refusal::UnknownUser(user.into()));
         }
@@ -40,7 +40,7 @@ impl UserKeys {
 
 /// Returns a salt that is the same on every broker and after every restart, as a stored salt is. It is derived from the
 /// cluster's random id, which a client learns only after its login. `kind` keeps the salts of tokens and users apart.
-pub fn stable_salt(image: &Image, kind: &str, name: &str, mechanism: ScramMechanism) -> Vec<u8> {
+pub(crate) fn stable_salt(image: &Image, kind: &str, name: &str, mechanism: ScramMechanism) -> Vec<u8> {
     let cluster = image.cluster_id.to_string();
     keys::salt_from(cluster.as_bytes(), format!("{kind},{},{name}", mechanism as u8).as_bytes())
 }

@@ -28,7 +28,7 @@ const READ_PAUSE: Duration = Duration::from_secs(2);
 const FILE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The issuer's keys. A task refreshes them until this is dropped.
-pub struct IssuerKeys {
+pub(crate) struct IssuerKeys {
     known: watch::Receiver<KnownKeys>,
     refresh: mpsc::Sender<()>,
 }
@@ -43,7 +43,7 @@ struct KnownKeys {
 impl IssuerKeys {
     /// Reads the keys for the first time. An unusable file is an error. A server that fails is asked again later,
     /// because brokers must be able to restart while the issuer is down.
-    pub async fn open(configs: &BrokerConfigs) -> Result<IssuerKeys, ConfigError> {
+    pub(crate) async fn open(configs: &BrokerConfigs) -> Result<IssuerKeys, ConfigError> {
         let url = configs.text(JWKS_URL);
         check_url(url)?;
         let (publisher, known) = watch::channel(KnownKeys::default());
@@ -64,7 +64,7 @@ impl IssuerKeys {
 
     /// Returns the keys that may have signed a token. If its key id is unknown, the issuer may have a new key. Only a
     /// read that began after this call can then prove the token wrong, so this waits for one.
-    pub async fn candidates(&self, header: &Header) -> Result<Vec<DecodingKey>, Refusal> {
+    pub(crate) async fn candidates(&self, header: &Header) -> Result<Vec<DecodingKey>, Refusal> {
         let (mut known, asked_at) = (self.known.clone(), clock::now());
         let is_named = |key: &PublicKey| header.kid.is_none() || key.id == header.kid;
         let is_decided =

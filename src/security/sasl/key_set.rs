@@ -19,19 +19,19 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 
 #[derive(Default)]
-pub struct KeySet {
+pub(crate) struct KeySet {
     pub keys: Vec<PublicKey>,
     /// The id of each other key in the set, and the reason why it is not used.
     pub skipped: Vec<(String, String)>,
 }
 
-pub struct PublicKey {
+pub(crate) struct PublicKey {
     pub id: Option<String>,
     pub algorithm: Option<Algorithm>,
     pub key: DecodingKey,
 }
 
-pub fn parse(document: &[u8]) -> io::Result<KeySet> {
+pub(crate) fn parse(document: &[u8]) -> io::Result<KeySet> {
     #[derive(Deserialize)]
     struct Document {
         keys: Vec<Value>,

@@ -8,10 +8,10 @@ use highwater_platform::random;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-pub const ITERATIONS_DEFAULT: u32 = 4_096;
+pub(crate) const ITERATIONS_DEFAULT: u32 = 4_096;
 /// Kafka's bounds. The upper one also limits the cost of a PLAIN login.
 pub const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
-pub const NAME_BYTES_MAX: usize = 512;
+const NAME_BYTES_MAX: usize = 512;
 const SALT_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub fn for_all_mechanisms(password: &str) -> Vec<(ScramMechanism, ScramCredentia
 }
 
 /// Derives the keys of a password with a new salt. Takes milliseconds.
-pub fn from_password(mechanism: ScramMechanism, password: &str, iterations: u32) -> ScramCredential {
+fn from_password(mechanism: ScramMechanism, password: &str, iterations: u32) -> ScramCredential {
     with_salt(mechanism, password.as_bytes(), &salt_from(random::uuid().as_bytes(), b"salt"), iterations)
 }
 
@@ -63,7 +63,7 @@ pub fn from_salted_password(mechanism: ScramMechanism, salted: &[u8], salt: &[u8
 }
 
 /// Whether `stored` was derived from this password. Takes milliseconds.
-pub fn matches_password(mechanism: ScramMechanism, stored: &ScramCredential, password: &[u8]) -> bool {
+pub(crate) fn matches_password(mechanism: ScramMechanism, stored: &ScramCredential, password: &[u8]) -> bool {
     are_equal(&with_salt(mechanism, password, &stored.salt, stored.iterations).stored_key, &stored.stored_key)
 }
 

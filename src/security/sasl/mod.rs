@@ -25,4 +25,4 @@ pub mod token_endpoint;
 pub mod tokens;
 pub mod upkeep;
 pub mod users_file;
-pub mod workers;
+mod workers;

@@ -11,8 +11,8 @@ use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 /// The client's first message: `n,[a=NAME],n=NAME,r=NONCE[,extensions]`.
 pub struct ClientFirst {
     /// The user's name, or the id of a delegation token.
-    pub name: String,
-    pub is_token: bool,
+    pub(crate) name: String,
+    pub(crate) is_token: bool,
     /// The first two attributes, which the final message must repeat: with and without the authorization id. franz-go
     /// leaves that out. This is safe, because the id equals the user's name, which the proof signs.
     headers: [String; 2],
@@ -23,9 +23,9 @@ pub struct ClientFirst {
 
 /// An exchange that waits for the client's proof.
 pub struct Challenge {
-    pub client_first: ClientFirst,
+    pub(crate) client_first: ClientFirst,
     /// The server's first message.
-    pub message: String,
+    pub(crate) message: String,
     /// The client's nonce, followed by the server's.
     nonce: String,
 }

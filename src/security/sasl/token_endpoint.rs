@@ -54,7 +54,7 @@ struct Token {
 }
 
 impl TokenSource {
-    pub fn new(endpoint: TokenEndpoint) -> TokenSource {
+    pub(crate) fn new(endpoint: TokenEndpoint) -> TokenSource {
         TokenSource { endpoint: Arc::new(endpoint), last: Arc::default() }
     }
 
@@ -140,7 +140,7 @@ fn seconds_left(token: &str) -> Option<u64> {
     Some(claims["exp"].as_u64()?.saturating_sub(clock::wall_ms().unsigned_abs() / 1_000))
 }
 
-pub fn form_encoded(text: &str) -> String {
+pub(crate) fn form_encoded(text: &str) -> String {
     let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),

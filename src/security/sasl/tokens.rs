@@ -22,7 +22,7 @@ pub struct TokenRules {
 
 impl TokenRules {
     /// Returns `None` if delegation tokens are off.
-    pub fn of(configs: &BrokerConfigs) -> Result<Option<TokenRules>, ConfigError> {
+    pub(crate) fn of(configs: &BrokerConfigs) -> Result<Option<TokenRules>, ConfigError> {
         let secret_key = configs.text(TOKEN_SECRET_KEY);
         if (1..SECRET_KEY_BYTES_MIN).contains(&secret_key.len()) {
             return Err(ConfigError(format!(

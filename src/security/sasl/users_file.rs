@@ -13,7 +13,7 @@ use std::path::Path;
 pub(super) const USERS_MAX: usize = 100;
 const LINE_FORMAT: &str = "SCRAM-SHA-256$ITERATIONS:SALT$STORED_KEY:SERVER_KEY NAME";
 
-pub type Users = Vec<(String, Vec<(ScramMechanism, ScramCredential)>)>;
+pub(crate) type Users = Vec<(String, Vec<(ScramMechanism, ScramCredential)>)>;
 
 /// Returns the lines of one user.
 pub fn lines(user: &str, credentials: &[(ScramMechanism, ScramCredential)]) -> String {

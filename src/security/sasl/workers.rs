@@ -17,7 +17,7 @@ pub struct Workers {
 }
 
 impl Workers {
-    pub fn new(threads: usize) -> Workers {
+    pub(crate) fn new(threads: usize) -> Workers {
         let lanes = (0..LANES).map(|_| Semaphore::new(threads)).collect();
         Workers { threads: Arc::new(Semaphore::new(threads)), lanes, hasher: RandomState::new() }
     }

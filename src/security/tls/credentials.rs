@@ -45,7 +45,7 @@ pub enum Purpose {
 
 /// The content of a port's files at one moment.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Contents {
+pub(crate) struct Contents {
     certificate: StoreFile,
     /// `None` if the key is in the certificate's file.
     key: Option<StoreFile>,
@@ -68,7 +68,7 @@ pub struct Credentials {
 }
 
 impl PortSettings {
-    pub fn read(&self) -> Result<Contents, TlsError> {
+    pub(crate) fn read(&self) -> Result<Contents, TlsError> {
         let unset = || TlsError::Setting { name: "tls.certificate", reason: "name a PEM file".into() };
         let files = &self.files;
         let certificate = read(files.certificate.as_ref().ok_or_else(unset)?, files.certificate_pem.as_ref())?;
@@ -86,7 +86,7 @@ impl PortSettings {
         Ok(Contents { certificate, key, cas, crl: self.crl.as_deref().map(PemFile::read).transpose()? })
     }
 
-    pub fn credentials(&self, contents: &Contents) -> Result<Credentials, TlsError> {
+    pub(crate) fn credentials(&self, contents: &Contents) -> Result<Credentials, TlsError> {
         let unusable = |reason| FileProblem::Certificate(reason).at(&contents.certificate.path);
         let (store_password, key_password) = (self.files.store_password.as_ref(), self.files.key_password.as_ref());
         let open = |file: &StoreFile| file.identity(store_password.map(Secret::text), key_password.map(Secret::text));
@@ -131,7 +131,7 @@ impl PortSettings {
 
 impl Credentials {
     /// Checks that a CA of this port has signed the chain for use by a client.
-    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    pub(crate) fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), String> {
         let (own, issuers) = chain.split_first().ok_or("the peer showed no certificate")?;
         let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::wall_ms().unsigned_abs()));
         let algorithms = self.algorithms.provider.signature_verification_algorithms.all;
@@ -139,7 +139,11 @@ impl Credentials {
     }
 
     /// Returns the config of a Kafka listener whose broker configs have changed since the node's start.
-    pub fn server_with(&self, algorithms: Option<&Algorithms>, auth: ClientAuth) -> Result<ServerConfig, TlsError> {
+    pub(crate) fn server_with(
+        &self,
+        algorithms: Option<&Algorithms>,
+        auth: ClientAuth,
+    ) -> Result<ServerConfig, TlsError> {
         serve(algorithms.unwrap_or(&self.algorithms), &self.own, &self.trust, auth)
     }
 }

@@ -36,7 +36,7 @@ enum Previous {
 }
 
 /// Returns the same pattern for the regex crate. Anything unknown passes unchanged, so that the crate reports it.
-pub fn translate(pattern: &str) -> String {
+pub(crate) fn translate(pattern: &str) -> String {
     let pattern = expand_quotes(pattern);
     let (mut letters, mut translated) = (pattern.chars().peekable(), String::new());
     let (mut depth, mut previous) = (0_usize, Previous::Other);

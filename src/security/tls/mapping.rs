@@ -10,7 +10,7 @@ use regex::Regex;
 
 /// A list of rules. The first rule whose pattern matches the whole subject decides.
 #[derive(Debug)]
-pub struct MappingRules(Vec<Rule>);
+pub(crate) struct MappingRules(Vec<Rule>);
 
 #[derive(Debug)]
 enum Rule {
@@ -27,7 +27,7 @@ pub enum MappingError {
 }
 
 impl MappingRules {
-    pub fn parse(text: &str) -> Result<MappingRules, TlsError> {
+    pub(crate) fn parse(text: &str) -> Result<MappingRules, TlsError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while rules.is_empty() || !rest.is_empty() {
             let (rule, after) =
@@ -39,7 +39,7 @@ impl MappingRules {
     }
 
     /// Returns the identity of a peer. A peer without a certificate is anonymous.
-    pub fn identity(&self, peer: &Peer) -> Result<Identity, MappingError> {
+    pub(crate) fn identity(&self, peer: &Peer) -> Result<Identity, MappingError> {
         let Some(certificate) = peer.certificates.first() else { return Ok(Identity::anonymous()) };
         let subject = subject::of(certificate).ok_or(MappingError::Malformed)?;
         let name = self.name(&subject).ok_or(MappingError::NoName(subject))?;

@@ -10,7 +10,7 @@ use x509_parser::extensions::GeneralName;
 
 /// Checks that the first certificate is a server's, and has an alternative name that matches one of `patterns`. The
 /// caller verifies the signature.
-pub fn check(patterns: &[String], chain: &[CertificateDer<'_>]) -> Result<(), String> {
+pub(crate) fn check(patterns: &[String], chain: &[CertificateDer<'_>]) -> Result<(), String> {
     let own = chain.first().ok_or("the peer showed no certificate")?;
     let refusal = |why: &str| format!("{:?} is not a node, because {why}", subject::of(own).unwrap_or_default());
     let (_, certificate) = x509_parser::parse_x509_certificate(own).map_err(|_| "the certificate is malformed")?;

@@ -29,7 +29,7 @@ struct History {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reload {
+pub(crate) enum Reload {
     Unchanged,
     Done,
     /// Returned once for each bad content.
@@ -37,7 +37,7 @@ pub enum Reload {
 }
 
 impl WatchedCredentials {
-    pub fn load(settings: PortSettings) -> Result<Arc<WatchedCredentials>, TlsError> {
+    pub(crate) fn load(settings: PortSettings) -> Result<Arc<WatchedCredentials>, TlsError> {
         let in_use = settings.read()?;
         let current = ArcSwap::from_pointee(settings.credentials(&in_use)?);
         let last_read = Some(in_use.clone());
@@ -56,7 +56,7 @@ impl WatchedCredentials {
 
     /// Reads the files, which blocks. A change counts only when two reads in a row agree, because the files are
     /// replaced one by one. Refused files are tried again, because a certificate may become valid later.
-    pub fn reload(&self) -> Reload {
+    pub(crate) fn reload(&self) -> Reload {
         let (read, listener) = (self.settings.read(), &self.settings.name);
         let mut history = self.history.lock();
         self.warn_of_expiry(&mut history);

@@ -18,7 +18,7 @@ const KEYWORDS: [(&str, &str); 9] = [
 ];
 
 /// Returns a name such as `CN=alice,O=Example`, or `None` if the certificate is malformed.
-pub fn of(certificate: &[u8]) -> Option<String> {
+pub(crate) fn of(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let mut parts = Vec::new();
     for part in certificate.subject().iter() {

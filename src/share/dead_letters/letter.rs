@@ -19,7 +19,7 @@ pub(super) struct DeadRecord {
 }
 
 impl DeadRecord {
-    pub fn all_of(run: &DeadRun) -> impl Iterator<Item = DeadRecord> + use<> {
+    pub(crate) fn all_of(run: &DeadRun) -> impl Iterator<Item = DeadRecord> + use<> {
         let (delivery_count, cause) = (run.delivery_count, run.cause);
         let offsets = run.offsets.start.0..run.offsets.end.0;
         offsets.map(move |offset| DeadRecord { offset: Offset(offset), delivery_count, cause })
@@ -42,7 +42,7 @@ pub(super) struct Payload {
 }
 
 impl Payload {
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.key.iter().chain(&self.value).map(Bytes::len).sum()
     }
 }
@@ -60,7 +60,7 @@ impl Origin<'_> {
     /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one.
     ///
     /// A payload that fits into no batch is left out, because the topic would refuse its letter for ever.
-    pub fn batch<'p>(
+    pub(crate) fn batch<'p>(
         &self,
         letters: impl Iterator<Item = (&'p DeadRecord, Payload)>,
         bytes_max: usize,

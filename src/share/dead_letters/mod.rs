@@ -11,7 +11,7 @@
 //! A record stays in the state "archiving" until its letter is replicated. So a letter may be written twice, but is
 //! never lost.
 
-pub mod letter;
+pub(crate) mod letter;
 mod originals;
 pub mod target;
 pub mod writer;

@@ -19,7 +19,11 @@ const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Returns the payloads of the first of the ascending `offsets`: at least one, and about `bytes_max` at most.
 ///
 /// A record that is deleted, compacted away or damaged beyond repair has an empty payload. Errors pass by themselves.
-pub fn read(partition: &Partition, offsets: &[Offset], bytes_max: usize) -> Result<Vec<Payload>, PartitionError> {
+pub(crate) fn read(
+    partition: &Partition,
+    offsets: &[Offset],
+    bytes_max: usize,
+) -> Result<Vec<Payload>, PartitionError> {
     let mut found = FoundPayloads { offsets, payloads: Vec::new(), bytes: 0, bytes_max };
     while let Some(offset) = found.wanted() {
         let request = ReadRequest {

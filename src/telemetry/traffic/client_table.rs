@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The clients that stay when the table is pruned. It is pruned when it holds a quarter more.
-pub const CLIENTS_KEPT: usize = 2_000;
+const CLIENTS_KEPT: usize = 2_000;
 /// The most topics that are listed for one client.
-pub const TOPICS_MAX: usize = 32;
+const TOPICS_MAX: usize = 32;
 /// Traffic loses half of its weight in this time.
 const HALF_LIFE_MS: f64 = 300_000.0;
 /// A request weighs as much as this many bytes, so that a client without records can be busy too.
@@ -105,7 +105,7 @@ pub(super) struct ClientTable {
 }
 
 impl ClientTable {
-    pub fn add(&mut self, key: &ClientKey, host: IpAddr, counts: &ClientCounts, now_ms: i64) {
+    pub(crate) fn add(&mut self, key: &ClientKey, host: IpAddr, counts: &ClientCounts, now_ms: i64) {
         let client = self.clients.entry(key.clone()).or_insert_with(|| {
             self.serials += 1;
             let (key, serial, counts) = (key.clone(), self.serials, ClientCounts::default());
@@ -126,7 +126,7 @@ impl ClientTable {
         self.clients.extend(clients.into_iter().take(CLIENTS_KEPT).map(|(_, client)| (client.key.clone(), client)));
     }
 
-    pub fn clients(&self) -> impl Iterator<Item = &ClientTraffic> {
+    pub(crate) fn clients(&self) -> impl Iterator<Item = &ClientTraffic> {
         self.clients.values()
     }
 }

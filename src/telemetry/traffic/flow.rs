@@ -20,7 +20,7 @@ impl Flow {
         Flow { bytes_out: bytes, records_out: records, ..Flow::default() }
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes_in.saturating_add(self.bytes_out)
     }
 }
@@ -38,12 +38,12 @@ impl std::ops::AddAssign for Flow {
 pub(super) struct AtomicFlow([AtomicU64; 4]);
 
 impl AtomicFlow {
-    pub const fn new() -> AtomicFlow {
+    pub(crate) const fn new() -> AtomicFlow {
         AtomicFlow([const { AtomicU64::new(0) }; 4])
     }
 
     #[inline]
-    pub fn add(&self, flow: Flow) {
+    pub(crate) fn add(&self, flow: Flow) {
         for (counter, more) in self.0.iter().zip([flow.bytes_in, flow.records_in, flow.bytes_out, flow.records_out]) {
             if more > 0 {
                 counter.fetch_add(more, Relaxed);
@@ -51,7 +51,7 @@ impl AtomicFlow {
         }
     }
 
-    pub fn read(&self) -> Flow {
+    pub(crate) fn read(&self) -> Flow {
         let [bytes_in, records_in, bytes_out, records_out] = self.0.each_ref().map(|counter| counter.load(Relaxed));
         Flow { bytes_in, records_in, bytes_out, records_out }
     }

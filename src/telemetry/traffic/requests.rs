@@ -20,7 +20,7 @@ pub struct Api {
 impl Api {
     pub const PRODUCE: Api = Api { key: 0, is_from_broker: false };
     pub const FETCH: Api = Api { key: 1, is_from_broker: false };
-    pub const REPLICA_FETCH: Api = Api { key: 1, is_from_broker: true };
+    const REPLICA_FETCH: Api = Api { key: 1, is_from_broker: true };
     /// The APIs that carry records. Each has histograms of its stages, and all other APIs share one set.
     pub const STAGED: [Api; 3] = [Api::PRODUCE, Api::FETCH, Api::REPLICA_FETCH];
 

@@ -32,7 +32,7 @@ const BOUNDS: Bounds = Bounds { table_bytes: 500, partitions_bytes: 25 };
 const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub struct Outside {
+pub(crate) struct Outside {
     now_ms: i64,
     last_id: i64,
     held: BTreeSet<String>,
@@ -51,7 +51,7 @@ impl Outside {
         self.log.last().map_or(Offset::ZERO, |(end, _)| *end)
     }
 
-    pub fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.steps_max == Some(self.steps)
     }
 
@@ -105,20 +105,20 @@ impl Environment for Mutex<Outside> {
     }
 }
 
-pub struct World {
+pub(crate) struct World {
     pub outside: Arc<Mutex<Outside>>,
     state: Arc<StatePartition>,
     id: String,
 }
 
 impl World {
-    pub fn empty() -> World {
+    pub(crate) fn empty() -> World {
         let outside = Arc::new(Mutex::new(Outside::default()));
         World { state: StatePartition::start(outside.clone(), Table::default(), BOUNDS), outside, id: "a".into() }
     }
 
     /// Performs one command, and returns everything that followed from it.
-    pub async fn act(&mut self, line: &str) -> Vec<String> {
+    pub(crate) async fn act(&mut self, line: &str) -> Vec<String> {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["hold", kind] => assert!(self.outside.lock().held.insert(kind.to_string())),
             ["release", kind] => assert!(self.outside.lock().held.remove(kind)),

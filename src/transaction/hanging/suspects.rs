@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The memory of the background check. `Id` names an open transaction.
-pub struct Suspects<Id> {
+pub(crate) struct Suspects<Id> {
     /// `None`: only operators abort.
     abort_after: Option<Duration>,
     open: BTreeSet<Id>,
     hanging_since: BTreeMap<Id, Instant>,
 }
 
-pub struct Findings<Id> {
+pub(crate) struct Findings<Id> {
     /// Transactions that did not hang at the check before.
     pub new: BTreeSet<Id>,
     /// Transactions to abort. None of them is new: a deposed coordinator may give one outdated answer.
@@ -19,12 +19,12 @@ pub struct Findings<Id> {
 }
 
 impl<Id: Ord + Copy> Suspects<Id> {
-    pub fn new(abort_after: Option<Duration>) -> Self {
+    pub(crate) fn new(abort_after: Option<Duration>) -> Self {
         Suspects { abort_after, open: BTreeSet::new(), hanging_since: BTreeMap::new() }
     }
 
     /// Takes all open transactions, and returns those that were open at the last check too. Short ones cost no request.
-    pub fn note_open(&mut self, open: BTreeSet<Id>) -> BTreeSet<Id> {
+    pub(crate) fn note_open(&mut self, open: BTreeSet<Id>) -> BTreeSet<Id> {
         self.hanging_since.retain(|id, _| open.contains(id));
         let lasting = &open & &self.open;
         self.open = open;
@@ -32,7 +32,7 @@ impl<Id: Ord + Copy> Suspects<Id> {
     }
 
     /// Takes all transactions that hang now.
-    pub fn note_hanging(&mut self, mut hanging: BTreeSet<Id>, now: Instant) -> Findings<Id> {
+    pub(crate) fn note_hanging(&mut self, mut hanging: BTreeSet<Id>, now: Instant) -> Findings<Id> {
         self.hanging_since.retain(|id, _| hanging.remove(id));
         let is_due = |since: Instant| self.abort_after.is_some_and(|after| now.duration_since(since) >= after);
         let due = self.hanging_since.iter().filter(|(_, since)| is_due(**since)).map(|(id, _)| *id).collect();
@@ -40,7 +40,7 @@ impl<Id: Ord + Copy> Suspects<Id> {
         Findings { new: hanging, due }
     }
 
-    pub fn hanging_count(&self) -> usize {
+    pub(crate) fn hanging_count(&self) -> usize {
         self.hanging_since.len()
     }
 }

@@ -30,7 +30,7 @@ impl Api {
         (self.min..=self.max).contains(&version)
     }
 
-    pub fn is_flexible(&self, version: i16) -> bool {
+    pub(crate) fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
     }
 }
@@ -53,9 +53,9 @@ pub trait Declared: Message + Encodable + Decodable + Default + Debug {
 /// The encoder and the decoder that `structs!` has derived for a message.
 pub struct OwnCodec<M> {
     /// The first version that they are used for.
-    pub since: i16,
-    pub put: fn(&M, &mut Output, i16),
-    pub take: fn(&mut Bytes, i16) -> Result<M>,
+    pub(crate) since: i16,
+    pub(crate) put: fn(&M, &mut Output, i16),
+    pub(crate) take: fn(&mut Bytes, i16) -> Result<M>,
 }
 
 pub trait HasErrorCodes {

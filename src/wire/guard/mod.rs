@@ -12,6 +12,7 @@
 mod tests;
 mod walk;
 
-pub use walk::{
-    GuardError, REQUEST_ELEMENTS_MAX, RESPONSE_ELEMENTS_MAX, check_request, check_response, find_throttle_time,
-};
+#[cfg(test)]
+pub(crate) use walk::REQUEST_ELEMENTS_MAX;
+pub(crate) use walk::find_throttle_time;
+pub use walk::{GuardError, check_request, check_response};

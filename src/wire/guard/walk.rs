@@ -5,11 +5,11 @@ use crate::layout::{Field, Kind};
 
 /// The most array elements and tagged fields that one request may hold in all. The largest decoded element takes a
 /// few hundred bytes, so the decoder allocates at most tens of MiB for one request.
-pub const REQUEST_ELEMENTS_MAX: usize = 200_000;
+pub(crate) const REQUEST_ELEMENTS_MAX: usize = 200_000;
 
 /// The same limit for a response. It is higher, because we chose the cluster that sends it, and Metadata of 100,000
 /// partitions must pass.
-pub const RESPONSE_ELEMENTS_MAX: usize = 4_000_000;
+pub(crate) const RESPONSE_ELEMENTS_MAX: usize = 4_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
@@ -44,7 +44,7 @@ pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), GuardEr
 }
 
 /// Returns the position of the four bytes of `throttle_time_ms` in a response's body, if this version has them.
-pub fn find_throttle_time(key: i16, version: i16, body: &[u8]) -> Option<usize> {
+pub(crate) fn find_throttle_time(key: i16, version: i16, body: &[u8]) -> Option<usize> {
     let api = apis::get(key)?;
     let mut walk = Walk::new(api, version, body, usize::MAX);
     for field in api.response.iter().filter(|field| field.tag.is_none() && field.is_in(version)) {

@@ -33,7 +33,7 @@ struct Comparison<'a> {
 }
 
 /// The link copies metadata every few seconds. So while it runs, a difference counts only if it outlasts the wait.
-pub async fn compare(
+pub(crate) async fn compare(
     links: &Links,
     request: VerifyMirrorMetadataRequest,
 ) -> Result<VerifyMirrorMetadataResponse, Status> {

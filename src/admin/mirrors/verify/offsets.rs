@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The source's offsets in the first round, by group, topic and partition. A running group is always ahead of its copy,
 /// so the copy is right once it has reached these.
-pub type FirstSeen = BTreeMap<(String, String, i32), Offset>;
+pub(crate) type FirstSeen = BTreeMap<(String, String, i32), Offset>;
 
-pub struct OffsetComparison<'a> {
+pub(crate) struct OffsetComparison<'a> {
     pub links: &'a Links,
     pub selection: &'a Selection,
     pub source: &'a Source,
@@ -28,7 +28,7 @@ pub struct OffsetComparison<'a> {
 }
 
 impl OffsetComparison<'_> {
-    pub async fn run(&self, first_seen: &mut FirstSeen, outcome: &mut Outcome) {
+    pub(crate) async fn run(&self, first_seen: &mut FirstSeen, outcome: &mut Outcome) {
         if !self.selection.copies_groups() {
             return outcome.note("group offsets", "not compared, because the link copies none");
         }

@@ -7,7 +7,7 @@ use std::fmt::Display;
 const REMARKS_MAX: usize = 200;
 
 #[derive(Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub compared: MirrorCompared,
     differences: Remarks,
     unchecked: Remarks,
@@ -21,28 +21,28 @@ struct Remarks {
 }
 
 impl Outcome {
-    pub fn differs(&mut self, subject: impl Display, text: impl Display) {
+    pub(crate) fn differs(&mut self, subject: impl Display, text: impl Display) {
         self.differences.add(subject, text);
     }
 
     /// Adds something that should have been compared, and could not be.
-    pub fn unchecked(&mut self, subject: impl Display, text: impl Display) {
+    pub(crate) fn unchecked(&mut self, subject: impl Display, text: impl Display) {
         self.unchecked.add(subject, text);
     }
 
-    pub fn note(&mut self, subject: impl Display, text: impl Display) {
+    pub(crate) fn note(&mut self, subject: impl Display, text: impl Display) {
         self.notes.add(subject, text);
     }
 
-    pub fn has_differences(&self) -> bool {
+    pub(crate) fn has_differences(&self) -> bool {
         !self.differences.listed.is_empty()
     }
 
-    pub fn has_unchecked(&self) -> bool {
+    pub(crate) fn has_unchecked(&self) -> bool {
         !self.unchecked.listed.is_empty()
     }
 
-    pub fn into_response(self, source_ends: Vec<MirrorSourceEnd>) -> VerifyMirrorMetadataResponse {
+    pub(crate) fn into_response(self, source_ends: Vec<MirrorSourceEnd>) -> VerifyMirrorMetadataResponse {
         VerifyMirrorMetadataResponse {
             compared: Some(self.compared),
             differences: self.differences.into_list(),

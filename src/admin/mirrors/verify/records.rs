@@ -19,7 +19,7 @@ use tonic::Status;
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(60));
 
 /// `turns` bounds the memory and the threads that comparisons take on this node.
-pub async fn step(
+pub(crate) async fn step(
     links: &Links,
     turns: &Semaphore,
     request: FindMirrorDifferencesRequest,

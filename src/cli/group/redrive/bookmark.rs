@@ -19,7 +19,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const TURN_LOST: &str = "this run was cut off for too long, and another one may have taken its turn";
 
-pub struct Bookmark {
+pub(crate) struct Bookmark {
     member: Member,
     /// `None` in a run that only counts, and so stores nothing.
     heartbeats: Option<JoinHandle<()>>,
@@ -27,7 +27,7 @@ pub struct Bookmark {
 
 impl Bookmark {
     /// With `is_executed`, waits until no other run of this share group is under way.
-    pub async fn open(letters: &Metadata, group: &str, is_executed: bool) -> anyhow::Result<Bookmark> {
+    pub(crate) async fn open(letters: &Metadata, group: &str, is_executed: bool) -> anyhow::Result<Bookmark> {
         let name = format!("{REDRIVE_GROUP_PREFIX}{group}");
         let mut member = Member::new(letters, &name);
         if !is_executed {
@@ -55,24 +55,24 @@ impl Bookmark {
         Ok(Bookmark { member, heartbeats: Some(heartbeats) })
     }
 
-    pub async fn positions(&mut self, partitions: &[usize]) -> anyhow::Result<Positions> {
+    pub(crate) async fn positions(&mut self, partitions: &[usize]) -> anyhow::Result<Positions> {
         self.member.committed(partitions).await
     }
 
     /// Fails if this run is no longer the group's member.
-    pub async fn check_turn(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn check_turn(&mut self) -> anyhow::Result<()> {
         ensure!(self.heartbeats.is_none() || self.member.heartbeat().await?, "{TURN_LOST}");
         Ok(())
     }
 
-    pub async fn store(&mut self, partition: usize, next: i64) -> anyhow::Result<()> {
+    pub(crate) async fn store(&mut self, partition: usize, next: i64) -> anyhow::Result<()> {
         let positions = Positions::from([(partition, next)]);
         ensure!(self.heartbeats.is_none() || self.member.commit_lasting(&positions).await?, "{TURN_LOST}");
         Ok(())
     }
 
     /// Gives the turn to the next run. If that fails, the session ends by itself.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         if let Some(heartbeats) = self.heartbeats {
             heartbeats.abort();
             drop(timeout(LEAVE_TIMEOUT, self.member.leave()).await);

@@ -12,7 +12,7 @@ const REDRIVE_OFFSET_HEADER: &str = "__dlq.redrive.offset";
 
 /// The place of a dead record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SourcePlace {
+pub(crate) struct SourcePlace {
     pub topic: String,
     /// `None` in a letter of Kafka or of release 0.4.
     pub topic_id: Option<String>,
@@ -26,7 +26,7 @@ impl fmt::Display for SourcePlace {
     }
 }
 
-pub struct Letter<'a> {
+pub(crate) struct Letter<'a> {
     pub source: SourcePlace,
     group: &'a str,
     record: &'a ReceivedRecord,
@@ -34,7 +34,7 @@ pub struct Letter<'a> {
 
 /// The result of looking for a dead record in its topic.
 #[derive(Clone, Copy, Debug)]
-pub enum Original<'a> {
+pub(crate) enum Original<'a> {
     Found(&'a ReceivedRecord),
     /// The log no longer reaches to the offset, or the topic is gone.
     Deleted,
@@ -44,7 +44,7 @@ pub enum Original<'a> {
 
 impl<'a> Letter<'a> {
     /// Returns `None` unless the record is a letter of this group.
-    pub fn of(record: &'a ReceivedRecord, group: &'a str) -> Option<Letter<'a>> {
+    pub(crate) fn of(record: &'a ReceivedRecord, group: &'a str) -> Option<Letter<'a>> {
         let header = |name: &str| {
             let (_, value) = record.headers.iter().find(|(key, _)| key[..] == *name.as_bytes())?;
             str::from_utf8(value.as_deref()?).ok()
@@ -59,7 +59,7 @@ impl<'a> Letter<'a> {
     }
 
     /// Prefers the original, because a letter's copy has no headers. Returns `None` if nothing is left to send.
-    pub fn record_to_send(&self, original: Original<'_>) -> Option<RecordToSend> {
+    pub(crate) fn record_to_send(&self, original: Original<'_>) -> Option<RecordToSend> {
         let (record, mut headers) = match original {
             Original::Found(found) if self.describes(found) => (found, found.headers.clone()),
             Original::Found(_) | Original::Deleted if self.has_copy() => (self.record, Vec::new()),
@@ -72,7 +72,7 @@ impl<'a> Letter<'a> {
         Some(RecordToSend { key: record.key.clone(), value: record.value.clone(), headers, ..RecordToSend::default() })
     }
 
-    pub fn has_copy(&self) -> bool {
+    pub(crate) fn has_copy(&self) -> bool {
         self.record.key.is_some() || self.record.value.is_some()
     }
 

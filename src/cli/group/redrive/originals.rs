@@ -13,7 +13,7 @@ const FETCH_BYTES_MAX: i32 = 256 << 10;
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Looks up offsets of one partition. Ascending neighbours share a fetch.
-pub struct Originals {
+pub(crate) struct Originals {
     leader: Leader,
     fetched: Option<Fetched>,
     /// The offset at which `fetched` begins.
@@ -21,11 +21,11 @@ pub struct Originals {
 }
 
 impl Originals {
-    pub fn new(metadata: &Metadata, partition: usize) -> Originals {
+    pub(crate) fn new(metadata: &Metadata, partition: usize) -> Originals {
         Originals { leader: Leader::new(metadata.clone(), partition), fetched: None, from: 0 }
     }
 
-    pub async fn find(&mut self, offset: i64) -> anyhow::Result<Original<'_>> {
+    pub(crate) async fn find(&mut self, offset: i64) -> anyhow::Result<Original<'_>> {
         if self.fetched.as_ref().is_none_or(|fetched| !(self.from..fetched.next).contains(&offset)) {
             self.from = offset;
             self.fetched = match fetch_patiently(&mut self.leader, offset, FETCH_BYTES_MAX).await {
@@ -48,7 +48,7 @@ impl Originals {
 }
 
 /// Repeats a fetch until it brings batches, or until `position` is no longer below the last stable offset.
-pub async fn fetch_patiently(leader: &mut Leader, position: i64, bytes_max: i32) -> anyhow::Result<Fetched> {
+pub(crate) async fn fetch_patiently(leader: &mut Leader, position: i64, bytes_max: i32) -> anyhow::Result<Fetched> {
     let until = Instant::now() + FETCH_DEADLINE;
     let mut is_end_certain = false;
     while Instant::now() < until {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const OTHER_GROUPS_MAX: u32 = 50;
 
 #[derive(Debug, Default)]
-pub struct Report {
+pub(crate) struct Report {
     pub group: String,
     pub dead_letter_topic: String,
     pub is_executed: bool,
@@ -35,7 +35,7 @@ pub struct Report {
 }
 
 #[derive(Debug, Default)]
-pub struct TopicReport {
+pub(crate) struct TopicReport {
     records: u64,
     is_compacted: bool,
     /// The group has no start in the topic yet, and may choose one behind these records.
@@ -45,19 +45,19 @@ pub struct TopicReport {
 }
 
 impl Report {
-    pub fn add(&mut self, topic: &str, records: u64, is_compacted: bool) {
+    pub(crate) fn add(&mut self, topic: &str, records: u64, is_compacted: bool) {
         if records > 0 {
             let report = self.topics.entry(topic.to_string()).or_default();
             (report.records, report.is_compacted) = (report.records + records, is_compacted);
         }
     }
 
-    pub fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.topics.values().map(|topic| topic.records).sum()
     }
 
     /// Asks the admin port, if the command knows one and may use it. Groups with `ignored_prefix` are left out.
-    pub async fn find_other_groups(&mut self, access: &ClusterAccess, ignored_prefix: &str) {
+    pub(crate) async fn find_other_groups(&mut self, access: &ClusterAccess, ignored_prefix: &str) {
         if self.topics.is_empty() || access.admin.is_empty() {
             return;
         }
@@ -72,7 +72,7 @@ impl Report {
     }
 
     /// Asks the admin port, if the command knows one and may use it.
-    pub async fn find_waiting_letters(&mut self, access: &ClusterAccess) {
+    pub(crate) async fn find_waiting_letters(&mut self, access: &ClusterAccess) {
         if access.admin.is_empty() {
             return;
         }
@@ -81,7 +81,7 @@ impl Report {
         self.waiting = queue.map(|queue| queue.archiving);
     }
 
-    pub fn print(&self, format: Format) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, format: Format) -> anyhow::Result<()> {
         match format {
             Format::Json => output::json(&self.to_json())?,
             Format::Table => self.lines().into_iter().try_for_each(output::line)?,

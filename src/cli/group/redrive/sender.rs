@@ -25,7 +25,7 @@ const SOURCES_MAX: usize = 64;
 const NAMED_MAX: u64 = 20;
 
 /// The operator's choices about letters.
-pub struct Rules {
+pub(crate) struct Rules {
     /// The topic that gets all records, in place of their own.
     pub to: Option<Arc<OpenTopic>>,
     /// The topics in which the group has offsets.
@@ -35,7 +35,7 @@ pub struct Rules {
     pub skips_refused: bool,
 }
 
-pub struct Sender {
+pub(crate) struct Sender {
     pub report: Report,
     rules: Rules,
     topics: Topics,
@@ -88,13 +88,13 @@ struct Output {
 }
 
 impl Sender {
-    pub fn new(topics: Topics, rules: Rules, report: Report) -> Sender {
+    pub(crate) fn new(topics: Topics, rules: Rules, report: Report) -> Sender {
         Sender { report, rules, topics, sources: BTreeMap::new(), seen: HashSet::new() }
     }
 
     /// Sends the records of the first letters. Returns how many letters are done, and the failure of the next one. All
     /// in-sync replicas have the records of those that are done.
-    pub async fn send(&mut self, partition: usize, letters: &[ReceivedRecord]) -> (usize, anyhow::Result<()>) {
+    pub(crate) async fn send(&mut self, partition: usize, letters: &[ReceivedRecord]) -> (usize, anyhow::Result<()>) {
         if self.seen.len() > REMEMBERED_MAX {
             self.seen.clear();
         }

@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The most topics that are kept. Each has a connection, and letters may name any number.
 const KEPT_MAX: usize = 100;
 
-pub struct OpenTopic {
+pub(crate) struct OpenTopic {
     pub metadata: Metadata,
     /// As dead letters write it.
     pub id: String,
@@ -37,13 +37,13 @@ pub struct OpenTopic {
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {config} of '{topic}': {reason}")]
-pub struct Denied {
+pub(crate) struct Denied {
     config: &'static str,
     topic: String,
     reason: String,
 }
 
-pub struct Topics {
+pub(crate) struct Topics {
     access: ClusterAccess,
     broker: AnyBroker,
     /// `None` for a topic that does not exist.
@@ -51,12 +51,12 @@ pub struct Topics {
 }
 
 impl Topics {
-    pub fn new(access: ClusterAccess, broker: AnyBroker) -> Topics {
+    pub(crate) fn new(access: ClusterAccess, broker: AnyBroker) -> Topics {
         Topics { access, broker, kept: BTreeMap::new() }
     }
 
     /// Returns `None` if the topic does not exist.
-    pub async fn open(&mut self, name: &str) -> anyhow::Result<Option<Arc<OpenTopic>>> {
+    pub(crate) async fn open(&mut self, name: &str) -> anyhow::Result<Option<Arc<OpenTopic>>> {
         if let Some(known) = self.kept.get(name) {
             return Ok(known.clone());
         }
@@ -88,7 +88,7 @@ impl Topics {
 }
 
 /// Returns the topics in which a share group has offsets. `metadata` may be that of any topic.
-pub async fn read_by(group: &str, metadata: &Metadata) -> anyhow::Result<BTreeSet<String>> {
+pub(crate) async fn read_by(group: &str, metadata: &Metadata) -> anyhow::Result<BTreeSet<String>> {
     let wanted = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest { groups: vec![wanted] };
     let code_of =
@@ -100,7 +100,7 @@ pub async fn read_by(group: &str, metadata: &Metadata) -> anyhow::Result<BTreeSe
 }
 
 /// Returns one config of a topic or group; `None` if it has no value, or the topic does not exist.
-pub async fn config_of(
+pub(crate) async fn config_of(
     broker: &mut AnyBroker,
     kind: i8,
     name: &str,

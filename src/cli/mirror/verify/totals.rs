@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub partitions: u64,
     pub batches: u64,
     pub records: u64,
@@ -28,13 +28,13 @@ pub struct Totals {
     pub notes: Vec<MirrorRemark>,
 }
 
-pub fn remark(subject: impl Into<String>, text: impl Into<String>) -> MirrorRemark {
+pub(crate) fn remark(subject: impl Into<String>, text: impl Into<String>) -> MirrorRemark {
     MirrorRemark { subject: subject.into(), text: text.into() }
 }
 
 impl Totals {
     /// Prints the outcome. Fails unless something was compared, nothing differs, and nothing was left unchecked.
-    pub fn report(mut self, link: &str, format: Format) -> anyhow::Result<()> {
+    pub(crate) fn report(mut self, link: &str, format: Format) -> anyhow::Result<()> {
         self.differences.sort();
         if self.partitions == 0 {
             self.unchecked.push(remark("records", "no partition was compared"));

@@ -4,7 +4,7 @@ use super::draft::Draft;
 use super::layout::{Mobility, Reason, Tolerance};
 use super::pairs::Goal;
 
-pub const GOAL: Goal = Goal { load: |load| load.bytes, differ: Tolerance::bytes_differ, step };
+pub(crate) const GOAL: Goal = Goal { load: |load| load.bytes, differ: Tolerance::bytes_differ, step };
 
 /// The smallest replicas of the emptier broker that are tried for an exchange.
 const EXCHANGES_MAX: usize = 8;

@@ -6,17 +6,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For each broker: the brokers that could take a leadership from it, each with the partitions in question.
-pub struct Chains(Vec<BTreeMap<usize, BTreeSet<usize>>>);
+pub(crate) struct Chains(Vec<BTreeMap<usize, BTreeSet<usize>>>);
 
 impl Chains {
-    pub fn of(draft: &Draft<'_>) -> Chains {
+    pub(crate) fn of(draft: &Draft<'_>) -> Chains {
         let mut chains = Chains(vec![BTreeMap::new(); draft.loads.len()]);
         (0..draft.replicas.len()).for_each(|partition| chains.link(draft, partition));
         chains
     }
 
     /// Passes leaderships on until no chain is left between brokers that differ by more than the tolerance.
-    pub fn pass_on_all(mut self, draft: &mut Draft<'_>, tolerance: Tolerance) {
+    pub(crate) fn pass_on_all(mut self, draft: &mut Draft<'_>, tolerance: Tolerance) {
         while let Some(chain) = self.find(draft, tolerance) {
             let difference = draft.difference(chain[0], chain[chain.len() - 1], |load| load.leaders);
             // Begin at the end, so that no change takes away the partition of a later link.
@@ -30,7 +30,7 @@ impl Chains {
     }
 
     /// Returns a shortest chain from a broker with many leaders to one with too few in comparison.
-    pub fn find(&self, draft: &Draft<'_>, tolerance: Tolerance) -> Option<Vec<usize>> {
+    pub(crate) fn find(&self, draft: &Draft<'_>, tolerance: Tolerance) -> Option<Vec<usize>> {
         let leaders = |broker: usize| draft.loads[broker].leaders;
         let mut starts = draft.brokers.clone();
         starts.sort_by_key(|broker| Reverse(leaders(*broker)));

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 /// topics among replicas of one size.
 type Entry = (u64, u32, usize);
 
-pub struct Draft<'a> {
+pub(crate) struct Draft<'a> {
     pub layout: &'a Layout,
     pub tolerance: Tolerance,
     /// The replicas of each partition after the steps so far.
@@ -29,7 +29,7 @@ pub struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(layout: &'a Layout, tolerance: Tolerance) -> Draft<'a> {
+    pub(crate) fn new(layout: &'a Layout, tolerance: Tolerance) -> Draft<'a> {
         let mut movable = vec![Vec::new(); layout.brokers.len()];
         let mut by_topic = vec![HashMap::new(); layout.brokers.len()];
         for (number, partition) in layout.partitions.iter().enumerate() {
@@ -55,70 +55,70 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub fn rack(&self, broker: usize) -> usize {
+    pub(crate) fn rack(&self, broker: usize) -> usize {
         self.layout.brokers[broker].rack
     }
 
-    pub fn bytes(&self, partition: usize) -> u64 {
+    pub(crate) fn bytes(&self, partition: usize) -> u64 {
         self.layout.partitions[partition].bytes
     }
 
-    pub fn room_bytes(&self, broker: usize) -> u64 {
+    pub(crate) fn room_bytes(&self, broker: usize) -> u64 {
         self.room_bytes[broker]
     }
 
-    pub fn is_changed(&self, partition: usize) -> bool {
+    pub(crate) fn is_changed(&self, partition: usize) -> bool {
         self.reasons[partition].is_some()
     }
 
-    pub fn replicas_in_rack(&self, partition: usize, rack: usize) -> usize {
+    pub(crate) fn replicas_in_rack(&self, partition: usize, rack: usize) -> usize {
         self.replicas[partition].iter().filter(|broker| self.rack(**broker) == rack).count()
     }
 
     /// Tells whether the partition stays as well spread over racks if its replica on `from` goes to `rack`.
-    pub fn keeps_spread(&self, partition: usize, from: usize, rack: usize) -> bool {
+    pub(crate) fn keeps_spread(&self, partition: usize, from: usize, rack: usize) -> bool {
         let own = self.rack(from);
         own == rack || self.replicas_in_rack(partition, rack) < self.replicas_in_rack(partition, own)
     }
 
-    pub fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
+    pub(crate) fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
         self.bytes(partition) < self.room_bytes[to]
             && !self.replicas[partition].contains(&to)
             && self.keeps_spread(partition, from, self.rack(to))
     }
 
     /// Returns how many more replicas of the partition's topic `from` has than `to`.
-    pub fn topic_surplus(&self, partition: usize, from: usize, to: usize) -> i64 {
+    pub(crate) fn topic_surplus(&self, partition: usize, from: usize, to: usize) -> i64 {
         let topic = self.layout.partitions[partition].topic;
         let count = |broker: usize| self.by_topic[broker].get(&topic).copied().unwrap_or(0);
         count(from) - count(to)
     }
 
     /// Returns the movable partitions on a broker with at least `bytes`, the smallest first.
-    pub fn at_least(&self, broker: usize, bytes: u64) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn at_least(&self, broker: usize, bytes: u64) -> impl Iterator<Item = usize> + '_ {
         self.movable[broker].range((bytes, 0, 0)..).map(|entry| entry.2)
     }
 
     /// Returns the movable partitions on a broker with less than `bytes`, the largest first.
-    pub fn below(&self, broker: usize, bytes: u64) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn below(&self, broker: usize, bytes: u64) -> impl Iterator<Item = usize> + '_ {
         self.movable[broker].range(..(bytes, 0, 0)).rev().map(|entry| entry.2)
     }
 
     /// Draws up to `count` movable partitions of any size from a broker. Each step on the broker changes the draw.
-    pub fn sample(&self, broker: usize, count: usize) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn sample(&self, broker: usize, count: usize) -> impl Iterator<Item = usize> + '_ {
         let entries = &self.movable_at_first[broker];
         let first = self.loads[broker].replicas as usize * count;
         let drawn = (first..first + count.min(entries.len())).map(|draw| scatter(draw) as usize % entries.len());
         drawn.map(|at| entries[at].2).filter(move |partition| self.replicas[*partition].contains(&broker))
     }
 
-    pub fn difference(&self, from: usize, to: usize, load: fn(&BrokerLoad) -> u64) -> Difference {
+    pub(crate) fn difference(&self, from: usize, to: usize, load: fn(&BrokerLoad) -> u64) -> Difference {
         Difference { from, to, from_load: load(&self.loads[from]), to_load: load(&self.loads[to]) }
     }
 
     /// Moves one replica, which keeps its place in the partition's order. `from` gains no room by it, because its space
     /// is free only once the copy is complete.
-    pub fn move_replica(&mut self, partition: usize, from: usize, to: usize, reason: Reason) {
+    pub(crate) fn move_replica(&mut self, partition: usize, from: usize, to: usize, reason: Reason) {
         let place = self.replicas[partition].iter().position(|broker| *broker == from).expect("a replica of `from`");
         self.replicas[partition][place] = to;
         let (bytes, leads) = (self.bytes(partition), u64::from(place == 0));
@@ -140,7 +140,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the followers that may become the partition's preferred leader.
-    pub fn possible_leaders(&self, partition: usize) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn possible_leaders(&self, partition: usize) -> impl Iterator<Item = usize> + '_ {
         let replicas = &self.replicas[partition];
         let takes_part = |broker: &usize| self.layout.brokers[*broker].takes_part;
         let is_pinned = self.layout.partitions[partition].mobility == Mobility::Pinned;
@@ -149,7 +149,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Makes the replica on `to` the preferred leader, in order to narrow `difference`.
-    pub fn prefer(&mut self, partition: usize, to: usize, difference: Difference) {
+    pub(crate) fn prefer(&mut self, partition: usize, to: usize, difference: Difference) {
         let from = self.replicas[partition][0];
         let place = self.replicas[partition].iter().position(|broker| *broker == to).expect("a replica of `to`");
         self.note_reason(partition, Reason::Leaders(difference));
@@ -166,7 +166,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns one move for each partition that ends with other brokers or another preferred leader.
-    pub fn into_moves(mut self) -> Vec<Move> {
+    pub(crate) fn into_moves(mut self) -> Vec<Move> {
         let to_move = |partition: &usize| {
             let (before, after) = (&self.layout.partitions[*partition].replicas, &mut self.replicas[*partition]);
             let differs = before.first() != after.first() || after.iter().any(|broker| !before.contains(broker));

@@ -62,7 +62,7 @@ impl Tolerance {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BrokerLoad {
+pub(crate) struct BrokerLoad {
     pub replicas: u64,
     /// Partitions whose preferred leader the broker is.
     pub leaders: u64,
@@ -71,7 +71,7 @@ pub struct BrokerLoad {
 
 impl Layout {
     /// Returns the load of each broker.
-    pub fn loads(&self) -> Vec<BrokerLoad> {
+    pub(crate) fn loads(&self) -> Vec<BrokerLoad> {
         let mut loads = vec![BrokerLoad::default(); self.brokers.len()];
         for partition in &self.partitions {
             for (place, broker) in partition.replicas.iter().enumerate() {
@@ -84,7 +84,7 @@ impl Layout {
     }
 
     /// Changes the placement as the moves would.
-    pub fn apply(&mut self, moves: &[Move]) {
+    pub(crate) fn apply(&mut self, moves: &[Move]) {
         for planned in moves {
             self.partitions[planned.partition].replicas.clone_from(&planned.replicas);
         }
@@ -94,14 +94,14 @@ impl Layout {
 /// The new replicas of one partition. A plan has at most one move for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    pub partition: usize,
-    pub replicas: Vec<usize>,
-    pub reason: Reason,
+    pub(crate) partition: usize,
+    pub(crate) replicas: Vec<usize>,
+    pub(crate) reason: Reason,
 }
 
 /// The reason for a move. Loads are those at the move's place in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub(crate) enum Reason {
     /// The rack of `from` has more replicas of the partition than it needs to.
     Rack {
         from: usize,
@@ -119,7 +119,7 @@ pub enum Reason {
 
 /// Two brokers with their loads. The broker `from` has the larger one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Difference {
+pub(crate) struct Difference {
     pub from: usize,
     pub to: usize,
     pub from_load: u64,

@@ -20,7 +20,7 @@ enum Sweep {
 type LeadersByTopic = HashMap<(usize, usize), u64>;
 
 /// Evens out the leaders to half the tolerance, if a change beyond the whole tolerance is possible.
-pub fn even_out(draft: &mut Draft<'_>) {
+pub(crate) fn even_out(draft: &mut Draft<'_>) {
     let tolerance = draft.tolerance;
     if is_even(draft, tolerance) || Chains::of(draft).find(draft, tolerance).is_none() {
         return;

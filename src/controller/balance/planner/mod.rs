@@ -24,4 +24,4 @@ pub mod rounds;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
-pub mod samples;
+pub(crate) mod samples;

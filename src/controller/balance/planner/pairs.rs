@@ -5,7 +5,7 @@ use super::layout::{BrokerLoad, Tolerance};
 use std::collections::{HashMap, HashSet};
 
 /// One kind of load that moves of replicas even out.
-pub struct Goal {
+pub(crate) struct Goal {
     pub load: fn(&BrokerLoad) -> u64,
     /// Tells whether the higher and the lower load are too far apart.
     pub differ: fn(Tolerance, u64, u64) -> bool,
@@ -14,7 +14,7 @@ pub struct Goal {
 }
 
 /// Evens out the load to half the tolerance, if a step beyond the whole tolerance is possible. Returns whether it was.
-pub fn even_out(draft: &mut Draft<'_>, goal: &Goal) -> bool {
+pub(crate) fn even_out(draft: &mut Draft<'_>, goal: &Goal) -> bool {
     let (mut search, tolerance) = (Search::default(), draft.tolerance);
     if !search.step(draft, goal, tolerance) {
         return false;

@@ -5,7 +5,7 @@ use super::layout::{Mobility, Reason};
 use std::cmp::Reverse;
 
 /// Moves replicas out of racks that have at least two more of a partition than another rack. Returns whether any moved.
-pub fn spread(draft: &mut Draft<'_>) -> bool {
+pub(crate) fn spread(draft: &mut Draft<'_>) -> bool {
     let mut moved = false;
     for partition in 0..draft.replicas.len() {
         while let Some((from, to)) = better_place(draft, partition) {

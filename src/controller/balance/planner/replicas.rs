@@ -5,7 +5,7 @@ use super::layout::{Reason, Tolerance};
 use super::pairs::Goal;
 use std::cmp::Reverse;
 
-pub const GOAL: Goal = Goal { load: |load| load.replicas, differ: Tolerance::counts_differ, step };
+pub(crate) const GOAL: Goal = Goal { load: |load| load.replicas, differ: Tolerance::counts_differ, step };
 
 /// Replicas that are compared on each side of the ideal size.
 const CANDIDATES_MAX: usize = 8;

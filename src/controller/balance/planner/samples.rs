@@ -2,13 +2,13 @@
 
 use super::layout::{BrokerFacts, Layout, Mobility, PartitionFacts};
 
-pub const MIB: u64 = 1 << 20;
+pub(crate) const MIB: u64 = 1 << 20;
 
 /// SplitMix64, so that a seed gives the same layout with every version of every library.
-pub struct Dice(pub u64);
+pub(crate) struct Dice(pub u64);
 
 impl Dice {
-    pub fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -17,14 +17,20 @@ impl Dice {
 }
 
 /// Brokers in racks in turn, or without racks if `racks` is 0.
-pub fn brokers(count: usize, racks: usize) -> Layout {
+pub(crate) fn brokers(count: usize, racks: usize) -> Layout {
     let rack = |broker| if racks == 0 { broker } else { broker % racks };
     let brokers = (0..count).map(|broker| BrokerFacts { rack: rack(broker), takes_part: true, room_bytes: 1 << 60 });
     Layout { brokers: brokers.collect(), partitions: Vec::new() }
 }
 
 /// Adds a topic whose replicas lie in turn on the first `used` brokers.
-pub fn add_topic(layout: &mut Layout, used: usize, partitions: usize, factor: usize, mut bytes: impl FnMut() -> u64) {
+pub(crate) fn add_topic(
+    layout: &mut Layout,
+    used: usize,
+    partitions: usize,
+    factor: usize,
+    mut bytes: impl FnMut() -> u64,
+) {
     let topic = layout.partitions.last().map_or(0, |last| last.topic + 1);
     for _ in 0..partitions {
         let first = layout.partitions.len();
@@ -34,7 +40,7 @@ pub fn add_topic(layout: &mut Layout, used: usize, partitions: usize, factor: us
 }
 
 /// A lopsided layout with racks, drained brokers, pins, resting partitions, and sizes from nothing to gigabytes.
-pub fn wild(seed: u64) -> Layout {
+pub(crate) fn wild(seed: u64) -> Layout {
     let mut dice = Dice(seed);
     let count = 1 + dice.below(12);
     let mut layout = brokers(count, dice.below(5));

@@ -46,7 +46,7 @@ fn next(image: &mut Image) {
 }
 
 impl World {
-    pub fn act(&mut self, words: &[&str]) -> Vec<String> {
+    pub(crate) fn act(&mut self, words: &[&str]) -> Vec<String> {
         match words {
             ["topic", name, count] => {
                 let count = count.parse().unwrap();

@@ -7,7 +7,7 @@ use highwater_metadata::group_change::*;
 use highwater_metadata::image::Image;
 use highwater_wire::embedded;
 
-pub fn partitions(image: &Image, list: &TopicPartitions) -> String {
+pub(crate) fn partitions(image: &Image, list: &TopicPartitions) -> String {
     let name = |topic| image.topic(topic).map_or("(deleted)".to_string(), |topic| topic.name.clone());
     named(list.iter().map(|(topic, list)| (name(*topic), list.clone())))
 }
@@ -22,7 +22,7 @@ fn named(list: impl Iterator<Item = (String, Vec<i32>)>) -> String {
     if topics.is_empty() { "nothing".to_string() } else { topics.join(" ") }
 }
 
-pub fn write(image: &Image, write: &GroupWrite) -> String {
+pub(crate) fn write(image: &Image, write: &GroupWrite) -> String {
     let header = match &write.header {
         GroupHeader::Consumer { epoch, assignor, .. } => format!("epoch {epoch} {assignor}"),
         GroupHeader::Classic { generation, .. } => format!("generation {generation}"),
@@ -56,7 +56,7 @@ fn consumer_member(image: &Image, id: &str, member: &ConsumerMember) -> String {
     text
 }
 
-pub fn heartbeat_answer(image: &Image, who: &str, answer: &Result<HeartbeatAnswer, GroupError>) -> String {
+pub(crate) fn heartbeat_answer(image: &Image, who: &str, answer: &Result<HeartbeatAnswer, GroupError>) -> String {
     match answer {
         Err(error) => format!("{who}: {error}"),
         Ok(answer) if answer.epoch < 0 => format!("{who} is told that it has left"),
@@ -67,7 +67,7 @@ pub fn heartbeat_answer(image: &Image, who: &str, answer: &Result<HeartbeatAnswe
     }
 }
 
-pub fn joined(who: &str, answer: &Result<Joined, GroupError>) -> String {
+pub(crate) fn joined(who: &str, answer: &Result<Joined, GroupError>) -> String {
     match answer {
         Err(error) => format!("{who}: {error}"),
         Ok(joined) if joined.leader == joined.member => format!("{who} leads generation {}", joined.generation),
@@ -75,7 +75,7 @@ pub fn joined(who: &str, answer: &Result<Joined, GroupError>) -> String {
     }
 }
 
-pub fn synced(who: &str, answer: &Result<Synced, GroupError>) -> String {
+pub(crate) fn synced(who: &str, answer: &Result<Synced, GroupError>) -> String {
     match answer {
         Err(error) => format!("{who}: {error}"),
         Ok(synced) => {

@@ -14,11 +14,11 @@ use highwater_wire::embedded;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub const NAME: &str = "g";
+pub(crate) const NAME: &str = "g";
 
 /// Invariants, checked after each line: no two members have been told that they own the same partition, and every
 /// assignment that a member was told is committed in Raft.
-pub struct World {
+pub(crate) struct World {
     pub rules: Rules,
     pub image: Arc<Image>,
     pub machine: Machine,
@@ -39,7 +39,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new() -> World {
+    pub(crate) fn new() -> World {
         let rules = Settings::for_tests().rules;
         World {
             rules,
@@ -58,14 +58,14 @@ impl World {
         }
     }
 
-    pub fn ticket(&mut self, who: &str) -> Ticket {
+    pub(crate) fn ticket(&mut self, who: &str) -> Ticket {
         self.tickets += 1;
         self.asking.insert(Ticket(self.tickets), who.to_string());
         Ticket(self.tickets)
     }
 
     /// Plays one event, and everything that follows from it.
-    pub fn event<T>(&mut self, act: impl FnOnce(&mut Machine, Millis) -> (T, Vec<Effect>)) -> T {
+    pub(crate) fn event<T>(&mut self, act: impl FnOnce(&mut Machine, Millis) -> (T, Vec<Effect>)) -> T {
         let image = self.image.clone();
         self.machine.use_image(|| image);
         let (value, effects) = act(&mut self.machine, self.now);
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Commits the write that is under way.
-    pub fn land(&mut self) {
+    pub(crate) fn land(&mut self) {
         let (attempt, write) = self.writing.take().expect("a write is under way");
         self.store(&write);
         let effects = self.machine.committed(attempt, Ok(()), self.now);
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// Reports the outcome of the write as unknown. With `lands`, the write was committed all the same.
-    pub fn fail(&mut self, lands: bool) {
+    pub(crate) fn fail(&mut self, lands: bool) {
         let (attempt, write) = self.writing.take().expect("a write is under way");
         if lands {
             self.store(&write);
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Commits only these members of the write, as if the coordinator had died between two commands.
-    pub fn tear(&mut self, members: &[&str]) {
+    pub(crate) fn tear(&mut self, members: &[&str]) {
         let (_, write) = self.writing.take().expect("a write is under way");
         let put = write.put.iter().filter(|(id, _)| members.contains(&id.as_str())).cloned().collect();
         let removed = write.removed.iter().filter(|id| members.contains(&id.as_str())).cloned().collect();
@@ -155,7 +155,7 @@ impl World {
     }
 
     /// Moves the group to another broker, which restores it from Raft.
-    pub fn move_coordinator(&mut self) {
+    pub(crate) fn move_coordinator(&mut self) {
         let effects = self.machine.end(GroupError::NotCoordinator);
         self.perform(effects);
         self.writing = None;
@@ -166,20 +166,20 @@ impl World {
         self.event(|machine, now| ((), machine.topics_changed(now)));
     }
 
-    pub fn change_image(&mut self, change: impl FnOnce(&mut Image)) {
+    pub(crate) fn change_image(&mut self, change: impl FnOnce(&mut Image)) {
         change(Arc::make_mut(&mut self.image));
         self.event(|machine, now| ((), machine.topics_changed(now)));
     }
 
     /// Notes the partitions that a member has from now on; `None` if the member is gone.
-    pub fn owns(&mut self, who: &str, owned: Option<TopicPartitions>) {
+    pub(crate) fn owns(&mut self, who: &str, owned: Option<TopicPartitions>) {
         match owned {
             None => self.told.remove(who),
             Some(owned) => self.told.insert(who.to_string(), owned),
         };
     }
 
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         if let Machine::Consumer(group) = &self.machine
             && !group.is_counted()
         {

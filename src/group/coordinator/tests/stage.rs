@@ -80,11 +80,11 @@ impl Cluster {
         })
     }
 
-    pub fn stored(&self, group: &str) -> Option<Arc<Group>> {
+    pub(crate) fn stored(&self, group: &str) -> Option<Arc<Group>> {
         self.image.lock().groups.groups.get(group).cloned()
     }
 
-    pub fn set_epoch(&self, epoch: LeaderEpoch) {
+    pub(crate) fn set_epoch(&self, epoch: LeaderEpoch) {
         let mut image = self.image.lock();
         let image = Arc::make_mut(&mut image);
         let mut topic = (**image.topics.get(&TOPIC).expect("there")).clone();
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     /// Gives the topic one more partition.
-    pub fn grow(&self, name: &str) {
+    pub(crate) fn grow(&self, name: &str) {
         let mut image = self.image.lock();
         let mut topic = (**image.topic_by_name(name).expect("there")).clone();
         topic.partitions = topic.partitions.iter().chain([&topic.partitions[0]]).cloned().collect();
@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     /// Gives the name to another topic, or to none.
-    pub fn name_topic(&self, name: &str, id: Option<u128>) {
+    pub(crate) fn name_topic(&self, name: &str, id: Option<u128>) {
         let mut image = self.image.lock();
         let image = Arc::make_mut(&mut image);
         let former = image.topic_ids.remove(name).and_then(|id| image.topics.remove(&id));
@@ -112,7 +112,7 @@ impl Cluster {
     }
 
     /// Writes or removes the group as another coordinator would.
-    pub fn writes(&self, group: &str, write: Option<GroupWrite>) {
+    pub(crate) fn writes(&self, group: &str, write: Option<GroupWrite>) {
         let expected = self.stored(group).map_or(0, |stored| stored.revision);
         let (coordinator, leader_epoch) = (place(), LeaderEpoch(5));
         let change =
@@ -249,11 +249,11 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    pub async fn new() -> Stage {
+    pub(crate) async fn new() -> Stage {
         Stage::with(Settings::for_tests()).await
     }
 
-    pub async fn with(settings: Settings) -> Stage {
+    pub(crate) async fn with(settings: Settings) -> Stage {
         let cluster = Cluster::new();
         let source = cluster.clone();
         let image = Box::new(move || source.image.lock().clone());
@@ -265,21 +265,21 @@ impl Stage {
         stage
     }
 
-    pub async fn lead(&self, epoch: LeaderEpoch) {
+    pub(crate) async fn lead(&self, epoch: LeaderEpoch) {
         self.cluster.set_epoch(epoch);
         self.groups.runtime.lead_for_tests(place(), epoch, self.log.clone());
         until(|| !self.groups.list().is_loading).await;
     }
 
-    pub async fn join(&self, client: &str, member: &str) -> Result<Joined, GroupError> {
+    pub(crate) async fn join(&self, client: &str, member: &str) -> Result<Joined, GroupError> {
         self.groups.join(join(client, member)).await
     }
 
-    pub async fn commit(&self, member: &str, generation: i32, offset: i64) -> Result<(), GroupError> {
+    pub(crate) async fn commit(&self, member: &str, generation: i32, offset: i64) -> Result<(), GroupError> {
         self.groups.commit_offsets(commit(member, generation, offset)).await
     }
 
-    pub fn fetched(&self, require_stable: bool) -> Result<Option<i64>, GroupError> {
+    pub(crate) fn fetched(&self, require_stable: bool) -> Result<Option<i64>, GroupError> {
         let wanted = [("t".to_string(), vec![0])];
         let mut all = self.groups.fetch_offsets("g", Some(&wanted), require_stable)?;
         let (_, mut partitions) = all.pop().expect("one topic");

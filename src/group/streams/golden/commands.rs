@@ -32,7 +32,7 @@ use std::sync::Arc;
 const REBALANCE_TIMEOUT_MS: i32 = 20_000;
 
 impl World {
-    pub fn act(&mut self, words: &[&str]) -> Vec<String> {
+    pub(crate) fn act(&mut self, words: &[&str]) -> Vec<String> {
         match words {
             ["topic", name, count] => self.change_image(|image| {
                 topic(image, name, count.parse().unwrap());

@@ -7,7 +7,7 @@ use highwater_metadata::group_change::{GroupMember, GroupWrite};
 use highwater_metadata::streams_group::{StreamsMember, Task, Tasks};
 use std::collections::BTreeSet;
 
-pub fn tasks(tasks: &Tasks) -> String {
+fn tasks(tasks: &Tasks) -> String {
     let names = |tasks: &BTreeSet<Task>| {
         tasks.iter().map(|task| format!("{}_{}", task.subtopology, task.partition)).collect::<Vec<_>>().join(" ")
     };
@@ -30,7 +30,7 @@ fn member(id: &str, member: &StreamsMember) -> String {
     text
 }
 
-pub fn write(write: &GroupWrite) -> String {
+pub(crate) fn write(write: &GroupWrite) -> String {
     let mut header = format!("writes {} epoch {}", write.header.type_name(), write.header.epoch());
     if let Some(rebalance) = &write.rebalance {
         header += format!(", {} {}", rebalance.reason.name(), rebalance.reason.subject().unwrap_or("")).trim_end();
@@ -43,7 +43,11 @@ pub fn write(write: &GroupWrite) -> String {
     parts.collect::<Vec<_>>().join(" · ")
 }
 
-pub fn response(who: &str, outcome: &Result<HeartbeatResponse, GroupError>, assignment: Option<&Tasks>) -> String {
+pub(crate) fn response(
+    who: &str,
+    outcome: &Result<HeartbeatResponse, GroupError>,
+    assignment: Option<&Tasks>,
+) -> String {
     let response = match outcome {
         Ok(response) if response.epoch < 0 => return format!("{who} has left"),
         Ok(response) => response,
@@ -60,7 +64,7 @@ pub fn response(who: &str, outcome: &Result<HeartbeatResponse, GroupError>, assi
     parts.join(", ")
 }
 
-pub fn description(group: &Description) -> String {
+pub(crate) fn description(group: &Description) -> String {
     let header = format!("{} at {}, partitions {:?}", group.phase.name(), group.epoch, group.plan.partitions);
     let parts = [header].into_iter().chain(group.members.iter().map(|(id, stored)| member(id, stored)));
     parts.collect::<Vec<_>>().join(" · ")

@@ -13,11 +13,11 @@ use highwater_metadata::streams_group::{Task, Tasks, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub const NAME: &str = "g";
+pub(crate) const NAME: &str = "g";
 
 /// A stream thread, as far as the protocol sees it.
 #[derive(Default)]
-pub struct Client {
+pub(crate) struct Client {
     /// The first heartbeat.
     pub join: Heartbeat,
     pub epoch: i32,
@@ -30,7 +30,7 @@ pub struct Client {
     pub misses: bool,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub rules: Rules,
     pub image: Arc<Image>,
     pub machine: Machine,
@@ -50,7 +50,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new() -> World {
+    pub(crate) fn new() -> World {
         let rules = Settings::for_tests().rules;
         World {
             rules,
@@ -68,12 +68,12 @@ impl World {
         }
     }
 
-    pub fn ticket(&mut self, who: &str) -> Ticket {
+    pub(crate) fn ticket(&mut self, who: &str) -> Ticket {
         self.senders.push(who.to_string());
         Ticket(self.senders.len() as u64 - 1)
     }
 
-    pub fn send(&mut self, beat: Heartbeat) {
+    pub(crate) fn send(&mut self, beat: Heartbeat) {
         let (ticket, image) = (self.ticket(&beat.member), self.image.clone());
         self.waiting.insert(beat.member.clone());
         match beat.check(&self.rules.limits) {
@@ -83,7 +83,7 @@ impl World {
     }
 
     /// Plays one event, and everything that follows from it.
-    pub fn event(&mut self, act: impl FnOnce(&mut Machine, Millis) -> Vec<Effect>) {
+    pub(crate) fn event(&mut self, act: impl FnOnce(&mut Machine, Millis) -> Vec<Effect>) {
         self.machine.use_image(|| self.image.clone());
         for effect in act(&mut self.machine, self.now) {
             match effect {
@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Reports the outcome of the write that is under way, if there is one. With `lands`, Raft has applied it.
-    pub fn finish_write(&mut self, lands: bool, outcome: Result<(), GroupError>) {
+    pub(crate) fn finish_write(&mut self, lands: bool, outcome: Result<(), GroupError>) {
         let Some((attempt, write)) = self.writing.take() else { return };
         if lands {
             self.store(&write);
@@ -129,13 +129,13 @@ impl World {
         self.event(|machine, now| machine.committed(attempt, outcome, now));
     }
 
-    pub fn store(&mut self, write: &GroupWrite) {
+    pub(crate) fn store(&mut self, write: &GroupWrite) {
         let before = self.stored.take().unwrap_or_else(|| groups::Group::new(write.header.clone()));
         self.stored = Some(before.after(write, before.revision + 1).expect("the write follows the stored state"));
     }
 
     /// Moves the group to another broker, which restores it from Raft.
-    pub fn move_coordinator(&mut self) {
+    pub(crate) fn move_coordinator(&mut self) {
         self.writing = None;
         self.event(|machine, _| machine.end(GroupError::NotCoordinator));
         self.machine = match &self.stored {
@@ -146,7 +146,7 @@ impl World {
     }
 
     /// Checks that no task is active twice or held twice in one process, and that Raft holds every told task.
-    pub fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let (mut active, mut held) = (BTreeMap::new(), BTreeMap::new());
         for (who, client) in &self.clients {
             for tasks in [&client.told, &client.reported] {
@@ -170,7 +170,7 @@ impl World {
 }
 
 impl Client {
-    pub fn abandon_tasks(&mut self) {
+    pub(crate) fn abandon_tasks(&mut self) {
         *self = Client { join: self.join.clone(), ..Client::default() };
     }
 }

@@ -15,7 +15,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
-pub fn new_acl(given: &AclCreation) -> Result<Acl, ErrorReply> {
+pub(crate) fn new_acl(given: &AclCreation) -> Result<Acl, ErrorReply> {
     let pattern = ResourcePattern {
         resource_type: resource_type(given.resource_type)?,
         pattern_type: pattern_type(given.resource_pattern_type)?,
@@ -32,7 +32,7 @@ pub fn new_acl(given: &AclCreation) -> Result<Acl, ErrorReply> {
     Ok(acl)
 }
 
-pub fn delete_filter(given: &DeleteAclsFilter) -> Result<AclFilter, ErrorReply> {
+pub(crate) fn delete_filter(given: &DeleteAclsFilter) -> Result<AclFilter, ErrorReply> {
     let named = |number: i8| (number != ANY).then_some(number);
     Ok(AclFilter {
         resource_type: named(given.resource_type_filter).map(resource_type).transpose()?,
@@ -49,7 +49,7 @@ pub fn delete_filter(given: &DeleteAclsFilter) -> Result<AclFilter, ErrorReply> 
     })
 }
 
-pub fn describe_filter(given: DescribeAclsRequest) -> Result<AclFilter, ErrorReply> {
+pub(crate) fn describe_filter(given: DescribeAclsRequest) -> Result<AclFilter, ErrorReply> {
     let same = DeleteAclsFilter::default()
         .with_resource_type_filter(given.resource_type_filter)
         .with_resource_name_filter(given.resource_name_filter)

@@ -5,4 +5,4 @@
 //! ```
 
 mod fields;
-pub mod requests;
+pub(crate) mod requests;

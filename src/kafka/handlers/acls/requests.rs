@@ -25,7 +25,7 @@ const CHANGES_MAX: usize = 10_000;
 
 type Selection = Result<Vec<Acl>, ErrorReply>;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeAclsRequest>,
 ) -> DescribeAclsResponse {
@@ -54,7 +54,7 @@ pub async fn describe(
         .with_resources(resources.collect())
 }
 
-pub async fn create(
+pub(crate) async fn create(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<CreateAclsRequest>,
 ) -> CreateAclsResponse {
@@ -67,7 +67,7 @@ pub async fn create(
     CreateAclsResponse::default().with_results(submit(context, changes).await.into_iter().map(row).collect())
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteAclsRequest>,
 ) -> DeleteAclsResponse {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsRe
 use std::collections::BTreeMap;
 use std::path::Path;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterReplicaLogDirsRequest>,
 ) -> AlterReplicaLogDirsResponse {

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 /// From this version on, the client names its software (KIP-511) and is told the features (KIP-584).
 const WITH_SOFTWARE: i16 = 3;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ApiVersionsRequest>,
 ) -> ApiVersionsResponse {
@@ -30,7 +30,7 @@ pub async fn handle(
 
 /// Returns the answer to an unknown version. The answer has version 0 and lists the served versions, and the client
 /// tries again with one of them.
-pub fn unsupported(is_replica_listener: bool) -> ApiVersionsResponse {
+pub(crate) fn unsupported(is_replica_listener: bool) -> ApiVersionsResponse {
     table(is_replica_listener).with_error_code(Code::UnsupportedVersion.code())
 }
 

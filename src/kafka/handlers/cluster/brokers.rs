@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 };
 use std::time::Duration;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeClusterRequest>,
 ) -> DescribeClusterResponse {
@@ -55,7 +55,7 @@ async fn only_controllers(
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Forgets a broker that is not alive, if other brokers hold its data. Partitions that name it keep naming it.
-pub async fn unregister(
+pub(crate) async fn unregister(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<UnregisterBrokerRequest>,
 ) -> UnregisterBrokerResponse {

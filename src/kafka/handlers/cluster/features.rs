@@ -13,7 +13,7 @@ const STREAMS: &str = GroupFeature::Streams.name();
 
 /// One feature, with Kafka's numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Feature {
+pub(crate) struct Feature {
     pub name: &'static str,
     pub min: i16,
     pub max: i16,
@@ -26,7 +26,7 @@ const fn only(name: &'static str, level: i16) -> Feature {
 }
 
 /// Sorted by name.
-pub const SUPPORTED: &[Feature] = &[
+pub(crate) const SUPPORTED: &[Feature] = &[
     // KIP-966: replicas outside of the ISR that may still be elected without losing records.
     only("eligible.leader.replicas.version", 1),
     // KIP-848: clients look for it before they use the consumer protocol.
@@ -44,7 +44,7 @@ pub const SUPPORTED: &[Feature] = &[
 ];
 
 /// Lists the features in force. A feature waits until every broker knows it.
-pub fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
+pub(crate) fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
     SUPPORTED.iter().filter(|feature| match feature.name {
         TRANSACTIONS => image.serves_transactions(),
         SHARE | STREAMS => image.serves_share_groups(),
@@ -54,7 +54,7 @@ pub fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
 
 /// The reason why a feature keeps its level. The message is for the client's user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FeatureError {
+pub(crate) enum FeatureError {
     #[error("level {level} of the feature {name} is refused: this release has no such feature")]
     Unsupported { name: String, level: i16 },
     #[error("level {level} of the feature {name} is refused: this release supports only level {only}")]
@@ -65,7 +65,7 @@ pub enum FeatureError {
 
 /// Checks whether `name` may be set to `level`. Only its present level is allowed. Level 0 means that a feature is
 /// off, as all unknown features are.
-pub fn check(name: &str, level: i16) -> Result<(), FeatureError> {
+pub(crate) fn check(name: &str, level: i16) -> Result<(), FeatureError> {
     let told = || name.chars().take(NAME_CHARS_MAX).collect::<String>();
     match SUPPORTED.iter().find(|feature| feature.name == name) {
         _ if level < 0 => Err(FeatureError::Negative { name: told(), level }),

@@ -23,7 +23,7 @@ use std::path::Path;
 /// Stands for bytes of the file system that are not known.
 const UNKNOWN: i64 = -1;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeLogDirsRequest>,
 ) -> DescribeLogDirsResponse {

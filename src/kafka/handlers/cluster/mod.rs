@@ -1,9 +1,9 @@
 //! Requests about the cluster and its nodes: APIs and features, brokers, voters, log folders.
 
-pub mod alter_log_dirs;
-pub mod api_versions;
-pub mod brokers;
-pub mod features;
-pub mod log_dirs;
-pub mod quorum;
-pub mod update_features;
+pub(crate) mod alter_log_dirs;
+pub(crate) mod api_versions;
+pub(crate) mod brokers;
+pub(crate) mod features;
+pub(crate) mod log_dirs;
+pub(crate) mod quorum;
+pub(crate) mod update_features;

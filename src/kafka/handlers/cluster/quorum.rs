@@ -26,7 +26,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const UNKNOWN: i64 = -1;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeQuorumRequest>,
 ) -> DescribeQuorumResponse {
@@ -125,7 +125,7 @@ fn nodes(report: &QuorumReport, image: &Image, listener: ListenerRef<'_>) -> Vec
 
 /// Adds a voter. The addresses in the request are not used, because the voter told the controller its own when it
 /// joined.
-pub async fn add(
+pub(crate) async fn add(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AddRaftVoterRequest>,
 ) -> AddRaftVoterResponse {
@@ -138,7 +138,7 @@ pub async fn add(
     AddRaftVoterResponse::default().with_error_code(code).with_error_message(message.as_deref().map(text))
 }
 
-pub async fn remove(
+pub(crate) async fn remove(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<RemoveRaftVoterRequest>,
 ) -> RemoveRaftVoterResponse {

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 /// The last version whose answer names each feature.
 const WITH_RESULTS: i16 = 1;
 
-pub async fn update(
+pub(crate) async fn update(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<UpdateFeaturesRequest>,
 ) -> UpdateFeaturesResponse {

@@ -26,7 +26,7 @@ const GROUP_NAME_BYTES_MAX: usize = 255;
 /// The request carries no timeout of its own.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<IncrementalAlterConfigsRequest>,
 ) -> IncrementalAlterConfigsResponse {

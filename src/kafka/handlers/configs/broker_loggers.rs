@@ -19,7 +19,7 @@ fn of_broker<'a>(levels: Option<&'a LogLevels>, me: BrokerId, name: &str) -> Res
 }
 
 /// Returns one row for each logger.
-pub fn describe(
+pub(crate) fn describe(
     levels: Option<&LogLevels>,
     me: BrokerId,
     name: &str,
@@ -35,7 +35,7 @@ pub fn describe(
 }
 
 /// Changes all the levels that a request names, or none of them.
-pub fn alter(
+pub(crate) fn alter(
     levels: Option<&LogLevels>,
     me: BrokerId,
     name: &str,

@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeConfigsRequest>,
 ) -> DescribeConfigsResponse {

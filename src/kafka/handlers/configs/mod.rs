@@ -6,10 +6,10 @@
 //! AlterConfigs ─→ replace ─→ alter
 //! ```
 
-pub mod alter;
-pub mod broker_loggers;
-pub mod describe;
-pub mod list;
-pub mod replace;
-pub mod resource;
+pub(crate) mod alter;
+mod broker_loggers;
+pub(crate) mod describe;
+pub(crate) mod list;
+pub(crate) mod replace;
+pub(crate) mod resource;
 mod row;

@@ -5,7 +5,7 @@ use highwater_config::definition::Kind;
 use highwater_metadata::config_view::DescribedConfig;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 
-pub fn config_row(
+pub(crate) fn config_row(
     config: DescribedConfig,
     version: i16,
     with_synonyms: bool,

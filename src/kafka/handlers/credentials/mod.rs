@@ -1,4 +1,4 @@
 //! Requests that manage the credentials of clients: the SCRAM keys of users, and delegation tokens.
 
-pub mod tokens;
-pub mod users;
+pub(crate) mod tokens;
+pub(crate) mod users;

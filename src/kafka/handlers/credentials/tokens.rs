@@ -31,7 +31,7 @@ const WITH_REQUESTER: i16 = 3;
 const RENEWERS_MAX: usize = 32;
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 
-pub async fn create(
+pub(crate) async fn create(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<CreateDelegationTokenRequest>,
 ) -> CreateDelegationTokenResponse {
@@ -51,7 +51,7 @@ pub async fn create(
     }
 }
 
-pub async fn renew(
+pub(crate) async fn renew(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<RenewDelegationTokenRequest>,
 ) -> RenewDelegationTokenResponse {
@@ -65,7 +65,7 @@ pub async fn renew(
 }
 
 /// Lets a token expire after a period, but no later than a renewal could. A negative period removes it at once.
-pub async fn expire(
+pub(crate) async fn expire(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ExpireDelegationTokenRequest>,
 ) -> ExpireDelegationTokenResponse {
@@ -83,7 +83,7 @@ pub async fn expire(
     ExpireDelegationTokenResponse::default().with_error_code(code).with_expiry_timestamp_ms(expiry_ms)
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     authorized: Authorized<DescribeDelegationTokenRequest>,
 ) -> DescribeDelegationTokenResponse {
@@ -96,7 +96,7 @@ pub async fn describe(
 }
 
 /// Returns the rules, if this client may ask about tokens. The holder of a token may not, or it could stay for ever.
-pub fn rules(context: &RequestContext) -> Result<&TokenRules, Code> {
+pub(crate) fn rules(context: &RequestContext) -> Result<&TokenRules, Code> {
     match context.identity.proof {
         Proof::None | Proof::DelegationToken => {
             lines::denial(context, Code::DelegationTokenRequestNotAllowed, (), || serde_json::Value::Null);
@@ -136,7 +136,7 @@ async fn issue(
 }
 
 /// Returns the principal that is to own a new token.
-pub fn owner_of(context: &RequestContext, request: &CreateDelegationTokenRequest) -> Result<Principal, Code> {
+pub(crate) fn owner_of(context: &RequestContext, request: &CreateDelegationTokenRequest) -> Result<Principal, Code> {
     match request.owner_principal_name.as_deref() {
         None | Some("") => Ok(context.identity.principal.clone()),
         Some(name) => user(request.owner_principal_type.as_deref().unwrap_or_default(), name),

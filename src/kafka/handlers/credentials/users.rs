@@ -29,7 +29,7 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
 /// The code of a mechanism, and its new password. `None` deletes the password.
 type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion>);
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeUserScramCredentialsRequest>,
 ) -> DescribeUserScramCredentialsResponse {
@@ -62,7 +62,7 @@ fn describe_user(access: &Access, user: &str, mentions: usize) -> DescribeUserSc
     result.with_error_code(code.code()).with_error_message(Some(message.into()))
 }
 
-pub async fn alter(
+pub(crate) async fn alter(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterUserScramCredentialsRequest>,
 ) -> AlterUserScramCredentialsResponse {

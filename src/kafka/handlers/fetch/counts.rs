@@ -8,7 +8,7 @@ use highwater_telemetry::traffic::flow::Flow;
 use highwater_telemetry::traffic::totals;
 
 /// Counts the records that a fetch is about to send. Returns the partition with the most bytes.
-pub fn add(context: &RequestContext, round: &FetchRound, session: &Session) -> Option<TopicPartition> {
+pub(crate) fn add(context: &RequestContext, round: &FetchRound, session: &Session) -> Option<TopicPartition> {
     if round.bytes() == 0 {
         return None;
     }

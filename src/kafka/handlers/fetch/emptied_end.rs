@@ -17,7 +17,7 @@ const WITH_EMPTY_BATCHES: i16 = 12;
 
 /// Returns the batch to send in place of an empty one. It ends at the same offset. Its only record has no key and no
 /// value, and lies just below `from`, so no client delivers it. Returns `None` if `batches` can be sent as they are.
-pub fn stand_in(version: i16, from: Offset, batches: &[u8]) -> Option<Bytes> {
+pub(crate) fn stand_in(version: i16, from: Offset, batches: &[u8]) -> Option<Bytes> {
     if version >= WITH_EMPTY_BATCHES || from <= Offset::ZERO {
         return None;
     }

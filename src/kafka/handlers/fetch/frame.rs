@@ -15,7 +15,11 @@ use std::collections::VecDeque;
 const COPIED_BYTES_MAX: usize = 4096;
 
 /// Encodes a whole response frame, including its 4-byte length.
-pub fn encode(correlation_id: i32, version: i16, response: &FetchResponse) -> Result<VecDeque<Bytes>, CodecError> {
+pub(crate) fn encode(
+    correlation_id: i32,
+    version: i16,
+    response: &FetchResponse,
+) -> Result<VecDeque<Bytes>, CodecError> {
     let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
     let tail_bytes = 256 + records.map(Bytes::len).filter(|bytes| *bytes <= COPIED_BYTES_MAX).sum::<usize>();
     let mut frame = Frame { version, pieces: VecDeque::new(), tail: BytesMut::with_capacity(tail_bytes) };

@@ -65,7 +65,7 @@ pub(super) enum Fetcher {
 }
 
 /// Returns how many bytes of records one more fetch may hold. The number shrinks as unwritten replies grow.
-pub fn allowance(reply_bytes: &Budget) -> usize {
+pub(crate) fn allowance(reply_bytes: &Budget) -> usize {
     (reply_bytes.available() / 8).clamp(FETCH_BYTES_FLOOR, FETCH_BYTES_MAX)
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Gathering<'a> {
 impl Gathering<'_> {
     /// Returns the records, and a lease of the reply budget for their bytes. Adds to `waited` the time in which the
     /// fetch waited on purpose, and not for the disk.
-    pub async fn run(&self, session: &mut Session, waited: &mut Duration) -> (FetchRound, Lease) {
+    pub(crate) async fn run(&self, session: &mut Session, waited: &mut Duration) -> (FetchRound, Lease) {
         let mut round = FetchRound::new(self.rules);
         let mut held = self.context.services.state.reply_bytes.lease(0);
         let mut watcher = session.watcher.clone();

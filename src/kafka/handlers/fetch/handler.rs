@@ -79,7 +79,7 @@ impl Held {
 }
 
 /// Answers a fetch. The lease holds the answer's bytes until it is written.
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     mut request: FetchRequest,
     timing: &mut HandlerTiming,

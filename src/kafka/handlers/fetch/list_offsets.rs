@@ -68,7 +68,7 @@ impl Named {
     }
 }
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ListOffsetsRequest>,
 ) -> ListOffsetsResponse {

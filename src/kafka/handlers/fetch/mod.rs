@@ -7,11 +7,11 @@
 
 mod counts;
 mod emptied_end;
-pub mod epochs;
-pub mod frame;
-pub mod gathering;
-pub mod handler;
-pub mod list_offsets;
-pub mod round;
-pub mod session;
-pub mod session_cache;
+pub(crate) mod epochs;
+pub(crate) mod frame;
+pub(crate) mod gathering;
+pub(crate) mod handler;
+pub(crate) mod list_offsets;
+mod round;
+pub(crate) mod session;
+pub(crate) mod session_cache;

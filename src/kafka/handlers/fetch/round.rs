@@ -12,7 +12,7 @@ use std::time::Instant;
 
 /// Why one partition gave no records.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub code: Code,
     pub id: Option<TopicPartition>,
     pub hint: Option<LeaderHint>,
@@ -22,7 +22,7 @@ pub struct Failure {
 
 /// How much one read may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
+pub(crate) struct Limit {
     pub max_bytes: usize,
     pub at_least_one: bool,
 }
@@ -31,14 +31,14 @@ type Outcome = Result<ReadOutcome, Failure>;
 
 /// One partition of the answer.
 #[derive(Debug)]
-pub struct PartitionAnswer {
+pub(crate) struct PartitionAnswer {
     pub topic: TopicKey,
     pub partition: i32,
     pub outcome: Outcome,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct FetchRules {
+pub(crate) struct FetchRules {
     pub min_bytes: usize,
     pub max_bytes: usize,
     pub is_follower: bool,
@@ -49,30 +49,30 @@ pub struct FetchRules {
 
 /// The results of one fetch so far, by the session's tokens. Invariant: `bytes` is the size of all records in
 /// `results`.
-pub struct FetchRound {
+pub(crate) struct FetchRound {
     rules: FetchRules,
     results: HashMap<u32, (Outcome, Limit)>,
     bytes: usize,
 }
 
 impl FetchRound {
-    pub fn new(rules: FetchRules) -> FetchRound {
+    pub(crate) fn new(rules: FetchRules) -> FetchRound {
         FetchRound { rules, results: HashMap::new(), bytes: 0 }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the chunks that have records, by the session's tokens.
-    pub fn chunks(&self) -> impl Iterator<Item = (u32, &Chunk)> {
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = (u32, &Chunk)> {
         let chunks =
             self.results.iter().filter_map(|(token, (outcome, _))| Some((*token, &outcome.as_ref().ok()?.chunk)));
         chunks.filter(|(_, chunk)| !chunk.bytes.is_empty())
     }
 
     /// Reads partitions in order. New results replace earlier ones of the same partition.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         session: &mut Session,
         tokens: &[u32],
@@ -93,7 +93,7 @@ impl FetchRound {
     }
 
     /// Replaces a partition's result with the one that `source` returns.
-    pub fn replace(
+    pub(crate) fn replace(
         &mut self,
         session: &mut Session,
         token: u32,
@@ -108,14 +108,14 @@ impl FetchRound {
     }
 
     /// Whether no room is left for more records.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.bytes >= self.rules.max_bytes.max(1)
     }
 
     /// Returns how much a read may give in place of this partition's earlier result. The read gives at least one batch
     /// if no partition before this one, in the order of reading, gave any. Partitions after this one do not count,
     /// because they may have given records while the disk was asked.
-    pub fn limit_in_place(&self, session: &Session, token: u32) -> Option<Limit> {
+    pub(crate) fn limit_in_place(&self, session: &Session, token: u32) -> Option<Limit> {
         let entry = session.entry(token)?;
         let own = self.results.get(&token).map_or(0, |(outcome, _)| size(outcome));
         let room = self.rules.max_bytes.saturating_sub(self.bytes - own);
@@ -125,13 +125,13 @@ impl FetchRound {
     }
 
     /// Whether records of this partition must come from the disk.
-    pub fn is_on_disk(&self, token: u32) -> bool {
+    pub(crate) fn is_on_disk(&self, token: u32) -> bool {
         let outcome = self.results.get(&token).and_then(|(outcome, _)| outcome.as_ref().ok());
         outcome.is_some_and(|outcome| outcome.chunk.rest == Remaining::OnDisk)
     }
 
     /// Whether the answer has no records, and those of a partition are being downloaded.
-    pub fn waits_for_bucket(&self) -> bool {
+    pub(crate) fn waits_for_bucket(&self) -> bool {
         let is_loading = |outcome: &Outcome| outcome.as_ref().is_ok_and(|one| one.chunk.rest == Remaining::InBucket);
         self.bytes == 0 && self.results.values().any(|(outcome, _)| is_loading(outcome))
     }
@@ -144,7 +144,7 @@ impl FetchRound {
 
     /// Returns the first partition, in the order of reading, whose records must come from the disk. A partition that
     /// gave some from the page cache counts only while more are `wanted`.
-    pub fn on_disk(&self, session: &Session, wanted: bool) -> Option<u32> {
+    pub(crate) fn on_disk(&self, session: &Session, wanted: bool) -> Option<u32> {
         let waiting = self.results.iter().filter(|(_, (outcome, _))| {
             let chunk = outcome.as_ref().ok().map(|outcome| &outcome.chunk);
             chunk.is_some_and(|chunk| chunk.rest == Remaining::OnDisk && (wanted || chunk.bytes.is_empty()))
@@ -153,18 +153,18 @@ impl FetchRound {
     }
 
     /// Returns the bytes of the partitions that have more records than this answer takes.
-    pub fn bytes_behind(&self) -> usize {
+    pub(crate) fn bytes_behind(&self) -> usize {
         let chunks = self.results.values().filter_map(|(outcome, _)| Some(&outcome.as_ref().ok()?.chunk));
         chunks.filter(|chunk| chunk.rest != Remaining::Nothing).map(|chunk| chunk.bytes.len()).sum()
     }
 
     /// Returns the earliest time at which records that are held back may go.
-    pub fn held_until(&self) -> Option<Instant> {
+    pub(crate) fn held_until(&self) -> Option<Instant> {
         self.results.values().filter_map(|(outcome, _)| outcome.as_ref().ok()?.held_until).min()
     }
 
     /// Whether to answer without waiting any longer.
-    pub fn is_enough(&self, session: &Session) -> bool {
+    pub(crate) fn is_enough(&self, session: &Session) -> bool {
         self.bytes >= self.rules.min_bytes.min(self.rules.max_bytes)
             || session.is_empty()
             || self.results.iter().any(|(token, (outcome, _))| match outcome {
@@ -179,7 +179,7 @@ impl FetchRound {
     }
 
     /// Whether a follower would learn nothing from this answer but newer high watermarks.
-    pub fn has_only_high_watermarks(&self, session: &Session) -> bool {
+    pub(crate) fn has_only_high_watermarks(&self, session: &Session) -> bool {
         let is_quiet = |token: u32, outcome: &ReadOutcome| {
             let told = session.entry(token).and_then(|entry| entry.sent);
             told.is_some_and(|told| told.log_start == outcome.log_start)
@@ -193,7 +193,7 @@ impl FetchRound {
 
     /// Returns the answer. The session notes the offsets that its fetcher now knows, and idle partitions become cold.
     /// A partition must be watched for that, because only the watcher's mark makes it hot again.
-    pub fn finish(self, session: &mut Session, is_watched: impl Fn(&Entry) -> bool) -> Vec<PartitionAnswer> {
+    pub(crate) fn finish(self, session: &mut Session, is_watched: impl Fn(&Entry) -> bool) -> Vec<PartitionAnswer> {
         let rules = self.rules;
         let mut results: Vec<_> = self
             .results

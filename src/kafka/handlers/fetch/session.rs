@@ -22,14 +22,14 @@ use std::time::Instant;
 
 /// A topic as the request named it: by name up to Fetch 12, by id from 13 on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum TopicKey {
+pub(crate) enum TopicKey {
     Name(TopicName),
     Id(TopicId),
 }
 
 /// The fetcher's position in one partition, and its limits there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchPosition {
+pub(crate) struct FetchPosition {
     pub offset: Offset,
     pub max_bytes: usize,
     pub current_leader_epoch: LeaderEpoch,
@@ -45,7 +45,7 @@ pub struct FetchPosition {
 
 /// The values that the fetcher was last told, besides records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentOffsets {
+pub(crate) struct SentOffsets {
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub log_start: Offset,
@@ -55,7 +55,7 @@ pub struct SentOffsets {
 
 /// A read from the disk that a fetch waits for. It may outlast the fetch; the session's next fetch then takes its
 /// records.
-pub struct PendingRead {
+pub(crate) struct PendingRead {
     pub token: u32,
     pub partition: TopicPartition,
     /// The fetcher's position when the read began.
@@ -64,10 +64,10 @@ pub struct PendingRead {
 }
 
 /// The outcome of a read, and the part of the reply budget that its bytes hold.
-pub type DiskReadOutcome = (Result<ReadOutcome, PartitionError>, Lease);
+pub(crate) type DiskReadOutcome = (Result<ReadOutcome, PartitionError>, Lease);
 
 #[derive(Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub topic: TopicKey,
     pub partition: i32,
     pub position: FetchPosition,
@@ -83,7 +83,7 @@ pub struct Entry {
 /// Invariants: `tokens` and `entries` name each other; `hot` is ordered by place and holds only entries that exist; no
 /// two entries share a place.
 #[derive(Default)]
-pub struct Session {
+pub(crate) struct Session {
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
     tokens: HashMap<(TopicKey, i32), u32>,
@@ -105,16 +105,16 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.tokens.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tokens.is_empty()
     }
 
     /// Adds a partition, or changes the fetcher's position in it. The partition is hot afterwards.
-    pub fn put(&mut self, topic: TopicKey, partition: i32, position: FetchPosition) -> u32 {
+    pub(crate) fn put(&mut self, topic: TopicKey, partition: i32, position: FetchPosition) -> u32 {
         if let Some(&token) = self.tokens.get(&(topic.clone(), partition)) {
             self.entry_mut(token).expect("every token has an entry").position = position;
             self.mark_hot(token);
@@ -144,7 +144,7 @@ impl Session {
     }
 
     /// Takes a partition out of the session.
-    pub fn forget(&mut self, topic: &TopicKey, partition: i32) -> Option<Entry> {
+    pub(crate) fn forget(&mut self, topic: &TopicKey, partition: i32) -> Option<Entry> {
         let token = self.tokens.remove(&(topic.clone(), partition))?;
         let entry = self.entries[token as usize].take()?;
         self.hot.remove(&entry.place);
@@ -154,37 +154,37 @@ impl Session {
         Some(entry)
     }
 
-    pub fn entry(&self, token: u32) -> Option<&Entry> {
+    pub(crate) fn entry(&self, token: u32) -> Option<&Entry> {
         self.entries.get(token as usize)?.as_ref()
     }
 
-    pub fn entry_mut(&mut self, token: u32) -> Option<&mut Entry> {
+    pub(crate) fn entry_mut(&mut self, token: u32) -> Option<&mut Entry> {
         self.entries.get_mut(token as usize)?.as_mut()
     }
 
     /// Marks a partition to be read. A late mark, whose token no longer names a partition, is ignored.
-    pub fn mark_hot(&mut self, token: u32) {
+    pub(crate) fn mark_hot(&mut self, token: u32) {
         if let Some(place) = self.entry(token).map(|entry| entry.place) {
             self.hot.insert(place, token);
         }
     }
 
     /// Marks the next `most` partitions to be read. Each sweep goes on where the last one ended.
-    pub fn sweep(&mut self, most: usize) {
+    pub(crate) fn sweep(&mut self, most: usize) {
         for _ in 0..most.min(self.entries.len()) {
             self.swept_token = (self.swept_token + 1) % self.entries.len() as u32;
             self.mark_hot(self.swept_token);
         }
     }
 
-    pub fn mark_cold(&mut self, token: u32) {
+    pub(crate) fn mark_cold(&mut self, token: u32) {
         if let Some(place) = self.entry(token).map(|entry| entry.place) {
             self.hot.remove(&place);
         }
     }
 
     /// Moves a partition to the end of the order of reading, so that one busy partition does not starve the rest.
-    pub fn move_to_back(&mut self, token: u32) {
+    pub(crate) fn move_to_back(&mut self, token: u32) {
         let place = self.new_place();
         let Some(entry) = self.entry_mut(token) else { return };
         let old = std::mem::replace(&mut entry.place, place);
@@ -194,12 +194,12 @@ impl Session {
     }
 
     /// Returns the partitions to be read, in order.
-    pub fn hot(&self) -> Vec<u32> {
+    pub(crate) fn hot(&self) -> Vec<u32> {
         self.hot.values().copied().collect()
     }
 
     /// Returns a partition's place in the order of reading.
-    pub fn place(&self, token: u32) -> Option<u64> {
+    pub(crate) fn place(&self, token: u32) -> Option<u64> {
         self.entry(token).map(|entry| entry.place)
     }
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Session epochs on the wire: a fetch outside of any session, and the first fetch of a new one.
-pub const EPOCH_NONE: i32 = -1;
-pub const EPOCH_FIRST: i32 = 0;
+pub(crate) const EPOCH_NONE: i32 = -1;
+pub(crate) const EPOCH_FIRST: i32 = 0;
 
 /// A client's session that was unused for this long makes room for a new one. Until then the new fetcher gets no
 /// session.
@@ -46,7 +46,7 @@ pub struct SessionCache {
 }
 
 impl SessionCache {
-    pub fn of_clients(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
+    pub(crate) fn of_clients(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
         Arc::new(Self {
             sessions_max,
             partitions_max,
@@ -57,17 +57,23 @@ impl SessionCache {
 
     /// A follower always gets a session. If there is no room, the session that was unused for longest goes; a restart
     /// has left it behind.
-    pub fn of_replicas(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
+    pub(crate) fn of_replicas(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
         Arc::new(Self { sessions_max, partitions_max, idle_before_eviction: Duration::ZERO, inner: Mutex::default() })
     }
 
     /// Whether another principal has opened the session.
-    pub fn is_foreign(&self, id: i32, client: Option<&Principal>) -> bool {
+    pub(crate) fn is_foreign(&self, id: i32, client: Option<&Principal>) -> bool {
         self.inner.lock().sessions.get(&id).is_some_and(|cached| cached.owner.as_ref() != client)
     }
 
     /// Takes a session out for one request. It returns to the cache when it is dropped. Each epoch is valid once.
-    pub fn take(self: &Arc<Self>, id: i32, epoch: i32, by_id: bool, now: Instant) -> Result<BorrowedSession, Code> {
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        id: i32,
+        epoch: i32,
+        by_id: bool,
+        now: Instant,
+    ) -> Result<BorrowedSession, Code> {
         let mut inner = self.inner.lock();
         let cached = inner.sessions.get_mut(&id).ok_or(Code::FetchSessionIdNotFound)?;
         if cached.by_id != by_id {
@@ -85,7 +91,13 @@ impl SessionCache {
 
     /// Keeps a new session, if there is room, under an id that `draw` proposes. Returns the id, or 0 if there is no
     /// room.
-    pub fn insert(&self, session: Box<Session>, by_id: bool, now: Instant, mut draw: impl FnMut() -> i32) -> i32 {
+    pub(crate) fn insert(
+        &self,
+        session: Box<Session>,
+        by_id: bool,
+        now: Instant,
+        mut draw: impl FnMut() -> i32,
+    ) -> i32 {
         let (partitions, follower) = (session.len(), session.follower);
         let mut inner = self.inner.lock();
         if let Some(follower) = follower {
@@ -118,7 +130,7 @@ impl SessionCache {
     }
 
     /// Returns whether a new session would probably be kept. Removing one old session may not be enough room.
-    pub fn has_room(&self, partitions: usize, owner: Option<&Principal>, now: Instant) -> bool {
+    pub(crate) fn has_room(&self, partitions: usize, owner: Option<&Principal>, now: Instant) -> bool {
         let inner = self.inner.lock();
         !self.is_full(&inner, partitions)
             || self.evictable(&inner, now).is_some()
@@ -154,7 +166,7 @@ impl SessionCache {
     }
 
     /// Ends a session, if it is there.
-    pub fn remove(&self, id: i32) {
+    pub(crate) fn remove(&self, id: i32) {
         self.inner.lock().remove(id);
     }
 
@@ -198,7 +210,7 @@ fn next_epoch(epoch: i32) -> i32 {
 }
 
 /// A session that a request uses. When it is dropped it returns to its cache, even if the request ends early.
-pub struct BorrowedSession {
+pub(crate) struct BorrowedSession {
     cache: Arc<SessionCache>,
     pub id: i32,
     session: Option<Box<Session>>,

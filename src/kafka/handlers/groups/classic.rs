@@ -33,7 +33,7 @@ fn code<T>(outcome: &Result<T, GroupError>) -> i16 {
     outcome.as_ref().err().map_or(0, errors::group)
 }
 
-pub async fn join(
+pub(crate) async fn join(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<JoinGroupRequest>,
 ) -> JoinGroupResponse {
@@ -92,7 +92,7 @@ fn join_response(version: i16, asked_by: StrBytes, outcome: Result<Joined, Group
     }
 }
 
-pub async fn sync(
+pub(crate) async fn sync(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<SyncGroupRequest>,
 ) -> SyncGroupResponse {
@@ -122,7 +122,7 @@ fn sync_response(version: i16, outcome: Result<Synced, GroupError>) -> SyncGroup
         .with_assignment(synced.assignment)
 }
 
-pub async fn heartbeat(
+pub(crate) async fn heartbeat(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<HeartbeatRequest>,
 ) -> HeartbeatResponse {
@@ -133,7 +133,7 @@ pub async fn heartbeat(
     HeartbeatResponse::default().with_error_code(code(&outcome))
 }
 
-pub async fn leave(
+pub(crate) async fn leave(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<LeaveGroupRequest>,
 ) -> LeaveGroupResponse {
@@ -170,7 +170,7 @@ fn leave_response(
     response.with_members(members.collect())
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeGroupsRequest>,
 ) -> DescribeGroupsResponse {
@@ -219,7 +219,7 @@ fn described_group(
     if with_operations && version >= 3 { described.with_authorized_operations(GROUP_OPERATIONS) } else { described }
 }
 
-pub async fn list(
+pub(crate) async fn list(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ListGroupsRequest>,
 ) -> ListGroupsResponse {
@@ -246,7 +246,7 @@ fn list_response(version: i16, listing: Listing, states: &[String], types: &[Str
     ListGroupsResponse::default().with_error_code(error).with_groups(groups.collect())
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteGroupsRequest>,
 ) -> DeleteGroupsResponse {

@@ -31,7 +31,7 @@ fn text(value: impl Into<String>) -> StrBytes {
     StrBytes::from_string(value.into())
 }
 
-pub async fn heartbeat(
+pub(crate) async fn heartbeat(
     context: &RequestContext,
     authorized: Authorized<ConsumerGroupHeartbeatRequest>,
 ) -> ConsumerGroupHeartbeatResponse {
@@ -96,7 +96,7 @@ fn response(outcome: Result<HeartbeatAnswer, GroupError>) -> ConsumerGroupHeartb
     }
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ConsumerGroupDescribeRequest>,
 ) -> ConsumerGroupDescribeResponse {

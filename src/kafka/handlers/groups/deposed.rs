@@ -5,11 +5,11 @@ use highwater_group::error::GroupError;
 use highwater_ids::{LeaderEpoch, TopicPartition};
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 
-pub type Leadership = (TopicPartition, LeaderEpoch);
+pub(crate) type Leadership = (TopicPartition, LeaderEpoch);
 
 /// Runs a request of the group. A refusal that rests on the group's state stands only if this broker proves that it
 /// still coordinates the group. Otherwise the client is sent to look for the coordinator.
-pub async fn unless_deposed<T>(
+pub(crate) async fn unless_deposed<T>(
     context: &RequestContext,
     group: &str,
     request: impl Future<Output = Result<T, GroupError>>,
@@ -26,7 +26,7 @@ pub async fn unless_deposed<T>(
 
 /// As [`unless_deposed`], for the outcomes of many groups. They share one proof, because proofs are rate limited. Each
 /// outcome comes with [`leadership_of`] its group from before the request ran.
-pub async fn withdraw_if_deposed(
+pub(crate) async fn withdraw_if_deposed(
     context: &RequestContext,
     outcomes: &mut [(Option<Leadership>, Result<(), GroupError>)],
 ) {
@@ -45,7 +45,7 @@ pub async fn withdraw_if_deposed(
 }
 
 /// Returns the group's offsets partition with its present leader epoch; `None` while the topic does not exist.
-pub fn leadership_of(context: &RequestContext, group: &str) -> Option<Leadership> {
+pub(crate) fn leadership_of(context: &RequestContext, group: &str) -> Option<Leadership> {
     let image = context.services.quorum.image();
     let topic = image.topic_by_name(OFFSETS_TOPIC)?;
     let number = partition_for(group, i32::try_from(topic.partitions.len()).ok()?.max(1));

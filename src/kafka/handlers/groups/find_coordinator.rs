@@ -13,10 +13,10 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 /// The types of keys.
-pub const GROUP: i8 = 0;
-pub const TRANSACTION: i8 = 1;
+pub(crate) const GROUP: i8 = 0;
+pub(crate) const TRANSACTION: i8 = 1;
 /// From this version on, a request may name several keys.
-pub const WITH_SEVERAL_KEYS: i16 = 4;
+pub(crate) const WITH_SEVERAL_KEYS: i16 = 4;
 
 #[derive(Debug, thiserror::Error)]
 enum FindError {
@@ -43,7 +43,7 @@ struct CoordinatorAddress {
     port: u16,
 }
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<FindCoordinatorRequest>,
 ) -> FindCoordinatorResponse {

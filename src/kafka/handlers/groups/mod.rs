@@ -1,14 +1,14 @@
 //! Requests of consumer groups, and for their offsets. The room `group` makes the decisions. These files know only the
 //! shapes of the versions.
 
-pub mod classic;
-pub mod consumer;
+pub(crate) mod classic;
+pub(crate) mod consumer;
 mod deposed;
-pub mod find_coordinator;
-pub mod offset_delete;
-pub mod offsets;
-pub mod share;
-pub mod share_offsets;
-pub mod share_state;
-pub mod streams;
-pub mod txn_offset_commit;
+pub(crate) mod find_coordinator;
+pub(crate) mod offset_delete;
+pub(crate) mod offsets;
+pub(crate) mod share;
+pub(crate) mod share_offsets;
+pub(crate) mod share_state;
+pub(crate) mod streams;
+pub(crate) mod txn_offset_commit;

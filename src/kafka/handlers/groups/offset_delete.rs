@@ -13,7 +13,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicN
 
 type Asked = Vec<(TopicName, Vec<i32>)>;
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<OffsetDeleteRequest>,
 ) -> OffsetDeleteResponse {

@@ -20,13 +20,13 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 /// From this version on, requests name topics by id.
-pub const BY_ID: i16 = 10;
+pub(crate) const BY_ID: i16 = 10;
 /// From this version on, an OffsetFetch may name several groups.
-pub const BY_GROUP: i16 = 8;
+pub(crate) const BY_GROUP: i16 = 8;
 /// From this version on, members of the consumer protocol commit offsets (KIP-848).
 const WITH_EPOCHS: i16 = 9;
 
-pub async fn commit(
+pub(crate) async fn commit(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<OffsetCommitRequest>,
 ) -> OffsetCommitResponse {
@@ -133,7 +133,7 @@ struct FetchedTopic {
     partitions: Vec<(i32, Result<Option<Committed>, GroupError>)>,
 }
 
-pub async fn fetch(
+pub(crate) async fn fetch(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<OffsetFetchRequest>,
 ) -> OffsetFetchResponse {

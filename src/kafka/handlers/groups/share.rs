@@ -14,7 +14,7 @@ use kafka_protocol::messages::share_group_describe_response as describe_response
 use kafka_protocol::messages::share_group_heartbeat_response as heartbeat_response;
 use kafka_protocol::messages::*;
 
-pub async fn heartbeat(
+pub(crate) async fn heartbeat(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareGroupHeartbeatRequest>,
 ) -> ShareGroupHeartbeatResponse {
@@ -47,7 +47,7 @@ pub async fn heartbeat(
         .with_assignment(assignment)
 }
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareGroupDescribeRequest>,
 ) -> ShareGroupDescribeResponse {

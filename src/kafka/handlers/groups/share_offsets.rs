@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type States = BTreeMap<TopicPartition, PartitionState>;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeShareGroupOffsetsRequest>,
 ) -> DescribeShareGroupOffsetsResponse {
@@ -91,7 +91,7 @@ fn named_topics(image: &Image, mut asked: Vec<DescribeShareGroupOffsetsRequestTo
     topics.collect()
 }
 
-pub async fn alter(
+pub(crate) async fn alter(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterShareGroupOffsetsRequest>,
 ) -> AlterShareGroupOffsetsResponse {
@@ -120,7 +120,7 @@ pub async fn alter(
     }
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteShareGroupOffsetsRequest>,
 ) -> DeleteShareGroupOffsetsResponse {

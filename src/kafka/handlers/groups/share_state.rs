@@ -15,7 +15,7 @@ use kafka_protocol::messages::write_share_group_state_request::{PartitionData, S
 use kafka_protocol::messages::write_share_group_state_response as write_response;
 use kafka_protocol::messages::*;
 
-pub async fn read(
+pub(crate) async fn read(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ReadShareGroupStateRequest>,
 ) -> ReadShareGroupStateResponse {
@@ -51,7 +51,7 @@ fn read_row(partition: i32, outcome: Result<PartitionState, GroupError>) -> read
     }
 }
 
-pub async fn write(
+pub(crate) async fn write(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<WriteShareGroupStateRequest>,
 ) -> WriteShareGroupStateResponse {

@@ -24,7 +24,7 @@ const ADDS_PARTITION: i16 = 5;
 /// Verifications of one request. Another one is needed if a marker of the producer's previous transaction came between.
 const VERIFICATIONS_MAX: usize = 3;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<TxnOffsetCommitRequest>,
 ) -> TxnOffsetCommitResponse {

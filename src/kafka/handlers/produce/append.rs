@@ -12,7 +12,7 @@ use highwater_replica::partition::Partition;
 use highwater_replica::request::{AppendOutcome, TransactionGuard};
 use highwater_telemetry::traffic::flow::Flow;
 
-pub fn append(
+pub(crate) fn append(
     context: &RequestContext,
     topics: Vec<RequestedTopic>,
     checked: Vec<Entry<Checked>>,

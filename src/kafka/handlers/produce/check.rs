@@ -12,7 +12,7 @@ use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
 const WEIGHT_MAX: usize = 64 << 10;
 
 /// Also returns whether the produce has waited for a job.
-pub async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>>) -> (Vec<Entry<Checked>>, bool) {
+pub(crate) async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>>) -> (Vec<Entry<Checked>>, bool) {
     let (prepared, has_waited) = match prepare_here(&entries) {
         Some(prepared) => (prepared, false),
         None => (prepare_in_job(context, unchecked(&entries).cloned().collect(), entries.len()).await, true),

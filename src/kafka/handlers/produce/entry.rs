@@ -11,7 +11,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// A topic as the request names it: by name, or from version 13 on by id.
-pub struct RequestedTopic {
+pub(crate) struct RequestedTopic {
     pub name: TopicName,
     pub id: Uuid,
     /// The topic's partitions are this many consecutive entries.
@@ -19,7 +19,7 @@ pub struct RequestedTopic {
 }
 
 /// One partition of a produce. `T` is the result of the last step.
-pub struct Entry<T> {
+pub(crate) struct Entry<T> {
     pub index: i32,
     /// `None` if the topic is unknown.
     pub id: Option<TopicPartition>,
@@ -28,19 +28,19 @@ pub struct Entry<T> {
 
 impl<T> Entry<T> {
     /// Takes the next step, unless an earlier one has failed.
-    pub fn and_then<U>(self, step: impl FnOnce(T) -> Result<U, Failure>) -> Entry<U> {
+    pub(crate) fn and_then<U>(self, step: impl FnOnce(T) -> Result<U, Failure>) -> Entry<U> {
         Entry { index: self.index, id: self.id, outcome: self.outcome.and_then(step) }
     }
 }
 
 /// A replica on this broker, and the client's bytes for it.
-pub struct Resolved {
+pub(crate) struct Resolved {
     pub partition: Arc<Partition>,
     pub records: UncheckedRecords,
 }
 
 /// A replica on this broker, and batches that its topic accepts.
-pub struct Checked {
+pub(crate) struct Checked {
     pub partition: Arc<Partition>,
     pub batches: ValidBatches,
     /// The verdict on the batches of a transaction. `None` for other batches, and before the verification.

@@ -8,7 +8,7 @@ use highwater_transaction::error::TransactionError;
 
 /// Why one partition's batches are not stored, or are not known to be stored.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     #[error("acks must be 0, 1 or -1")]
     Acks,
     #[error("the client may not write to this topic")]
@@ -36,7 +36,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    pub fn code(&self) -> Code {
+    pub(crate) fn code(&self) -> Code {
         match self {
             Failure::Acks => Code::InvalidRequiredAcks,
             Failure::TopicDenied => Code::TopicAuthorizationFailed,
@@ -53,7 +53,7 @@ impl Failure {
     }
 
     /// Whether the producer will send a batch again that failed in this way before its append.
-    pub fn is_temporary(&self) -> bool {
+    pub(crate) fn is_temporary(&self) -> bool {
         match self {
             Failure::Unverified(Unverified::Coordinator { error, .. }) => error.is_temporary(),
             Failure::Unverified(Unverified::Outdated) => true,
@@ -65,7 +65,7 @@ impl Failure {
 
 /// The reason why a batch of a transaction was not appended.
 #[derive(Debug, thiserror::Error)]
-pub enum Unverified {
+pub(crate) enum Unverified {
     #[error("a transactional batch needs a request with a transactional id")]
     NoTransactionalId,
     #[error("all transactional batches of a request must have the same producer id and epoch")]

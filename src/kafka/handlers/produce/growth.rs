@@ -18,7 +18,7 @@ const GAINED_BYTES_MAX: usize = 256 << 20;
 const CHEAP_GROWTH_MAX: usize = 16;
 
 /// Prepares a batch on a serving thread. Returns `None` if it grows so much that it needs a thread of its own.
-pub fn prepare_cheaply(records: &UncheckedRecords) -> Option<Prepared> {
+pub(crate) fn prepare_cheaply(records: &UncheckedRecords) -> Option<Prepared> {
     match records.prepare_within(CHEAP_GROWTH_MAX * records.bytes.len()) {
         Err(Refusal::Record(RecordError::TooLarge(_))) => None,
         prepared => Some(prepared),
@@ -27,7 +27,7 @@ pub fn prepare_cheaply(records: &UncheckedRecords) -> Option<Prepared> {
 
 /// Prepares the batches of a request, in order. Each of its `partition_count` partitions has a share, refused ones too,
 /// so the outcome for a batch does not depend on the partitions that this broker hosts.
-pub fn prepare_all(unchecked: &[UncheckedRecords], partition_count: usize) -> Vec<Prepared> {
+pub(crate) fn prepare_all(unchecked: &[UncheckedRecords], partition_count: usize) -> Vec<Prepared> {
     prepare_all_within(unchecked, SHARED_BYTES / partition_count.max(1) * unchecked.len(), GAINED_BYTES_MAX)
 }
 

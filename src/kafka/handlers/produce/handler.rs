@@ -17,7 +17,7 @@ use tokio::time::Instant;
 ///
 /// The connection begins no later request until this function returns, so appends keep the order of the connection.
 /// The future that it returns overlaps with later requests.
-pub async fn produce(context: RequestContext, header: Header, request: ProduceRequest) -> Started {
+pub(crate) async fn produce(context: RequestContext, header: Header, request: ProduceRequest) -> Started {
     let mut request = AuthorizedProduce::check(&context, request);
     if opening::wait(&context, &request).await {
         request = request.check_again(&context);

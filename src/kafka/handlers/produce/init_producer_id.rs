@@ -14,7 +14,7 @@ const WITH_FENCED: i16 = 4;
 /// Answers InitProducerId. Without a transactional id a producer always gets a fresh id, even if it sends one. This
 /// broker does not know whether the id that was sent is the producer's own, and an epoch handed out twice would let two
 /// producers write as one. A producer that recovers raises its own epoch (KIP-360).
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<InitProducerIdRequest>,
 ) -> InitProducerIdResponse {

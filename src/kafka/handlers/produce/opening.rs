@@ -14,7 +14,7 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 
 /// Returns whether the produce has waited.
-pub async fn wait(context: &RequestContext, request: &AuthorizedProduce) -> bool {
+pub(crate) async fn wait(context: &RequestContext, request: &AuthorizedProduce) -> bool {
     if request.acks() != 0 || !is_early(context, request) {
         return false;
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Returns once the produce may go on, and tells whether it has waited.
-pub async fn wait(context: &RequestContext, entries: &[Entry<Resolved>], acks: i16, timeout: Duration) -> bool {
+pub(crate) async fn wait(context: &RequestContext, entries: &[Entry<Resolved>], acks: i16, timeout: Duration) -> bool {
     // A client that waits for a response has set a timeout. Half of it is left for the acknowledgement.
     let longest = if acks == 0 { WAIT_MAX } else { (timeout / 2).min(WAIT_MAX) };
     let mut deadline = None;

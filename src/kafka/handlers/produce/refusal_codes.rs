@@ -4,7 +4,7 @@ use crate::errors::{self, Code};
 use highwater_records::inspect::{Rejected, Rejection};
 use highwater_replica::produce::checks::Refusal;
 
-pub fn code(refusal: &Refusal) -> Code {
+pub(crate) fn code(refusal: &Refusal) -> Code {
     match refusal {
         Refusal::Record(error) => errors::record(error),
         Refusal::Zstd => Code::UnsupportedCompressionType,

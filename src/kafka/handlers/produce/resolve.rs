@@ -19,7 +19,7 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 /// Returns the topics, and one entry for each partition, in the order of the request.
-pub fn resolve(
+pub(crate) fn resolve(
     context: &RequestContext,
     request: &mut AuthorizedProduce,
 ) -> (Vec<RequestedTopic>, Vec<Entry<Resolved>>) {
@@ -50,7 +50,7 @@ pub fn resolve(
     (topics, entries)
 }
 
-pub fn find<'a>(image: &'a Image, version: i16, topic: &TopicProduceData) -> Option<&'a Topic> {
+pub(crate) fn find<'a>(image: &'a Image, version: i16, topic: &TopicProduceData) -> Option<&'a Topic> {
     let found = if version >= BY_ID { image.topic(TopicId(topic.topic_id)) } else { image.topic_by_name(&topic.name) };
     found.map(Arc::as_ref)
 }
@@ -66,7 +66,7 @@ fn allowed_topic(known: Option<&Topic>, version: i16, acks: i16, denied: Option<
 }
 
 /// Fails the partitions of the topics that are denied.
-pub fn refuse<T>(topics: &[RequestedTopic], entries: &mut [Entry<T>], denials: Vec<Option<Denied>>) {
+pub(crate) fn refuse<T>(topics: &[RequestedTopic], entries: &mut [Entry<T>], denials: Vec<Option<Denied>>) {
     let by_entry = topics.iter().zip(denials).flat_map(|(topic, denied)| repeat_n(denied, topic.entry_count));
     for (entry, denied) in entries.iter_mut().zip(by_entry) {
         if let Some(denied) = denied {

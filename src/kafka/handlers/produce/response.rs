@@ -19,7 +19,7 @@ const WITH_LEADER: i16 = 10;
 const WITH_MESSAGE: i16 = 8;
 const WITH_LOG_START: i16 = 5;
 
-pub fn response(
+pub(crate) fn response(
     topics: Vec<RequestedTopic>,
     entries: Vec<Entry<AppendOutcome>>,
     version: i16,
@@ -112,17 +112,17 @@ pub(super) mod tests {
     use highwater_replica::request::HighWatermarkWait;
     use highwater_wire::apis::PRODUCE;
 
-    pub fn stored(wait: Option<HighWatermarkWait>) -> Result<AppendOutcome, Failure> {
+    pub(crate) fn stored(wait: Option<HighWatermarkWait>) -> Result<AppendOutcome, Failure> {
         let appended =
             Appended { base_offset: Offset(40), end_offset: Offset(42), log_append_time_ms: 1_000, duplicate: false };
         Ok(AppendOutcome { appended, log_start: Offset(3), wait })
     }
 
-    pub fn moved() -> Failure {
+    pub(crate) fn moved() -> Failure {
         Failure::Partition(PartitionError::NotLeader(LeaderHint { leader: Some(BrokerId(2)), epoch: LeaderEpoch(9) }))
     }
 
-    pub fn entries(outcomes: Vec<Result<AppendOutcome, Failure>>) -> Vec<Entry<AppendOutcome>> {
+    pub(crate) fn entries(outcomes: Vec<Result<AppendOutcome, Failure>>) -> Vec<Entry<AppendOutcome>> {
         let entry = |(index, outcome)| Entry { index, id: Some(TopicPartition::new(testing::ORDERS, index)), outcome };
         (0..).zip(outcomes).map(entry).collect()
     }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 #[derive(Default)]
-pub struct ProduceResults {
+pub(crate) struct ProduceResults {
     pub topics: Vec<RequestedTopic>,
     pub entries: Vec<Entry<AppendOutcome>>,
     /// The size of the batches that were handed to partitions.
@@ -29,13 +29,13 @@ pub struct ProduceResults {
 }
 
 impl ProduceResults {
-    pub fn must_wait(&self) -> bool {
+    pub(crate) fn must_wait(&self) -> bool {
         let mut appended = self.entries.iter().flat_map(|entry| &entry.outcome);
         appended.any(|outcome| outcome.wait.is_some()) || !self.unproven.is_empty()
     }
 
     /// Waits until the high watermark of each partition has passed its records, or until the timeout.
-    pub async fn wait_for_replicas(&mut self, context: &RequestContext, begun: Instant, timeout: Duration) {
+    pub(crate) async fn wait_for_replicas(&mut self, context: &RequestContext, begun: Instant, timeout: Duration) {
         let services = &context.services;
         let is_synced = |id, end| services.local_partitions.get(id).is_none_or(|partition| partition.has_synced(end));
         self.wait(begun + timeout, is_synced).await;
@@ -72,7 +72,7 @@ impl ProduceResults {
 
     /// Sends the producer on, unless this broker proves that it still leads. The log of a deposed leader lacks the
     /// batches and markers that went to its successor.
-    pub async fn withdraw_refusals_if_deposed(&mut self, context: &RequestContext) {
+    pub(crate) async fn withdraw_refusals_if_deposed(&mut self, context: &RequestContext) {
         if self.unproven.is_empty() {
             return;
         }
@@ -83,7 +83,7 @@ impl ProduceResults {
         }
     }
 
-    pub fn respond(self, context: &RequestContext, header: &Header) -> Outcome {
+    pub(crate) fn respond(self, context: &RequestContext, header: &Header) -> Outcome {
         // The leader may have moved meanwhile, so hints come from the newest image.
         let image = context.services.quorum.image();
         let response = response(self.topics, self.entries, context.version, &image, ListenerRef::of(context));
@@ -93,7 +93,7 @@ impl ProduceResults {
 
     /// Returns the outcome for a producer that wants no responses. After a failure the connection is closed, because
     /// only that tells the producer to look for the leader again.
-    pub fn unacknowledged(self) -> Outcome {
+    pub(crate) fn unacknowledged(self) -> Outcome {
         let failures = || self.entries.iter().filter_map(|entry| entry.outcome.as_ref().err());
         let mut errors = ResponseErrors::of(Api::PRODUCE);
         failures().for_each(|failure| errors.add(failure.code().code()));

@@ -14,7 +14,11 @@ use highwater_transaction::types::{PartitionName, Producer, Verification};
 const ADDS_PARTITIONS: i16 = 12;
 
 /// Gives each entry with a transactional batch its verdict. Returns whether the coordinator was asked.
-pub async fn verify(context: &RequestContext, request: &AuthorizedProduce, entries: &mut [Entry<Checked>]) -> bool {
+pub(crate) async fn verify(
+    context: &RequestContext,
+    request: &AuthorizedProduce,
+    entries: &mut [Entry<Checked>],
+) -> bool {
     let Some(producer) = entries.iter().flat_map(|entry| &entry.outcome).find_map(producer_of) else { return false };
     let mut transactional: Vec<&mut Checked> = entries.iter_mut().flat_map(|entry| &mut entry.outcome).collect();
     transactional.retain(|checked| producer_of(checked).is_some());

@@ -13,7 +13,7 @@ use kafka_protocol::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareAcknowledgeRequest>,
 ) -> ShareAcknowledgeResponse {

@@ -18,10 +18,10 @@ use tokio::time::{Instant, timeout_at};
 /// Long enough for the failover of a silent coordinator, and shorter than the request timeout of clients.
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(15);
 
-pub type ByPartition<'a> = BTreeMap<TopicPartition, Vec<WireBatch<'a>>>;
+pub(crate) type ByPartition<'a> = BTreeMap<TopicPartition, Vec<WireBatch<'a>>>;
 
 /// Acknowledgements that are in force on this leader, and on their way to the coordinator.
-pub struct Acknowledging {
+pub(crate) struct Acknowledging {
     partitions: Vec<(TopicPartition, Result<Option<Confirmation>, ErrorReply>)>,
     /// The records that a closing session still held.
     released: Vec<Confirmation>,
@@ -29,7 +29,7 @@ pub struct Acknowledging {
 
 impl Acknowledging {
     /// Applies the acknowledgements. Then closes the session, if `epoch` asks for that.
-    pub fn apply(
+    pub(crate) fn apply(
         context: &RequestContext,
         key: &SessionKey,
         epoch: i32,
@@ -53,7 +53,7 @@ impl Acknowledging {
     }
 
     /// Returns each partition with its error. No error means that its accepted records never return.
-    pub async fn confirm(self) -> Vec<(TopicPartition, Option<ErrorReply>)> {
+    pub(crate) async fn confirm(self) -> Vec<(TopicPartition, Option<ErrorReply>)> {
         let deadline = Instant::now() + CONFIRMATION_WAIT;
         let mut results = Vec::with_capacity(self.partitions.len());
         for (id, applied) in self.partitions {

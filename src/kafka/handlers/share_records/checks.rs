@@ -16,7 +16,7 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Copies the ids, because the request's own strings keep its whole frame in memory.
-pub fn session_key(image: &Image, group: Option<&str>, member: Option<&str>) -> Result<SessionKey, ErrorReply> {
+pub(crate) fn session_key(image: &Image, group: Option<&str>, member: Option<&str>) -> Result<SessionKey, ErrorReply> {
     if !image.serves_share_groups() {
         return Err(ErrorReply::new(Code::UnsupportedVersion, "share groups need version 0.4 on all brokers"));
     }
@@ -28,24 +28,24 @@ pub fn session_key(image: &Image, group: Option<&str>, member: Option<&str>) -> 
 }
 
 /// Checks that the partition exists, and that the client may read it.
-pub fn check_partition(gate: &mut FetchGate<'_>, image: &Image, id: TopicPartition) -> Result<(), ErrorReply> {
+pub(crate) fn check_partition(gate: &mut FetchGate<'_>, image: &Image, id: TopicPartition) -> Result<(), ErrorReply> {
     let of_code = |code: Code| ErrorReply::new(code, "");
     gate.topic(image, &TopicKey::Id(id.topic)).map_err(of_code)?;
     image.partition(id).map(drop).ok_or_else(|| of_code(Code::UnknownTopicOrPartition))
 }
 
-pub fn invalid(message: &str) -> ErrorReply {
+pub(crate) fn invalid(message: &str) -> ErrorReply {
     ErrorReply::new(Code::InvalidRequest, message)
 }
 
 /// Returns the fields `error_code` and `error_message`.
-pub fn error_fields(error: Option<&ErrorReply>) -> (i16, Option<StrBytes>) {
+pub(crate) fn error_fields(error: Option<&ErrorReply>) -> (i16, Option<StrBytes>) {
     let Some(error) = error else { return (0, None) };
     (error.code.code(), (!error.message.is_empty()).then(|| text(&error.message)))
 }
 
 /// Returns the id and epoch of the leader that a response names after this error (KIP-951), or −1 for both.
-pub fn current_leader(
+pub(crate) fn current_leader(
     image: &Image,
     id: TopicPartition,
     error: Option<&ErrorReply>,

@@ -36,7 +36,7 @@ struct Row {
     acknowledge_error: Option<ErrorReply>,
 }
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareFetchRequest>,
     timing: &mut HandlerTiming,

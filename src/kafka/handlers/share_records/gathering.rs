@@ -24,7 +24,7 @@ const PATIENCE_WITH_ERROR: Duration = Duration::from_millis(100);
 /// The pauses between passes while a fetch is not queued at all its partitions.
 const PAUSES: Backoff = Backoff::from_millis(5, 100);
 
-pub struct Gathering<'a> {
+pub(crate) struct Gathering<'a> {
     pub context: &'a RequestContext,
     pub key: &'a SessionKey,
     pub rules: Rules,
@@ -34,7 +34,7 @@ pub struct Gathering<'a> {
 }
 
 /// The batches and locks of a partition, or its error.
-pub type Gathered = Result<(Bytes, Vec<Acquired>), ErrorReply>;
+pub(crate) type Gathered = Result<(Bytes, Vec<Acquired>), ErrorReply>;
 
 struct Entry {
     id: TopicPartition,
@@ -54,7 +54,7 @@ enum Shortage {
 
 impl Gathering<'_> {
     /// Returns the partitions that have records or an error.
-    pub async fn run(mut self, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Gathered)> {
+    pub(crate) async fn run(mut self, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Gathered)> {
         let began = Instant::now();
         let (mut deadline, mut pauses) = (began + self.max_wait, PAUSES);
         let mut entries: Vec<Entry> = partitions.into_iter().map(|id| Entry { id, fetch: None, error: None }).collect();

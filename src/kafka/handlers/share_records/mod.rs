@@ -5,8 +5,8 @@
 //! ShareAcknowledge ─→ session ─→ acknowledging: apply, confirm ─→ response
 //! ```
 
-pub mod acknowledge;
+pub(crate) mod acknowledge;
 mod acknowledging;
 mod checks;
-pub mod fetch;
+pub(crate) mod fetch;
 mod gathering;

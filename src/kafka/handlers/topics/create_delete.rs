@@ -40,7 +40,7 @@ fn named_twice() -> ErrorReply {
     ErrorReply::new(Code::InvalidRequest, "the request names this topic more than once")
 }
 
-pub async fn create(
+pub(crate) async fn create(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<CreateTopicsRequest>,
 ) -> CreateTopicsResponse {
@@ -157,7 +157,7 @@ struct NamedTopic {
     id: Uuid,
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteTopicsRequest>,
 ) -> DeleteTopicsResponse {
@@ -235,7 +235,7 @@ fn deleted(
     row
 }
 
-pub async fn create_partitions(
+pub(crate) async fn create_partitions(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<CreatePartitionsRequest>,
 ) -> CreatePartitionsResponse {

@@ -30,7 +30,7 @@ struct Row {
     state: Deletion,
 }
 
-pub async fn delete(
+pub(crate) async fn delete(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DeleteRecordsRequest>,
 ) -> DeleteRecordsResponse {

@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 /// `max.request.partition.size.limit`.
 const PARTITIONS_MAX: usize = 2_000;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<DescribeTopicPartitionsRequest>,
 ) -> DescribeTopicPartitionsResponse {
@@ -112,7 +112,7 @@ fn cursor(topic: &str, partition: usize) -> Cursor {
 }
 
 /// Returns the row of a topic that is not described.
-pub fn failed(name: &str, code: Code) -> DescribeTopicPartitionsResponseTopic {
+pub(crate) fn failed(name: &str, code: Code) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(topic_name(name)))
         .with_error_code(code.code())

@@ -22,7 +22,7 @@ struct RequestedPartition {
     id: Option<TopicPartition>,
 }
 
-pub async fn elect(
+pub(crate) async fn elect(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ElectLeadersRequest>,
 ) -> ElectLeadersResponse {

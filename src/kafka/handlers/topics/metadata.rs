@@ -57,7 +57,7 @@ enum RequestedTopic {
 /// The codes of missing topics that were not created, by name.
 type Failures = BTreeMap<String, Code>;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<MetadataRequest>,
 ) -> MetadataResponse {
@@ -91,7 +91,7 @@ pub async fn handle(
 
 /// Returns the image once its leaders are not in doubt, but waits only a moment. A client whose leader just died asks
 /// at once, before the fence is committed. If it were told of the dead leader, it might ask again only minutes later.
-pub async fn image_after_fencing(services: &Services) -> Arc<Image> {
+pub(crate) async fn image_after_fencing(services: &Services) -> Arc<Image> {
     let image = || services.quorum.image();
     wait_for_fencing(image, |image| services.local_partitions.in_doubt(image), || services.quorum.subscribe()).await
 }

@@ -1,9 +1,9 @@
 //! Requests about topics and their partitions. Most of them go to the controller.
 
-pub mod create_delete;
-pub mod delete_records;
-pub mod describe;
-pub mod elections;
-pub mod metadata;
+pub(crate) mod create_delete;
+pub(crate) mod delete_records;
+pub(crate) mod describe;
+pub(crate) mod elections;
+pub(crate) mod metadata;
 pub(super) mod mutation_quota;
-pub mod reassignments;
+pub(crate) mod reassignments;

@@ -12,7 +12,7 @@ use highwater_quota::counts;
 use highwater_quota::kind::QuotaKind;
 
 /// The change of one topic.
-pub trait Mutation {
+pub(crate) trait Mutation {
     /// The first version of the request whose clients know THROTTLING_QUOTA_EXCEEDED.
     const REFUSABLE_FROM: i16;
 
@@ -52,7 +52,7 @@ impl Mutation for TopicId {
 
 /// The charges of one request.
 #[derive(Default)]
-pub struct Charges {
+pub(crate) struct Charges {
     meter: Option<Meter>,
     /// The charge of each item, by its place in the request.
     units: Vec<(usize, f64)>,
@@ -61,7 +61,7 @@ pub struct Charges {
 
 /// Charges the valid items in order, and refuses the rest once the client is in debt. An old client is never refused,
 /// and only waits afterwards.
-pub fn admit<T: Mutation>(
+pub(crate) fn admit<T: Mutation>(
     context: &RequestContext,
     validate_only: bool,
     items: Vec<Result<T, ErrorReply>>,
@@ -74,7 +74,7 @@ pub fn admit<T: Mutation>(
 }
 
 /// Charges the internal topics of a streams group. The connection does not wait, because it carries heartbeats.
-pub fn admit_internal(
+pub(crate) fn admit_internal(
     context: &RequestContext,
     items: Vec<Result<TopicIntent, ErrorReply>>,
 ) -> (Vec<Result<TopicIntent, ErrorReply>>, Charges) {
@@ -105,7 +105,7 @@ fn charge<T: Mutation>(
 
 impl Charges {
     /// Refunds the items that the controller refused, and sets the request's throttle time.
-    pub fn finish<T>(self, context: &RequestContext, results: &[Result<T, ErrorReply>]) {
+    pub(crate) fn finish<T>(self, context: &RequestContext, results: &[Result<T, ErrorReply>]) {
         let Some(meter) = self.meter else { return };
         // A change that timed out may still happen.
         let is_refused = |place: usize| results[place].as_ref().is_err_and(|error| error.code != Code::RequestTimedOut);
@@ -120,7 +120,7 @@ impl Charges {
 
 /// Charges topics that a Metadata request would create, and returns how many of them it may. The connection does not
 /// wait, because it also carries the client's records.
-pub fn admit_automatic(context: &RequestContext, topics: usize) -> usize {
+pub(crate) fn admit_automatic(context: &RequestContext, topics: usize) -> usize {
     let Some(meter) = Meter::of(context) else { return topics };
     let partitions = default_partitions(context, &context.services.quorum.image());
     (0..topics).take_while(|_| meter.try_mutate(partitions, true).is_some()).count()

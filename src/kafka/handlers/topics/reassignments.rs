@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-pub async fn alter(
+pub(crate) async fn alter(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterPartitionReassignmentsRequest>,
 ) -> AlterPartitionReassignmentsResponse {
@@ -83,7 +83,7 @@ fn altered(
     response
 }
 
-pub async fn list(
+pub(crate) async fn list(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ListPartitionReassignmentsRequest>,
 ) -> ListPartitionReassignmentsResponse {

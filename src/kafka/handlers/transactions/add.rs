@@ -21,9 +21,9 @@ use kafka_protocol::messages::{
 /// From this version on, both APIs have PRODUCER_FENCED.
 const WITH_FENCED: i16 = 2;
 /// From this version on, AddPartitionsToTxn holds many transactions, and only brokers may send it (KIP-890).
-pub const FOR_BROKERS: i16 = 4;
+pub(crate) const FOR_BROKERS: i16 = 4;
 
-pub async fn partitions(
+pub(crate) async fn partitions(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AddPartitionsToTxnRequest>,
 ) -> AddPartitionsToTxnResponse {
@@ -61,7 +61,7 @@ async fn answer_leader(context: &RequestContext, asked: AddPartitionsToTxnTransa
     ))
 }
 
-pub async fn offsets(
+pub(crate) async fn offsets(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AddOffsetsToTxnRequest>,
 ) -> AddOffsetsToTxnResponse {

@@ -5,7 +5,7 @@ use highwater_transaction::error::TransactionError;
 use highwater_transaction::messages::code_of;
 
 /// Returns the code for one of the coordinator's own APIs. Their old versions lack PRODUCER_FENCED (KIP-588).
-pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
+pub(crate) fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
     match error {
         TransactionError::Fenced if !knows_fenced => Code::InvalidProducerEpoch,
         _ => code_of(error),
@@ -13,7 +13,7 @@ pub fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
 }
 
 /// Returns the code for a batch that was not verified.
-pub fn for_produce(error: &TransactionError, version: i16) -> Code {
+pub(crate) fn for_produce(error: &TransactionError, version: i16) -> Code {
     match error {
         // Every producer retries after this code. Many take a coordinator's codes as fatal here.
         _ if error.is_temporary() => Code::NotEnoughReplicas,
@@ -23,7 +23,7 @@ pub fn for_produce(error: &TransactionError, version: i16) -> Code {
 }
 
 /// Returns the code for a TxnOffsetCommit that was not verified.
-pub fn for_offset_commit(error: &TransactionError, version: i16) -> Code {
+pub(crate) fn for_offset_commit(error: &TransactionError, version: i16) -> Code {
     match error {
         // The client retries without looking for its group's coordinator again.
         _ if error.is_temporary() => Code::CoordinatorLoadInProgress,

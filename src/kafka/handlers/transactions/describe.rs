@@ -24,7 +24,7 @@ const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 /// The most ids of one request that wait for their records to be committed at the same time.
 const WAITING_MAX: usize = 1_000;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeTransactionsRequest>,
 ) -> DescribeTransactionsResponse {
@@ -48,7 +48,7 @@ async fn describe_one(context: &RequestContext, id: TransactionalId) -> Transact
         .with_topics(by_topic(&found.partitions).map(topic).collect())
 }
 
-pub async fn list(
+pub(crate) async fn list(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<ListTransactionsRequest>,
 ) -> ListTransactionsResponse {

@@ -12,7 +12,7 @@ const WITH_FENCED: i16 = 2;
 /// From this version on, the answer gives the producer a new epoch (KIP-890).
 const WITH_EPOCH: i16 = 5;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<EndTxnRequest>,
 ) -> Result<EndTxnResponse, CloseReason> {

@@ -29,7 +29,7 @@ const IMAGE_WAIT: Duration = Duration::from_secs(1);
 type Written = Result<Option<HighWatermarkWait>, Code>;
 
 /// Appends all markers first, so that they are replicated together. A marker counts once the high watermark covers it.
-pub async fn write(
+pub(crate) async fn write(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<WriteTxnMarkersRequest>,
 ) -> WriteTxnMarkersResponse {

@@ -8,10 +8,10 @@
 //!
 //! Partitions answer WriteTxnMarkers (`markers`) and DescribeProducers (`producers`).
 
-pub mod add;
-pub mod codes;
-pub mod describe;
-pub mod end;
-pub mod markers;
+pub(crate) mod add;
+pub(crate) mod codes;
+pub(crate) mod describe;
+pub(crate) mod end;
+pub(crate) mod markers;
 mod operator_abort;
-pub mod producers;
+pub(crate) mod producers;

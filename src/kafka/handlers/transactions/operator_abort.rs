@@ -7,7 +7,12 @@ use highwater_log::partition::transactions::types::TransactionMarker;
 use highwater_records::control::Outcome;
 use highwater_transaction::hanging::HangingError;
 
-pub async fn abort(context: &RequestContext, marker: &TransactionMarker, topic: &str, index: i32) -> Result<(), Code> {
+pub(crate) async fn abort(
+    context: &RequestContext,
+    marker: &TransactionMarker,
+    topic: &str,
+    index: i32,
+) -> Result<(), Code> {
     // Only a coordinator can know that all partitions of a transaction commit.
     if marker.outcome != Outcome::Abort {
         return Err(Code::InvalidRequest);

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_producers_response::{PartitionResponse, P
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use std::sync::Arc;
 
-pub async fn describe(
+pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { mut request, .. }: Authorized<DescribeProducersRequest>,
 ) -> DescribeProducersResponse {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The shared state.
-pub struct Context {
+pub(crate) struct Context {
     pub files: Arc<OpenFiles>,
     pub remover: Remover,
     pub new_folders: NewFolders,
@@ -36,7 +36,7 @@ pub struct Context {
 
 impl Context {
     /// Takes the folder offline if a shared sync has failed, even for want of space.
-    pub fn offline_if_sync_failed<T>(&self, synced: io::Result<T>) -> io::Result<T> {
+    pub(crate) fn offline_if_sync_failed<T>(&self, synced: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &synced
             && !self.offline.load(Ordering::Relaxed)
         {
@@ -51,7 +51,7 @@ impl Context {
 
     /// Takes all logs of the folder offline. The first disk error of any log calls this: nothing in the folder is
     /// written or synced any more, and a marker file tells the next start (replication.md, rule 19).
-    pub fn go_offline(&self) {
+    pub(crate) fn go_offline(&self) {
         let was_offline = self.offline.swap(true, Ordering::Relaxed);
         self.went_offline.notify_waiters();
         self.journal.fail();
@@ -69,7 +69,7 @@ impl Context {
 /// If the disk cannot sync any more, an unsynced file name is enough. The marker is needed only while the page cache of
 /// this boot shows bytes that the disk may not hold. After a reboot only the disk's bytes are left, and everything that
 /// was counted as synced is among them.
-pub fn note_loss(marker: &Path) -> io::Result<()> {
+pub(crate) fn note_loss(marker: &Path) -> io::Result<()> {
     disk::write_atomic(marker, b"a disk error may have lost writes\n")
         .or_else(|_| disk::File::open_or_create(marker).map(drop))
 }

@@ -4,10 +4,10 @@ use highwater_ids::*;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-pub const FILE_NAME: &str = "high-watermarks";
+pub(crate) const FILE_NAME: &str = "high-watermarks";
 
 /// Encodes a version, the number of marks, and a line for each partition: topic id, partition, high watermark.
-pub fn encode(marks: &BTreeMap<TopicPartition, Offset>) -> String {
+pub(crate) fn encode(marks: &BTreeMap<TopicPartition, Offset>) -> String {
     let mut text = format!("0\n{}\n", marks.len());
     for (id, mark) in marks {
         text.push_str(&format!("{} {} {mark}\n", id.topic.0.simple(), id.partition));
@@ -16,7 +16,7 @@ pub fn encode(marks: &BTreeMap<TopicPartition, Offset>) -> String {
 }
 
 /// Returns `None` if the bytes are damaged.
-pub fn decode(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
     let mut lines = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.lines();
     if lines.next()? != "0" {
         return None;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-pub struct OpenFiles {
+pub(crate) struct OpenFiles {
     /// The files that may be open. Invariant: a file is in here at most once.
     open: Mutex<VecDeque<Weak<LazyFile>>>,
     open_max: usize,
@@ -28,7 +28,7 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
-    pub fn new(open_max: usize, free_space: Arc<FreeSpace>) -> Arc<OpenFiles> {
+    pub(crate) fn new(open_max: usize, free_space: Arc<FreeSpace>) -> Arc<OpenFiles> {
         Arc::new(OpenFiles {
             open: Mutex::new(VecDeque::new()),
             open_max: open_max.max(1),
@@ -38,13 +38,13 @@ impl OpenFiles {
     }
 
     /// Keeps `file` open until the returned value is dropped.
-    pub fn hold(self: &Arc<Self>, file: Arc<File>) -> HeldFile {
+    pub(crate) fn hold(self: &Arc<Self>, file: Arc<File>) -> HeldFile {
         self.held.fetch_add(1, Ordering::Relaxed);
         HeldFile { file, files: self.clone() }
     }
 
     /// Whether one more file may be held. The limit is a quarter of the bound, but no fewer than 64.
-    pub fn may_hold(&self) -> bool {
+    pub(crate) fn may_hold(&self) -> bool {
         self.held.load(Ordering::Relaxed) < (self.open_max / 4).max(HELD_MIN)
     }
 
@@ -69,7 +69,7 @@ impl OpenFiles {
     }
 
     #[cfg(test)]
-    pub fn open_count(&self) -> usize {
+    fn open_count(&self) -> usize {
         self.open.lock().iter().filter(|w| w.upgrade().is_some_and(|s| s.file.load().is_some())).count()
     }
 }
@@ -77,13 +77,13 @@ impl OpenFiles {
 const HELD_MIN: usize = 64;
 
 /// A file that stays open even beyond the bound, because it must be synced through this very descriptor.
-pub struct HeldFile {
+pub(crate) struct HeldFile {
     file: Arc<File>,
     files: Arc<OpenFiles>,
 }
 
 impl HeldFile {
-    pub fn get(&self) -> Arc<File> {
+    pub(crate) fn get(&self) -> Arc<File> {
         self.file.clone()
     }
 }
@@ -95,7 +95,7 @@ impl Drop for HeldFile {
 }
 
 /// One file by name, open or not.
-pub struct LazyFile {
+pub(crate) struct LazyFile {
     files: Arc<OpenFiles>,
     folder: Arc<Path>,
     name: String,
@@ -107,7 +107,7 @@ pub struct LazyFile {
 }
 
 impl LazyFile {
-    pub fn new(files: &Arc<OpenFiles>, folder: &Arc<Path>, name: String) -> Arc<LazyFile> {
+    pub(crate) fn new(files: &Arc<OpenFiles>, folder: &Arc<Path>, name: String) -> Arc<LazyFile> {
         Arc::new(LazyFile {
             files: files.clone(),
             folder: folder.clone(),
@@ -119,26 +119,26 @@ impl LazyFile {
         })
     }
 
-    pub fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.folder.join(&self.name)
     }
 
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Asks whether the file may grow by `bytes`; see [`FreeSpace::ask`].
-    pub fn ask(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn ask(&self, bytes: u64) -> io::Result<()> {
         self.files.free_space.ask(bytes)
     }
 
     /// Returns the open file, or `NotFound` if there is none by this name.
-    pub fn get(self: &Arc<Self>) -> io::Result<Arc<File>> {
+    pub(crate) fn get(self: &Arc<Self>) -> io::Result<Arc<File>> {
         self.get_or(|path| threads::blocking(|| File::open(path)))
     }
 
     /// As [`get`](LazyFile::get). Within [`Reach::PageCache`] it opens the file only if that needs no disk.
-    pub fn get_within(self: &Arc<Self>, reach: Reach) -> io::Result<Arc<File>> {
+    pub(crate) fn get_within(self: &Arc<Self>, reach: Reach) -> io::Result<Arc<File>> {
         match reach {
             Reach::Disk => self.get(),
             Reach::PageCache => self.get_or(File::open_cached),
@@ -146,20 +146,20 @@ impl LazyFile {
     }
 
     /// Returns the open file, created empty if it is not there.
-    pub fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<File>> {
+    pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<File>> {
         self.get_or(|path| threads::blocking(|| File::open_or_create(path)))
     }
 
     /// Keeps the file open until this value is dropped, beyond the bound. Then its name may go to another file, or to
     /// none, while readers go on with this one.
-    pub fn keep_open(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) fn keep_open(self: &Arc<Self>) -> io::Result<()> {
         let file = self.get()?;
         self.kept.get_or_init(|| file);
         Ok(())
     }
 
     /// Opens the file once more, for [`File::read_without_caching_at`].
-    pub fn open_again(&self) -> io::Result<Arc<File>> {
+    pub(crate) fn open_again(&self) -> io::Result<Arc<File>> {
         let opened = File::open_without_readahead(&self.path());
         // Look only now: a file that was not kept at this moment had its name still.
         match self.kept.get() {

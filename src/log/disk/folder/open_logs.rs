@@ -7,24 +7,24 @@ use std::sync::Arc;
 
 /// The partitions whose logs are open.
 #[derive(Clone, Default)]
-pub struct OpenLogs {
+pub(crate) struct OpenLogs {
     ids: Arc<Mutex<HashSet<TopicPartition>>>,
 }
 
 /// Marks a partition's log as open. Dropping it ends that.
-pub struct OpenLogGuard {
+pub(crate) struct OpenLogGuard {
     id: TopicPartition,
     logs: OpenLogs,
 }
 
 impl OpenLogs {
     /// Marks the partition's log as open. Returns `None` if it is open already.
-    pub fn begin(&self, id: TopicPartition) -> Option<OpenLogGuard> {
+    pub(crate) fn begin(&self, id: TopicPartition) -> Option<OpenLogGuard> {
         let is_new = self.ids.lock().insert(id);
         is_new.then(|| OpenLogGuard { id, logs: self.clone() })
     }
 
-    pub fn contains(&self, id: TopicPartition) -> bool {
+    pub(crate) fn contains(&self, id: TopicPartition) -> bool {
         self.ids.lock().contains(&id)
     }
 }

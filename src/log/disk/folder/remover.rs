@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub const DELETED_SUFFIX: &str = ".deleted";
+pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 
 enum Order {
     Remove(PathBuf),
@@ -23,12 +23,12 @@ enum Order {
 }
 
 /// The removing worker. It ends when this is dropped, after it has finished its orders.
-pub struct Remover {
+pub(crate) struct Remover {
     orders: Sender<Order>,
 }
 
 impl Remover {
-    pub fn start() -> io::Result<Remover> {
+    pub(crate) fn start() -> io::Result<Remover> {
         // No caller may wait here. Each order stands for a file on the disk, which bounds their number.
         let (orders, received) = inbox::bounded(usize::MAX);
         worker::start("remover", orders.signal(), move || carry_out_next(&received))?;
@@ -36,7 +36,7 @@ impl Remover {
     }
 
     /// Renames `path` out of the way and removes it later. A path that is not there is no error.
-    pub fn remove_later(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn remove_later(&self, path: &Path) -> io::Result<()> {
         if let Some(aside) = rename_aside(path)? {
             self.remove(aside);
         }
@@ -44,18 +44,18 @@ impl Remover {
     }
 
     /// Closes removed files, by dropping the last handles to them on the remover's thread.
-    pub fn close_later(&self, files: Box<dyn Send>) {
+    pub(crate) fn close_later(&self, files: Box<dyn Send>) {
         self.orders.send(Order::Close(files));
     }
 
     /// Removes a path that was renamed to `….deleted`, in this run or an earlier one.
-    pub fn remove(&self, path: PathBuf) {
+    pub(crate) fn remove(&self, path: PathBuf) {
         // The worker lives as long as the sender. A path that is not removed now is found at the next start.
         self.orders.send(Order::Remove(path));
     }
 
     /// Waits until all earlier orders are carried out.
-    pub fn wait(&self) {
+    pub(crate) fn wait(&self) {
         let told = Arc::new((Mutex::new(false), Condition::default()));
         if self.orders.send(Order::Tell(told.clone())) {
             told.1.wait_while(&mut told.0.lock(), |is_done| !*is_done);
@@ -78,7 +78,7 @@ fn carry_out_next(orders: &Inbox<Order>) -> Next {
 }
 
 /// Renames `path` to `….deleted`, and returns that path. Returns `None` if nothing is left to remove.
-pub fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
+pub(crate) fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
     let mut name = path.as_os_str().to_os_string();
     // The random part is needed because a path of the same name can be removed again before this one is gone.
     name.push(format!(".{:08x}{DELETED_SUFFIX}", random::between(0..1 << 32)));

@@ -12,11 +12,11 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 /// The least number of logs in a folder that share their syncs.
-pub const SHARING_LOGS_MIN: usize = 256;
+pub(crate) const SHARING_LOGS_MIN: usize = 256;
 /// The largest file of an active segment that a shared close leaves for the next start to check.
-pub const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
+pub(crate) const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
 
-pub struct SharedSync {
+pub(crate) struct SharedSync {
     /// Open since the start, so that a sync through it reports every write-back that has failed since.
     folder: File,
     is_honoured: bool,
@@ -27,7 +27,7 @@ pub struct SharedSync {
 }
 
 impl SharedSync {
-    pub fn open(folder: &Path) -> io::Result<SharedSync> {
+    pub(crate) fn open(folder: &Path) -> io::Result<SharedSync> {
         let is_honoured = disk::file_system::honours_syncfs(folder);
         Ok(SharedSync {
             folder: File::open_to_read(folder)?,
@@ -38,12 +38,12 @@ impl SharedSync {
     }
 
     /// Whether so many logs of one folder share their syncs.
-    pub fn is_for(&self, logs: usize) -> bool {
+    pub(crate) fn is_for(&self, logs: usize) -> bool {
         logs >= SHARING_LOGS_MIN && self.is_honoured
     }
 
     /// Notes the logs that an earlier run has left in the folder.
-    pub fn note_found(&self, logs: BTreeSet<TopicPartition>) {
+    pub(crate) fn note_found(&self, logs: BTreeSet<TopicPartition>) {
         if self.is_for(logs.len()) {
             *self.untouched.lock() = logs;
         }
@@ -54,7 +54,7 @@ impl SharedSync {
     ///
     /// That sync may fail with an error of an earlier run. Each log then syncs for itself, and learns whether the error
     /// is its own.
-    pub fn covers(&self, id: TopicPartition, clean: bool) -> bool {
+    pub(crate) fn covers(&self, id: TopicPartition, clean: bool) -> bool {
         let is_untouched = self.untouched.lock().remove(&id);
         let sync = || {
             let warn = |error: &io::Error| logging::warn!(%error, "cannot sync the file system; each log is synced");
@@ -63,7 +63,7 @@ impl SharedSync {
         is_untouched && (clean || *self.first.get_or_init(sync))
     }
 
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         disk::sync_file_system(&self.folder)
     }
 }

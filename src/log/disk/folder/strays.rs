@@ -15,7 +15,7 @@ const SUFFIX: &str = "-stray";
 
 /// One folder that was set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stray {
+pub(crate) struct Stray {
     /// When it was set aside, in milliseconds since 1970.
     pub since_ms: i64,
     /// Bytes that it takes on the disk.
@@ -31,24 +31,24 @@ pub struct StrayTotals {
 
 /// The strays by their present names. Bound: the partition folders found at the starts within one grace time.
 #[derive(Debug, Default)]
-pub struct Strays(BTreeMap<String, Stray>);
+pub(crate) struct Strays(BTreeMap<String, Stray>);
 
 impl Strays {
-    pub fn add(&mut self, name: String, stray: Stray) {
+    pub(crate) fn add(&mut self, name: String, stray: Stray) {
         self.0.insert(name, stray);
     }
 
-    pub fn remove(&mut self, name: &str) {
+    pub(crate) fn remove(&mut self, name: &str) {
         self.0.remove(name);
     }
 
-    pub fn totals(&self) -> StrayTotals {
+    pub(crate) fn totals(&self) -> StrayTotals {
         StrayTotals { folders: self.0.len(), bytes: self.0.values().map(|stray| stray.bytes).sum() }
     }
 
     /// Returns the strays whose grace time is over; none if `grace_ms` is below 0. A clock that was set back only makes
     /// the time longer.
-    pub fn due(&self, now_ms: i64, grace_ms: i64) -> Vec<(String, Stray)> {
+    pub(crate) fn due(&self, now_ms: i64, grace_ms: i64) -> Vec<(String, Stray)> {
         let is_due = |stray: &Stray| grace_ms >= 0 && until_ms(stray.since_ms, grace_ms) <= now_ms;
         self.0.iter().filter(|(_, stray)| is_due(stray)).map(|(name, stray)| (name.clone(), *stray)).collect()
     }
@@ -69,12 +69,12 @@ fn until_ms(since_ms: i64, grace_ms: i64) -> i64 {
 }
 
 /// Returns the name that the folder `name` gets when it is set aside.
-pub fn stray_name(name: &str, since_ms: i64) -> String {
+pub(crate) fn stray_name(name: &str, since_ms: i64) -> String {
     format!("{name}.{}{SUFFIX}", since_ms.max(0))
 }
 
 /// Returns when the folder of this name was set aside, or `None` if it is no stray.
-pub fn parse(name: &str) -> Option<i64> {
+pub(crate) fn parse(name: &str) -> Option<i64> {
     let (_, since) = name.strip_suffix(SUFFIX)?.rsplit_once('.')?;
     if since.is_empty() || !since.bytes().all(|b| b.is_ascii_digit()) {
         return None;

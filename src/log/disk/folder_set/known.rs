@@ -20,51 +20,51 @@ use std::path::{Path, PathBuf};
 const LIST_FILE: &str = "log-folders.json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub(crate) struct Identity {
     pub folder_id: DirectoryId,
     pub node_id: BrokerId,
     pub cluster_id: ClusterId,
 }
 
 impl Identity {
-    pub fn load(folder: &Path) -> Result<Option<Identity>, FolderError> {
+    pub(crate) fn load(folder: &Path) -> Result<Option<Identity>, FolderError> {
         load(folder.join(PARTITIONS).join(IDENTITY_FILE))
     }
 
-    pub fn store(&self, folder: &Path) -> Result<(), FolderError> {
+    pub(crate) fn store(&self, folder: &Path) -> Result<(), FolderError> {
         store(folder.join(PARTITIONS).join(IDENTITY_FILE), self)
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FolderList {
+pub(crate) struct FolderList {
     pub folders: Vec<KnownFolder>,
     /// A folder is gone, and the controller may still rely on the replicas that it held.
     pub has_unreported_loss: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KnownFolder {
+pub(crate) struct KnownFolder {
     pub path: PathBuf,
     /// `None` once the folder has been offline. Its replicas are never trusted again.
     pub folder_id: Option<DirectoryId>,
 }
 
 /// The list in the data folder, as it is on the disk.
-pub struct KnownFolders {
+pub(crate) struct KnownFolders {
     path: PathBuf,
     /// `None` in a new data folder, and in one of version 0.1.0.
     pub list: Option<FolderList>,
 }
 
 impl KnownFolders {
-    pub fn load(data_dir: &Path) -> Result<KnownFolders, FolderError> {
+    pub(crate) fn load(data_dir: &Path) -> Result<KnownFolders, FolderError> {
         let path = data_dir.join(LIST_FILE);
         Ok(KnownFolders { list: load(path.clone())?, path })
     }
 
     /// Changes the list, durably. Writes nothing if it stays the same.
-    pub fn change(&mut self, change: impl FnOnce(&mut FolderList)) -> Result<(), FolderError> {
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut FolderList)) -> Result<(), FolderError> {
         let mut list = self.list.clone().unwrap_or_default();
         change(&mut list);
         if self.list.as_ref() != Some(&list) {

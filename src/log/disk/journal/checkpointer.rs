@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const PAUSE_WHEN_FULL: Duration = Duration::from_secs(1);
 
 /// Dropping it ends the worker. [`Journal::remove_files`] finishes a checkpoint that is under way.
-pub struct Checkpointer {
+pub(crate) struct Checkpointer {
     journal: Arc<Journal>,
     is_stopped: Arc<AtomicBool>,
     worker: Option<WorkerHandle>,
@@ -22,7 +22,10 @@ pub struct Checkpointer {
 
 impl Checkpointer {
     /// Starts the worker. After a disk error it calls `on_error` and ends.
-    pub fn start(journal: Arc<Journal>, on_error: impl Fn(io::Error) + Send + 'static) -> io::Result<Checkpointer> {
+    pub(crate) fn start(
+        journal: Arc<Journal>,
+        on_error: impl Fn(io::Error) + Send + 'static,
+    ) -> io::Result<Checkpointer> {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let (shared, stop, now) = (journal.clone(), is_stopped.clone(), clock::now());
         let mut schedule = Schedule { not_before: now, due: now + INTERVAL };

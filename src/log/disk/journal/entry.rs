@@ -14,13 +14,13 @@ const RELEASE: u8 = 2;
 
 /// Names one segment within a log folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SegmentName {
+pub(crate) struct SegmentName {
     pub log: TopicPartition,
     pub base: Offset,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entry<'a> {
+pub(crate) enum Entry<'a> {
     /// The segment's file has `bytes` at `position`.
     Append { segment: SegmentName, position: u64, bytes: &'a [u8] },
     /// All earlier entries of this log are void.
@@ -28,7 +28,7 @@ pub enum Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub fn encode(&self, into: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, into: &mut Vec<u8>) {
         let (kind, log) = match self {
             Entry::Append { segment, .. } => (APPEND, segment.log),
             Entry::Release(log) => (RELEASE, *log),
@@ -45,7 +45,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Takes the first entry off `rest`. Returns `None` if no whole entry is there.
-    pub fn decode(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
+    pub(crate) fn decode(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
         let kind = rest.try_get_u8().ok()?;
         let log = TopicPartition::new(TopicId(Uuid::from_u128(rest.try_get_u128().ok()?)), rest.try_get_i32().ok()?);
         match kind {

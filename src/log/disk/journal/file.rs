@@ -19,25 +19,25 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Bounds of a file's size.
-pub const FILE_BYTES_MIN: u64 = 1 << 20;
-pub const FILE_BYTES_MAX: u64 = 32 << 20;
+pub(crate) const FILE_BYTES_MIN: u64 = 1 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
 
-pub const FILE_NAMES: [&str; 2] = [".journal-0", ".journal-1"];
+pub(crate) const FILE_NAMES: [&str; 2] = [".journal-0", ".journal-1"];
 /// Ends the name of a file that a start has kept, because it was damaged or stale.
-pub const KEPT_SUFFIX: &str = ".kept";
+pub(crate) const KEPT_SUFFIX: &str = ".kept";
 
 const MAGIC: &[u8; 8] = b"HWJRNL01";
-pub const HEADER_BYTES: usize = 28;
-pub const FRAMES_AT: usize = 4096;
-pub const FRAME_HEADER_BYTES: usize = 16;
+pub(crate) const HEADER_BYTES: usize = 28;
+pub(crate) const FRAMES_AT: usize = 4096;
+pub(crate) const FRAME_HEADER_BYTES: usize = 16;
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
 /// Returns the file of a lap. Laps use the two files in turn.
-pub fn path_of(folder: &Path, lap: u64) -> PathBuf {
+pub(crate) fn path_of(folder: &Path, lap: u64) -> PathBuf {
     folder.join(FILE_NAMES[(lap % 2) as usize])
 }
 
-pub struct JournalFile {
+pub(crate) struct JournalFile {
     writer: BlockWriter,
     salt: u64,
     /// The position of the second header.
@@ -46,7 +46,7 @@ pub struct JournalFile {
 
 impl JournalFile {
     /// Makes the lap's file empty, durably, and lets it grow to `bytes`. The caller syncs the folder.
-    pub fn begin_lap(folder: &Path, lap: u64, bytes: u64, free_space: &FreeSpace) -> io::Result<JournalFile> {
+    pub(crate) fn begin_lap(folder: &Path, lap: u64, bytes: u64, free_space: &FreeSpace) -> io::Result<JournalFile> {
         let file = File::open_or_create(&path_of(folder, lap))?;
         let mut length = file.len()?;
         while length < bytes {
@@ -66,17 +66,17 @@ impl JournalFile {
     }
 
     /// Bytes of entries that the next frame can have.
-    pub fn free_bytes(&self) -> u64 {
+    pub(crate) fn free_bytes(&self) -> u64 {
         self.frames_end.saturating_sub(self.writer.position() + FRAME_HEADER_BYTES as u64)
     }
 
     /// Whether the next lap should begin. A small file leaves more room, because the other one may have to grow first.
-    pub fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         self.free_bytes() < (self.frames_end / 4).max(FILE_BYTES_MIN / 2)
     }
 
     /// Writes one frame and syncs it. After `StorageFull` the file is still good; any other error is final.
-    pub fn commit(&mut self, entries: &[u8]) -> io::Result<()> {
+    pub(crate) fn commit(&mut self, entries: &[u8]) -> io::Result<()> {
         let length = u32::try_from(entries.len()).ok().filter(|length| u64::from(*length) <= self.free_bytes());
         let mut head = [0; FRAME_HEADER_BYTES];
         let mut rest = &mut head[..];
@@ -97,7 +97,7 @@ fn header(lap: u64, salt: u64) -> Vec<u8> {
 }
 
 /// Returns the lap and the salt, if `bytes` begin with a good header.
-pub fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
+pub(crate) fn parse_header(bytes: &[u8]) -> Option<(u64, u64)> {
     let found = bytes.get(..HEADER_BYTES)?;
     let mut fields = &found[MAGIC.len()..];
     let (lap, salt) = (fields.get_u64(), fields.get_u64());

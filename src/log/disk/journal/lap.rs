@@ -16,7 +16,7 @@ const POLYNOMIAL: u32 = 0xEDB8_8320;
 
 /// The content of a file that an earlier run left.
 #[derive(Default)]
-pub struct Lap<'a> {
+pub(crate) struct Lap<'a> {
     /// `u64::MAX` if both headers are lost.
     pub number: u64,
     pub frames: Vec<Frame<'a>>,
@@ -26,7 +26,7 @@ pub struct Lap<'a> {
     pub has_torn_end: bool,
 }
 
-pub enum Frame<'a> {
+pub(crate) enum Frame<'a> {
     /// The entries as they were written.
     Intact(Cow<'a, [u8]>),
     /// Entries of which some appends have damaged batches. All other entries are as they were written.
@@ -37,7 +37,7 @@ pub enum Frame<'a> {
 
 impl<'a> Lap<'a> {
     /// `unreadable` has the numbers of the blocks that the disk could not read. They are zeros in `bytes`.
-    pub fn parse(bytes: &'a [u8], unreadable: &[usize]) -> Lap<'a> {
+    pub(crate) fn parse(bytes: &'a [u8], unreadable: &[usize]) -> Lap<'a> {
         let first_header = parse_header(bytes);
         let second_header = || parse_header(bytes.get(bytes.len().checked_sub(BLOCK_BYTES)?..)?);
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
@@ -63,7 +63,7 @@ impl<'a> Lap<'a> {
     }
 
     /// Notes that frames may be missing behind the last one.
-    pub fn lose_end(&mut self) {
+    pub(crate) fn lose_end(&mut self) {
         self.frames.push(Frame::Lost);
         self.is_damaged = true;
     }
@@ -92,7 +92,7 @@ impl<'a> Lap<'a> {
 }
 
 /// Whether the bytes of an append are whole batches with the right CRCs.
-pub fn are_good_batches(bytes: &[u8]) -> bool {
+pub(crate) fn are_good_batches(bytes: &[u8]) -> bool {
     batches(bytes).all(|batch| batch.is_ok_and(|batch| compute_crc(batch.of(bytes)) == batch.header.crc))
 }
 

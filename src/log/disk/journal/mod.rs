@@ -25,9 +25,9 @@ mod restore;
 mod segments;
 mod spare;
 
-pub mod checkpointer;
-pub mod entry;
-pub mod file;
-pub mod lap;
-pub mod replay;
-pub mod writer;
+pub(crate) mod checkpointer;
+pub(crate) mod entry;
+pub(crate) mod file;
+pub(crate) mod lap;
+pub(crate) mod replay;
+pub(crate) mod writer;

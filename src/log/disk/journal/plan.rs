@@ -10,13 +10,13 @@ use highwater_records::batch::batches;
 use std::collections::BTreeMap;
 
 /// Bytes that follow one another in a segment's file.
-pub struct Run {
+pub(crate) struct Run {
     pub position: u64,
     pub bytes: Vec<u8>,
 }
 
 #[derive(Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     logs: BTreeMap<TopicPartition, LogEntries>,
     gaps: usize,
 }
@@ -36,7 +36,7 @@ struct Stretch {
 }
 
 /// The runs of one segment.
-pub struct SegmentRuns<'a> {
+pub(crate) struct SegmentRuns<'a> {
     pub base: Offset,
     pub runs: &'a [Run],
     /// A lost release may have voided them.
@@ -45,7 +45,7 @@ pub struct SegmentRuns<'a> {
 
 impl Plan {
     /// Takes the frames in the order in which they were written.
-    pub fn of<'a>(frames: impl Iterator<Item = &'a Frame<'a>>) -> Plan {
+    pub(crate) fn of<'a>(frames: impl Iterator<Item = &'a Frame<'a>>) -> Plan {
         let mut plan = Plan::default();
         for frame in frames {
             match frame {
@@ -58,7 +58,7 @@ impl Plan {
     }
 
     /// Returns the runs of a log, the newest first.
-    pub fn segments_of(&self, log: TopicPartition) -> impl Iterator<Item = SegmentRuns<'_>> {
+    pub(crate) fn segments_of(&self, log: TopicPartition) -> impl Iterator<Item = SegmentRuns<'_>> {
         let stretches = self.logs.get(&log).into_iter().flat_map(|entries| entries.stretches.iter().rev());
         stretches.flat_map(move |stretch| {
             let is_in_doubt = stretch.gaps_before < self.gaps;
@@ -68,7 +68,7 @@ impl Plan {
 
     /// Whether a log may lack acknowledged records after the replay, although its recovery finds nothing wrong. The
     /// recovery notices by itself if an append is missing before one that was replayed.
-    pub fn may_lack_records(&self, log: TopicPartition) -> bool {
+    pub(crate) fn may_lack_records(&self, log: TopicPartition) -> bool {
         let Some(entries) = self.logs.get(&log) else { return self.gaps > 0 };
         entries.has_bad_append || entries.stretches.iter().any(|stretch| stretch.gaps_before < self.gaps)
     }

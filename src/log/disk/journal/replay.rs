@@ -22,10 +22,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const STALE_MARKER: &str = ".journal-is-stale";
 
 /// The directory of each log.
-pub type LogDirectories = BTreeMap<TopicPartition, PathBuf>;
+pub(crate) type LogDirectories = BTreeMap<TopicPartition, PathBuf>;
 
 /// The journal that an earlier run left in a log directory.
-pub struct Replay<'a> {
+pub(crate) struct Replay<'a> {
     folder: &'a Path,
     /// In the order of their removal.
     files: Vec<FoundFile>,
@@ -39,7 +39,7 @@ struct FoundFile {
 }
 
 impl Replay<'_> {
-    pub fn read(folder: &Path) -> io::Result<Replay<'_>> {
+    pub(crate) fn read(folder: &Path) -> io::Result<Replay<'_>> {
         let mut found = Vec::new();
         for path in FILE_NAMES.map(|name| folder.join(name)) {
             match File::open_to_read(&path).and_then(|file| read_around_bad_blocks(&file)) {
@@ -71,7 +71,7 @@ impl Replay<'_> {
 
     /// Writes the entries into the segments, syncs those, and removes the journal. `after_clean_stop` says that the
     /// last run closed all logs, and so needed no journal.
-    pub fn finish(self, logs: &LogDirectories, after_clean_stop: bool) -> io::Result<()> {
+    pub(crate) fn finish(self, logs: &LogDirectories, after_clean_stop: bool) -> io::Result<()> {
         let stale_marker = self.folder.join(STALE_MARKER);
         if disk::exists(&stale_marker) || self.is_stale(logs, after_clean_stop)? {
             return self.set_stale_aside(logs, &stale_marker);
@@ -102,7 +102,7 @@ impl Replay<'_> {
     }
 
     /// Returns the segments that lack bytes of the journal. Changes nothing.
-    pub fn incomplete_segments(&self, logs: &LogDirectories) -> io::Result<Vec<PathBuf>> {
+    pub(crate) fn incomplete_segments(&self, logs: &LogDirectories) -> io::Result<Vec<PathBuf>> {
         let mut incomplete = Vec::new();
         for (log, directory) in logs {
             for runs in self.plan.segments_of(*log) {

@@ -14,7 +14,7 @@ use std::io;
 use std::path::Path;
 
 /// A segment, and the runs that the journal has for it.
-pub struct Restoration<'a> {
+pub(crate) struct Restoration<'a> {
     directory: &'a Path,
     file: File,
     wanted: SegmentRuns<'a>,
@@ -32,7 +32,7 @@ struct Difference {
 
 impl<'a> Restoration<'a> {
     /// Returns `None` if the segment was deleted. Its name is durable before its first entry.
-    pub fn open(
+    pub(crate) fn open(
         directory: &'a Path,
         wanted: SegmentRuns<'a>,
         open: fn(&Path) -> io::Result<File>,
@@ -43,12 +43,12 @@ impl<'a> Restoration<'a> {
         }
     }
 
-    pub fn is_complete(&self) -> io::Result<bool> {
+    pub(crate) fn is_complete(&self) -> io::Result<bool> {
         Ok(self.difference()?.bytes == 0)
     }
 
     /// Whether the log has other good records in the place of the runs. Then a later run has ignored the journal.
-    pub fn is_superseded(&self) -> io::Result<bool> {
+    pub(crate) fn is_superseded(&self) -> io::Result<bool> {
         let difference = self.difference()?;
         if difference.bytes == 0 {
             return Ok(false);
@@ -65,7 +65,7 @@ impl<'a> Restoration<'a> {
     /// Writes the runs durably, and returns how many of their bytes the segment lacked.
     ///
     /// Bytes that seem to be there are written too. After a failed write-back only the page cache has them.
-    pub fn write(&self) -> io::Result<usize> {
+    pub(crate) fn write(&self) -> io::Result<usize> {
         let difference = self.difference()?;
         if self.wanted.is_in_doubt && self.was_released(&difference)? {
             return Ok(0);
@@ -135,7 +135,7 @@ impl<'a> Restoration<'a> {
 }
 
 /// Returns the base offsets of a log's segments, rising.
-pub fn segment_bases(directory: &Path) -> io::Result<Vec<Offset>> {
+pub(crate) fn segment_bases(directory: &Path) -> io::Result<Vec<Offset>> {
     let base_of = |entry: &disk::Entry| match parse_file_name(&entry.name)? {
         (base, "log") => Some(base),
         _ => None,

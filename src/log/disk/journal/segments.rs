@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Default)]
-pub struct JournaledSegments {
+pub(crate) struct JournaledSegments {
     segments: BTreeMap<SegmentName, JournaledSegment>,
     /// The bound on `segments`, each of which keeps a file open.
     count_max: usize,
@@ -26,12 +26,12 @@ struct JournaledSegment {
 }
 
 impl JournaledSegments {
-    pub fn new(count_max: usize) -> JournaledSegments {
+    pub(crate) fn new(count_max: usize) -> JournaledSegments {
         JournaledSegments { segments: BTreeMap::new(), count_max }
     }
 
     /// Notes a segment's newest entry. Returns false, and notes nothing, if the segment cannot be kept open.
-    pub fn note(&mut self, name: SegmentName, path: impl FnOnce() -> PathBuf, entry: u64) -> bool {
+    pub(crate) fn note(&mut self, name: SegmentName, path: impl FnOnce() -> PathBuf, entry: u64) -> bool {
         if let Some(segment) = self.segments.get_mut(&name) {
             segment.last_entry = entry;
             return true;
@@ -42,29 +42,29 @@ impl JournaledSegments {
         true
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.segments.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.segments.is_empty()
     }
 
-    pub fn files(&self) -> Vec<Arc<File>> {
+    pub(crate) fn files(&self) -> Vec<Arc<File>> {
         self.segments.values().map(|segment| segment.file.clone()).collect()
     }
 
-    pub fn of(&self, log: TopicPartition) -> Vec<(SegmentName, Arc<File>)> {
+    pub(crate) fn of(&self, log: TopicPartition) -> Vec<(SegmentName, Arc<File>)> {
         let from_log = self.segments.range(SegmentName { log, base: Offset::ZERO }..);
         from_log.take_while(|(name, _)| name.log == log).map(|(name, segment)| (*name, segment.file.clone())).collect()
     }
 
-    pub fn forget(&mut self, name: &SegmentName) {
+    pub(crate) fn forget(&mut self, name: &SegmentName) {
         self.segments.remove(name);
     }
 
     /// Forgets the segments that have no entry after this one.
-    pub fn forget_through(&mut self, entry: u64) {
+    pub(crate) fn forget_through(&mut self, entry: u64) {
         self.segments.retain(|_, segment| segment.last_entry > entry);
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Checkpoint {
 
 impl Checkpoint {
     /// Returns how many segments may still be unsynced. Time lowers the number, and so do commits to the new lap.
-    pub fn backlog_max(&self, elapsed: Duration, free_bytes: u64) -> usize {
+    pub(crate) fn backlog_max(&self, elapsed: Duration, free_bytes: u64) -> usize {
         let used_share = 1.0 - free_bytes as f64 / self.free_bytes.max(1) as f64;
         let due_by_room = used_share / DONE_AT_SHARE * self.segment_count as f64;
         let due_by_time = elapsed.div_duration_f64(SYNC_INTERVAL);

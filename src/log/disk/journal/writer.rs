@@ -22,7 +22,7 @@ use std::sync::Arc;
 mod checkpoint;
 
 /// The most bytes of one flush that go into the journal. Writing more of them twice costs more than a sync saves.
-pub const APPEND_BYTES_MAX: u64 = 64 << 10;
+pub(crate) const APPEND_BYTES_MAX: u64 = 64 << 10;
 /// The most bytes that wait for one commit.
 const STAGED_BYTES_MAX: u64 = 4 << 20;
 /// The buffer of a commit keeps this much memory for the next one.
@@ -31,7 +31,7 @@ const BUFFER_BYTES_MAX: usize = 64 << 10;
 const MARGIN_BYTES: u64 = 32 << 10;
 
 /// The locks are taken in the order of the fields. Only `staging` is never held during a sync.
-pub struct Journal {
+pub(crate) struct Journal {
     spare: Mutex<Spare>,
     active: Mutex<Active>,
     staging: Mutex<Staging>,
@@ -69,14 +69,14 @@ struct Staging {
 }
 
 /// An entry that is not durable yet.
-pub struct StagedEntry {
+pub(crate) struct StagedEntry {
     journal: Arc<Journal>,
     number: u64,
 }
 
 impl StagedEntry {
     /// Makes this entry durable, together with all others that are staged. Returns at once if it is durable already.
-    pub fn commit(&self) -> io::Result<()> {
+    pub(crate) fn commit(&self) -> io::Result<()> {
         self.journal.commit(self.number)
     }
 }
@@ -84,7 +84,7 @@ impl StagedEntry {
 impl Journal {
     /// Returns a journal without files for the folder `path`. The first checkpoint makes them. The journal keeps up
     /// to `segments_max` segments open, and takes no entries of further ones.
-    pub fn new(path: &Path, segments_max: usize, free_space: Arc<FreeSpace>) -> io::Result<Arc<Journal>> {
+    pub(crate) fn new(path: &Path, segments_max: usize, free_space: Arc<FreeSpace>) -> io::Result<Arc<Journal>> {
         Ok(Arc::new(Journal {
             spare: Mutex::default(),
             active: Mutex::default(),
@@ -98,7 +98,7 @@ impl Journal {
 
     /// Takes the bytes that a segment has at `position`. Returns `None` if the journal has no room for them. The caller
     /// holds the log's lock, so the entries of a log are in the order of its changes.
-    pub fn stage(
+    pub(crate) fn stage(
         self: &Arc<Self>,
         segment: SegmentName,
         path: impl FnOnce() -> PathBuf,
@@ -157,12 +157,12 @@ impl Journal {
     }
 
     /// Makes a log independent of the journal, durably. The log must stage nothing meanwhile.
-    pub fn release(&self, log: TopicPartition) -> io::Result<()> {
+    pub(crate) fn release(&self, log: TopicPartition) -> io::Result<()> {
         self.release_all(&[log])
     }
 
     /// As [`Journal::release`], with one commit for all logs.
-    pub fn release_all(&self, logs: &[TopicPartition]) -> io::Result<()> {
+    pub(crate) fn release_all(&self, logs: &[TopicPartition]) -> io::Result<()> {
         let (names, segments): (Vec<_>, Vec<_>) =
             logs.iter().flat_map(|log| self.staging.lock().segments.of(*log)).unzip();
         if names.is_empty() {
@@ -177,7 +177,7 @@ impl Journal {
     }
 
     /// Ends all writes and syncs, because the folder had a disk error.
-    pub fn fail(&self) {
+    pub(crate) fn fail(&self) {
         self.staging.lock().has_failed = true;
     }
 

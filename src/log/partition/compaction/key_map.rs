@@ -12,7 +12,7 @@ const SLOT_BYTES: usize = 24;
 type Slot = [u64; 3];
 
 /// Invariant: `count` ≤ `count_max` < the number of slots, so that a search always meets a free slot.
-pub struct KeyMap {
+pub(crate) struct KeyMap {
     slots: Vec<Slot>,
     count: usize,
     count_max: usize,
@@ -23,7 +23,7 @@ pub struct KeyMap {
 
 impl KeyMap {
     /// Makes a map that takes about `bytes_max` at most, and no more than `keys_max` keys need.
-    pub fn new(bytes_max: usize, keys_max: u64) -> KeyMap {
+    pub(crate) fn new(bytes_max: usize, keys_max: u64) -> KeyMap {
         // A tenth of the slots stays free, because searches in a full table are slow.
         let slots = bytes_max / SLOT_BYTES;
         let keys_max = usize::try_from(keys_max).unwrap_or(usize::MAX);
@@ -37,7 +37,7 @@ impl KeyMap {
     }
 
     /// Notes the newest offset of a key. Offsets must be noted in their order. Returns false if there is no room.
-    pub fn note(&mut self, key: &[u8], offset: Offset) -> bool {
+    pub(crate) fn note(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let place = self.place(hash);
         if self.slots[place][2] == 0 {
@@ -51,7 +51,7 @@ impl KeyMap {
     }
 
     /// Returns the newest offset that was noted for this key.
-    pub fn newest(&self, key: &[u8]) -> Option<Offset> {
+    pub(crate) fn newest(&self, key: &[u8]) -> Option<Offset> {
         let found = self.slots[self.place(self.hash(key))][2].checked_sub(1)?;
         i64::try_from(found).ok().map(Offset)
     }

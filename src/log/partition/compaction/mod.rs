@@ -40,7 +40,7 @@ pub mod error;
 mod key_map;
 mod output;
 mod owner;
-pub mod pass;
+pub(crate) mod pass;
 pub mod plan;
 pub mod prepend;
 mod source;

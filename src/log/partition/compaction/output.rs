@@ -19,7 +19,7 @@ const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
 
 /// The place and the size of the new segments of one swap.
 #[derive(Clone)]
-pub struct Destination {
+pub(crate) struct Destination {
     pub context: Arc<Context>,
     pub folder: Arc<Path>,
     pub swap_id: u32,
@@ -27,7 +27,7 @@ pub struct Destination {
 }
 
 impl Destination {
-    pub fn new(context: &Arc<Context>, folder: &Arc<Path>, config: &LogConfig) -> Destination {
+    pub(crate) fn new(context: &Arc<Context>, folder: &Arc<Path>, config: &LogConfig) -> Destination {
         let swap_id = u32::try_from(random::between(0..1 << 32)).unwrap_or(0);
         let index_interval_bytes = config.index_interval_bytes;
         Destination { context: context.clone(), folder: folder.clone(), swap_id, index_interval_bytes }
@@ -35,7 +35,7 @@ impl Destination {
 }
 
 /// A new segment, durable but for its names. Its temporary files are removed when this is dropped.
-pub struct NewSegment {
+pub(crate) struct NewSegment {
     pub base: Offset,
     bytes: u64,
     files: TemporaryFiles,
@@ -43,7 +43,7 @@ pub struct NewSegment {
 
 impl NewSegment {
     /// Keeps the files. Returns the segment's base offset and its size.
-    pub fn keep(mut self) -> (Offset, u64) {
+    pub(crate) fn keep(mut self) -> (Offset, u64) {
         self.files.are_kept = true;
         (self.base, self.bytes)
     }
@@ -69,7 +69,7 @@ impl Drop for TemporaryFiles {
 }
 
 /// Writes one new segment.
-pub struct SegmentWriter {
+pub(crate) struct SegmentWriter {
     files: TemporaryFiles,
     segment: Arc<Segment>,
     log: Arc<File>,
@@ -83,7 +83,7 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    pub fn begin(destination: &Destination, base: Offset) -> io::Result<SegmentWriter> {
+    pub(crate) fn begin(destination: &Destination, base: Offset) -> io::Result<SegmentWriter> {
         let files = TemporaryFiles { destination: destination.clone(), base, are_kept: false };
         let Destination { context, folder, swap_id, .. } = destination;
         let name = |extension: &str| temporary_name(*swap_id, base, extension);
@@ -101,16 +101,16 @@ impl SegmentWriter {
         })
     }
 
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.written + self.buffer.len() as u64
     }
 
-    pub fn end(&self) -> Offset {
+    pub(crate) fn end(&self) -> Offset {
         self.end
     }
 
     /// Adds one whole batch behind the others.
-    pub fn add(&mut self, batch: &[u8]) -> io::Result<()> {
+    pub(crate) fn add(&mut self, batch: &[u8]) -> io::Result<()> {
         let header = BatchHeader::parse(batch).map_err(io::Error::other)?;
         let Destination { context, index_interval_bytes, .. } = &self.files.destination;
         context.free_space.ask_most_of_reserve(batch.len() as u64)?;
@@ -134,7 +134,7 @@ impl SegmentWriter {
     }
 
     /// Writes the rest and makes the files durable. `modified_ms` is when the records were written, for retention.
-    pub fn finish(mut self, modified_ms: i64) -> io::Result<NewSegment> {
+    pub(crate) fn finish(mut self, modified_ms: i64) -> io::Result<NewSegment> {
         self.write()?;
         self.log.sync_data()?;
         for index in self.segment.write_indexes()? {

@@ -14,7 +14,7 @@ pub type Pace<'a> = &'a mut dyn FnMut(u64) -> bool;
 
 /// Passes each batch of the segment at `index`, which is not the active one, to `visit`. It ends early if that returns
 /// `Break`.
-pub fn visit_batches(
+pub(crate) fn visit_batches(
     view: &View,
     index: usize,
     pace: Pace<'_>,

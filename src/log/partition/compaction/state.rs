@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub const COMPACTION_FILE: &str = "compaction";
+pub(crate) const COMPACTION_FILE: &str = "compaction";
 
 /// Stands for an unknown offset in a file that cannot be read: there may be gaps anywhere.
 const ANYWHERE: Offset = Offset(i64::MAX);
@@ -38,9 +38,9 @@ pub struct CompactionState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitingTombstones {
     /// The end of the first batch with a tombstone. The pass is of use once all replicas are compacted up to it.
-    pub first_end: Offset,
+    pub(crate) first_end: Offset,
     /// The latest of their delete horizons, so that one pass is enough.
-    pub horizon_ms: i64,
+    pub(crate) horizon_ms: i64,
 }
 
 impl CompactionState {
@@ -52,7 +52,7 @@ impl CompactionState {
     }
 
     /// Returns the offsets under the names that they have in the file.
-    pub fn fields(self) -> [(&'static str, Offset); 4] {
+    pub(crate) fn fields(self) -> [(&'static str, Offset); 4] {
         [
             ("gaps_end", self.gaps_end),
             ("clean_end", self.clean_end),
@@ -62,7 +62,7 @@ impl CompactionState {
     }
 
     /// Returns `None` if the bytes are damaged.
-    pub fn decode(bytes: &[u8]) -> Option<CompactionState> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<CompactionState> {
         let mut lines = checksum_line::strip(bytes, 6)?.lines();
         if lines.next()? != "0" {
             return None;
@@ -89,7 +89,7 @@ impl CompactionState {
     }
 
     /// Loads the folder's file. A damaged one counts as "gaps anywhere, and nothing is clean".
-    pub fn load(folder: &Path) -> io::Result<CompactionState> {
+    pub(crate) fn load(folder: &Path) -> io::Result<CompactionState> {
         let Some(bytes) = disk::read_file(&folder.join(COMPACTION_FILE))? else { return Ok(Self::default()) };
         Ok(Self::decode(&bytes).unwrap_or_else(|| {
             logging::warn!(
@@ -106,12 +106,12 @@ impl CompactionState {
         }))
     }
 
-    pub fn store(self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn store(self, folder: &Path) -> io::Result<()> {
         disk::write_atomic(&path(folder), self.encode().as_bytes())
     }
 
     /// Returns the state for a log that ends at `log_end`. A crash may have left one that speaks of more.
-    pub fn within(self, log_end: Offset) -> CompactionState {
+    pub(crate) fn within(self, log_end: Offset) -> CompactionState {
         let known = |offset| if offset == ANYWHERE { log_end } else { offset };
         CompactionState {
             gaps_end: known(self.gaps_end),
@@ -125,7 +125,7 @@ impl CompactionState {
 
 /// The owner of one log's file. A pass writes it without the log's lock. The generation keeps a pass that began before
 /// a truncation from undoing what the truncation wrote.
-pub struct CompactionFile {
+pub(crate) struct CompactionFile {
     folder: Arc<Path>,
     /// The log's generation. Locked while the file is written.
     generation: Mutex<u64>,
@@ -137,17 +137,17 @@ pub struct CompactionFile {
 }
 
 impl CompactionFile {
-    pub fn new(folder: Arc<Path>, state: CompactionState) -> CompactionFile {
+    pub(crate) fn new(folder: Arc<Path>, state: CompactionState) -> CompactionFile {
         CompactionFile { folder, generation: Mutex::new(0), state: Mutex::new(state), repeat_until: Mutex::new(None) }
     }
 
-    pub fn state(&self) -> CompactionState {
+    pub(crate) fn state(&self) -> CompactionState {
         *self.state.lock()
     }
 
     /// Raises the offsets to those of `to`, durably. Returns false, and does nothing, if the log was cut since
     /// `generation`.
-    pub fn raise(&self, generation: u64, to: CompactionState) -> io::Result<bool> {
+    pub(crate) fn raise(&self, generation: u64, to: CompactionState) -> io::Result<bool> {
         let current = self.generation.lock();
         if *current != generation {
             return Ok(false);
@@ -166,18 +166,18 @@ impl CompactionFile {
     }
 
     /// Returns the offset up to which earlier passes must be repeated; `None` until the clean part is verified.
-    pub fn repeat_until(&self) -> Option<Offset> {
+    pub(crate) fn repeat_until(&self) -> Option<Offset> {
         *self.repeat_until.lock()
     }
 
     /// Notes that no batch of the clean part was skipped.
-    pub fn note_verified(&self) {
+    pub(crate) fn note_verified(&self) {
         self.repeat_until.lock().get_or_insert(Offset::ZERO);
     }
 
     /// Makes the log dirty from the start of `range` on, durably. Returns false, and does nothing, if the log was cut
     /// since `generation`.
-    pub fn repeat(&self, generation: u64, range: Range<Offset>) -> io::Result<bool> {
+    pub(crate) fn repeat(&self, generation: u64, range: Range<Offset>) -> io::Result<bool> {
         let current = self.generation.lock();
         if *current != generation {
             return Ok(false);
@@ -189,7 +189,7 @@ impl CompactionFile {
     }
 
     /// Notes that the log was cut at `end`, and shuts out passes of older generations.
-    pub fn cut(&self, generation: u64, end: Offset) -> io::Result<()> {
+    pub(crate) fn cut(&self, generation: u64, end: Offset) -> io::Result<()> {
         let mut current = self.generation.lock();
         *current = generation;
         let state = self.state();
@@ -197,7 +197,7 @@ impl CompactionFile {
     }
 
     /// Forgets everything above `end`, durably. The log is about to give these offsets to new records.
-    pub fn forget_above(&self, end: Offset) -> io::Result<()> {
+    pub(crate) fn forget_above(&self, end: Offset) -> io::Result<()> {
         let _current = self.generation.lock();
         let CompactionState { gaps_end, clean_end, deletions_end, removed_tombstones_end, waiting } = self.state();
         self.write(CompactionState {
@@ -210,7 +210,7 @@ impl CompactionFile {
     }
 
     /// Forgets everything, durably, because all records are gone. Shuts out passes of older generations.
-    pub fn reset(&self, generation: u64) -> io::Result<()> {
+    pub(crate) fn reset(&self, generation: u64) -> io::Result<()> {
         let mut current = self.generation.lock();
         *current = generation;
         if self.state() != CompactionState::default() {
@@ -231,7 +231,7 @@ impl CompactionFile {
 }
 
 /// Removes the file of a log without records, durably.
-pub fn remove(folder: &Path) -> io::Result<()> {
+pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     disk::remove_file(&path(folder))?;
     disk::sync_dir(folder)
 }

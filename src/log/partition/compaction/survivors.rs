@@ -12,13 +12,13 @@ use highwater_records::scan::RecordHead;
 use std::collections::HashSet;
 
 /// Compaction reads a batch of any size, piece by piece. Only the leader limits how far a batch may expand.
-pub const ANY_SIZE: usize = usize::MAX;
+pub(crate) const ANY_SIZE: usize = usize::MAX;
 /// Release 0.2 skipped batches that expand beyond this size, and still counted their part of the log as clean.
 const SKIPPED_ABOVE_BYTES: usize = 64 << 20;
 
 /// The decision about one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub(crate) enum Fate {
     /// The batch stays, byte for byte.
     Stays,
     Rewritten(Bytes),
@@ -27,7 +27,7 @@ pub enum Fate {
 
 /// The limits of one pass.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules {
+pub(crate) struct Rules {
     /// Records at or above this offset were not read for the map. They all stay.
     pub covered_end: Offset,
     pub now_ms: i64,
@@ -42,7 +42,7 @@ pub struct Rules {
 }
 
 /// The decisions of one pass.
-pub struct Survivors {
+pub(crate) struct Survivors {
     /// The newest offset of each key in the dirty part, as far as `covered_end`.
     newest: KeyMap,
     rules: Rules,
@@ -63,7 +63,7 @@ pub struct Survivors {
 }
 
 impl Survivors {
-    pub fn new(newest: KeyMap, rules: Rules) -> Survivors {
+    pub(crate) fn new(newest: KeyMap, rules: Rules) -> Survivors {
         Survivors {
             newest,
             rules,
@@ -76,27 +76,33 @@ impl Survivors {
         }
     }
 
-    pub fn covered_end(&self) -> Offset {
+    pub(crate) fn covered_end(&self) -> Offset {
         self.rules.covered_end
     }
 
     /// Below this offset, tombstones or markers were removed.
-    pub fn removed_tombstones_end(&self) -> Offset {
+    pub(crate) fn removed_tombstones_end(&self) -> Offset {
         self.removed_tombstones_end
     }
 
     /// Notes that a segment keeps records that should go. No tombstone or marker behind it expires in this pass.
-    pub fn skip_segment(&mut self) {
+    pub(crate) fn skip_segment(&mut self) {
         self.has_skipped = true;
     }
 
-    pub fn has_skipped(&self) -> bool {
+    pub(crate) fn has_skipped(&self) -> bool {
         self.has_skipped
     }
 
     /// Decides about one whole batch. Batches must come in their order. One that `must_stay` stays without records if
     /// none of them survives.
-    pub fn judge(&mut self, header: &BatchHeader, batch: &[u8], aborted: &AbortedBatches, must_stay: bool) -> Fate {
+    pub(crate) fn judge(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        aborted: &AbortedBatches,
+        must_stay: bool,
+    ) -> Fate {
         if header.base_offset >= self.rules.covered_end {
             return Fate::Stays;
         }

@@ -17,13 +17,13 @@ use highwater_platform::disk::{self, TEMPORARY_SUFFIX};
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub const SWAP_FILE: &str = "compaction-swap";
+pub(crate) const SWAP_FILE: &str = "compaction-swap";
 /// The files that every rewritten segment has, even if they are empty.
-pub const EXTENSIONS: [&str; 3] = ["index", "timeindex", "log"];
+pub(crate) const EXTENSIONS: [&str; 3] = ["index", "timeindex", "log"];
 
 /// The list of one swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Swap {
+pub(crate) struct Swap {
     /// Part of the temporary names, so that two passes never use the same ones.
     pub id: u32,
     /// Base offsets of the new segments.
@@ -33,7 +33,7 @@ pub struct Swap {
 }
 
 /// Returns the name that a new segment's file has before the swap.
-pub fn temporary_name(id: u32, base: Offset, extension: &str) -> String {
+pub(crate) fn temporary_name(id: u32, base: Offset, extension: &str) -> String {
     format!("{}.{id:08x}{TEMPORARY_SUFFIX}", file_name(base, extension))
 }
 
@@ -45,7 +45,7 @@ impl Swap {
     }
 
     /// Returns `None` if the bytes are damaged.
-    pub fn decode(bytes: &[u8]) -> Option<Swap> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Swap> {
         let mut lines = std::str::from_utf8(bytes).ok()?.strip_suffix("\nend\n")?.lines();
         if lines.next()? != "0" {
             return None;
@@ -69,17 +69,17 @@ impl Swap {
     }
 
     /// Writes the list under a temporary name, durably. The names of the new segments are durable then, too.
-    pub fn prepare(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn prepare(&self, folder: &Path) -> io::Result<()> {
         disk::write_atomic(&self.temporary_path(folder), self.encode().as_bytes())
     }
 
     /// Makes the swap count. It must be carried out now, or by the next opening of the log.
-    pub fn commit(&self, folder: &Path) -> io::Result<()> {
+    pub(crate) fn commit(&self, folder: &Path) -> io::Result<()> {
         disk::rename(&self.temporary_path(folder), &folder.join(SWAP_FILE))
     }
 
     /// Puts the new files in the place of the old ones. This only changes names, and syncs nothing.
-    pub fn carry_out(&self, folder: &Path, remover: &Remover) -> io::Result<()> {
+    pub(crate) fn carry_out(&self, folder: &Path, remover: &Remover) -> io::Result<()> {
         for base in &self.new {
             for extension in EXTENSIONS {
                 let from = folder.join(temporary_name(self.id, *base, extension));
@@ -99,14 +99,14 @@ impl Swap {
     }
 
     /// Forgets a swap that was not committed.
-    pub fn abandon(&self, folder: &Path) {
+    pub(crate) fn abandon(&self, folder: &Path) {
         // If this fails, the next opening of the log removes the file.
         let _ = disk::remove_file(&self.temporary_path(folder));
     }
 }
 
 /// Carries out a swap that a crash interrupted. Called before anything else looks at the log's files.
-pub fn finish_interrupted(folder: &Path, remover: &Remover) -> Result<(), ReadError> {
+pub(crate) fn finish_interrupted(folder: &Path, remover: &Remover) -> Result<(), ReadError> {
     let Some(bytes) = disk::read_file(&folder.join(SWAP_FILE))? else { return Ok(()) };
     let Some(swap) = Swap::decode(&bytes) else {
         let reason = format!("the file {SWAP_FILE} cannot be read, so it is unknown which segments are the log's");

@@ -12,31 +12,31 @@ use highwater_platform::disk;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub const EXTENSION: &str = "aborted";
-pub const ROW_BYTES: usize = 24;
+pub(crate) const EXTENSION: &str = "aborted";
+pub(crate) const ROW_BYTES: usize = 24;
 const VERSION: u8 = 1;
 
 /// Describes these rows, of which there is at least one.
-pub fn block_of(rows: &[AbortedTransaction]) -> Block {
+pub(crate) fn block_of(rows: &[AbortedTransaction]) -> Block {
     let (first_marker, last_marker) = (rows[0].marker_offset, rows[rows.len() - 1].marker_offset);
     let first_offset = rows.iter().map(|row| row.first_offset).fold(first_marker, Offset::min);
     Block { first_offset, first_marker, last_marker, id: checksum(&encode_rows(rows)) }
 }
 
-pub fn store(folder: &Path, block: &Block, rows: &[AbortedTransaction]) -> io::Result<()> {
+pub(crate) fn store(folder: &Path, block: &Block, rows: &[AbortedTransaction]) -> io::Result<()> {
     let covered = [&block.id.to_be_bytes()[..], &encode_rows(rows)].concat();
     let bytes = [&[VERSION][..], &checksum(&covered).to_be_bytes(), &covered].concat();
     disk::write_atomic_unsynced(&path(folder, block), &bytes)
 }
 
 /// Returns `None` if the file is missing, torn, or that of another block.
-pub fn load(folder: &Path, block: &Block) -> io::Result<Option<Vec<AbortedTransaction>>> {
+pub(crate) fn load(folder: &Path, block: &Block) -> io::Result<Option<Vec<AbortedTransaction>>> {
     let decoded = disk::read_file(&path(folder, block))?.and_then(|bytes| decode(&bytes));
     Ok(decoded.filter(|(id, _)| *id == block.id).map(|(_, rows)| rows))
 }
 
 /// Returns the block's id and its rows.
-pub fn decode(bytes: &[u8]) -> Option<(u32, Vec<AbortedTransaction>)> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<(u32, Vec<AbortedTransaction>)> {
     let (crc, covered) = bytes.strip_prefix(&[VERSION])?.split_first_chunk::<4>()?;
     let (id, rows) = covered.split_first_chunk::<4>()?;
     let (rows, rest) = rows.as_chunks::<ROW_BYTES>();
@@ -44,12 +44,12 @@ pub fn decode(bytes: &[u8]) -> Option<(u32, Vec<AbortedTransaction>)> {
     is_whole.then(|| (u32::from_be_bytes(*id), rows.iter().map(decode_row).collect()))
 }
 
-pub fn encode_rows(rows: &[AbortedTransaction]) -> Vec<u8> {
+pub(crate) fn encode_rows(rows: &[AbortedTransaction]) -> Vec<u8> {
     let numbers = rows.iter().flat_map(|row| [row.producer.0, row.first_offset.0, row.marker_offset.0]);
     numbers.flat_map(i64::to_be_bytes).collect()
 }
 
-pub fn decode_row(bytes: &[u8; ROW_BYTES]) -> AbortedTransaction {
+pub(crate) fn decode_row(bytes: &[u8; ROW_BYTES]) -> AbortedTransaction {
     let number = |index: usize| i64::from_be_bytes(bytes.as_chunks::<8>().0[index]);
     AbortedTransaction {
         producer: ProducerId(number(0)),

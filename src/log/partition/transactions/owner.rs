@@ -15,19 +15,19 @@ use std::sync::Arc;
 
 /// Invariant: each block of the index has its file before its rows leave memory, and the file goes with the block.
 impl Producers {
-    pub fn aborted_reader(&self, folder: &Arc<Path>, published: &Arc<Published>) -> AbortedReader {
+    pub(crate) fn aborted_reader(&self, folder: &Arc<Path>, published: &Arc<Published>) -> AbortedReader {
         let view = Arc::downgrade(&published.view());
         AbortedReader { index: self.aborted.clone(), folder: folder.clone(), published: published.clone(), view }
     }
 
-    pub fn end_of_earlier_copy(&self, marker: &TransactionMarker) -> Option<Offset> {
+    pub(crate) fn end_of_earlier_copy(&self, marker: &TransactionMarker) -> Option<Offset> {
         let producer = self.find(marker.producer).filter(|known| known.epoch == marker.producer_epoch)?;
         let is_known = marker.coordinator_epoch == producer.coordinator_epoch
             && marker.decision.is_some_and(|decision| decision < producer.decisions_end);
         if is_known { Some(producer.decided_end) } else { producer.open_transaction.filter(|_| marker.has_new_epoch) }
     }
 
-    pub fn forget_aborted_below(&mut self, offset: Offset, folder: &Path) {
+    pub(crate) fn forget_aborted_below(&mut self, offset: Offset, folder: &Path) {
         let before = self.aborted_blocks();
         if let Some(index) = &mut self.aborted {
             Arc::make_mut(index).forget_below(offset);
@@ -37,13 +37,13 @@ impl Producers {
     }
 
     /// Takes the state of a log that was cut or emptied.
-    pub fn replace(&mut self, after_cut: Producers, folder: &Path) {
+    pub(crate) fn replace(&mut self, after_cut: Producers, folder: &Path) {
         let before = std::mem::replace(self, after_cut).aborted_blocks();
         self.remove_aborted_files(before, folder);
     }
 
     /// Moves old rows of the index from memory to files. After an error they stay, and a later call tries again.
-    pub fn spill_aborted(&mut self, block_rows: usize, folder: &Path, space: &FreeSpace) -> io::Result<()> {
+    pub(crate) fn spill_aborted(&mut self, block_rows: usize, folder: &Path, space: &FreeSpace) -> io::Result<()> {
         while let Some(index) = &mut self.aborted
             && let Some(rows) = index.full_block(block_rows)
         {

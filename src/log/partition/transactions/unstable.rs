@@ -7,17 +7,17 @@ use highwater_ids::*;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Bound on ended transactions. A recovery reaches it, because it knows no high watermark.
-pub const ENDED_MAX: usize = 1_024;
+const ENDED_MAX: usize = 1_024;
 
 /// A transaction whose marker may not be replicated yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub(crate) struct Ended {
     pub first_offset: Offset,
     pub marker_offset: Offset,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Unstable {
+pub(crate) struct Unstable {
     /// The first offset and the producer of each open transaction.
     pub open: BTreeSet<(Offset, ProducerId)>,
     /// Both offsets rise. A transaction that lies within another one is left out, because it holds nothing back.
@@ -26,14 +26,14 @@ pub struct Unstable {
 
 impl Unstable {
     /// Returns the offset below which every transaction has a marker below the high watermark.
-    pub fn last_stable(&self, high_watermark: Offset) -> Offset {
+    pub(crate) fn last_stable(&self, high_watermark: Offset) -> Offset {
         let ended = self.ended.get(self.count_replicated(high_watermark)).map(|ended| ended.first_offset);
         let open = self.open.first().map(|(first_offset, _)| *first_offset);
         ended.into_iter().chain(open).fold(high_watermark, Offset::min)
     }
 
     /// Notes a marker. Markers must come in the log's order.
-    pub fn push_ended(&mut self, ended: Ended) {
+    pub(crate) fn push_ended(&mut self, ended: Ended) {
         self.ended.truncate(self.ended.partition_point(|earlier| earlier.first_offset < ended.first_offset));
         self.ended.push_back(ended);
         if self.ended.len() > ENDED_MAX {
@@ -43,11 +43,11 @@ impl Unstable {
         }
     }
 
-    pub fn forget_replicated(&mut self, high_watermark: Offset) {
+    pub(crate) fn forget_replicated(&mut self, high_watermark: Offset) {
         self.ended.drain(..self.count_replicated(high_watermark));
     }
 
-    pub fn ended(&self) -> impl ExactSizeIterator<Item = &Ended> {
+    pub(crate) fn ended(&self) -> impl ExactSizeIterator<Item = &Ended> {
         self.ended.iter()
     }
 

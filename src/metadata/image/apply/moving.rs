@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 /// Begins a move to `target`, even while an earlier move is under way. Replicas that the earlier move added and that
 /// the target lacks leave at once. If they are in sync or eligible, they leave at the end.
-pub fn begin(old: &Partition, target: &[BrokerId], image: &Image) -> Result<Decision, MetadataError> {
+pub(crate) fn begin(old: &Partition, target: &[BrokerId], image: &Image) -> Result<Decision, MetadataError> {
     let wrong = |why: String| Err(MetadataError::InvalidAssignment(why));
     if target.is_empty() {
         return wrong("a partition needs at least one replica".into());
@@ -38,7 +38,7 @@ pub fn begin(old: &Partition, target: &[BrokerId], image: &Image) -> Result<Deci
 ///
 /// Refused if none of them is in the ISR, or in the ELR where the ISR is empty. Then only the replicas that the move
 /// added hold all acked records, and their folders would be removed.
-pub fn cancel(old: &Partition, image: &Image) -> Result<Decision, MetadataError> {
+pub(crate) fn cancel(old: &Partition, image: &Image) -> Result<Decision, MetadataError> {
     let Some(reassignment) = &old.reassignment else { return Err(MetadataError::NoReassignment) };
     let replicas = reassignment.original.clone();
     let isr: Vec<BrokerId> = old.isr.iter().copied().filter(|b| replicas.contains(b)).collect();
@@ -68,7 +68,7 @@ pub fn cancel(old: &Partition, image: &Image) -> Result<Decision, MetadataError>
 /// - every added replica is in sync;
 /// - the target has as many in-sync replicas as the original set, or all of its own are in sync;
 /// - these are at least the minimum ISR, and one of them can lead.
-pub fn complete(old: &Partition, next: Decision, image: &Image, min_isr: impl Fn(usize) -> usize) -> Decision {
+pub(crate) fn complete(old: &Partition, next: Decision, image: &Image, min_isr: impl Fn(usize) -> usize) -> Decision {
     let set = next.replicas.clone().unwrap_or_else(|| replica_set_of(old));
     let (Some(reassignment), Some(leader), false) = (&set.reassignment, next.leader, next.unclean) else { return next };
     let target: Vec<BrokerId> = set.replicas.iter().copied().filter(|b| !reassignment.removing.contains(b)).collect();

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 /// A cluster's image and the next Raft index. Every command leaves the image consistent, and its snapshot brings it
 /// back.
-pub struct World {
+pub(crate) struct World {
     pub image: Image,
     next: u64,
     processes: u128,
@@ -22,22 +22,22 @@ pub struct World {
 
 /// How a broker comes back.
 #[derive(Clone, Copy)]
-pub struct Restart {
+pub(crate) struct Restart {
     pub clean: bool,
     pub boot: u8,
     pub folder: u8,
     pub disk_failed: bool,
 }
 
-pub const AFTER_KILL: Restart = Restart { clean: false, boot: 1, folder: 1, disk_failed: false };
-pub const AFTER_POWER_LOSS: Restart = Restart { boot: 2, ..AFTER_KILL };
-pub const WIPED: Restart = Restart { folder: 2, ..AFTER_KILL };
+pub(crate) const AFTER_KILL: Restart = Restart { clean: false, boot: 1, folder: 1, disk_failed: false };
+pub(crate) const AFTER_POWER_LOSS: Restart = Restart { boot: 2, ..AFTER_KILL };
+pub(crate) const WIPED: Restart = Restart { folder: 2, ..AFTER_KILL };
 
-pub fn id(n: u128) -> Uuid {
+pub(crate) fn id(n: u128) -> Uuid {
     Uuid::from_u128(n)
 }
 
-pub fn registration(broker: i32, process: u128, how: Restart) -> BrokerRegistration {
+pub(crate) fn registration(broker: i32, process: u128, how: Restart) -> BrokerRegistration {
     let endpoint = |port| Endpoint { listener: "A".into(), host: format!("b{broker}"), port };
     BrokerRegistration {
         broker: BrokerId(broker),
@@ -56,16 +56,16 @@ pub fn registration(broker: i32, process: u128, how: Restart) -> BrokerRegistrat
 }
 
 impl World {
-    pub fn empty() -> World {
+    pub(crate) fn empty() -> World {
         World { image: Image::default(), next: 1, processes: 0, events: Vec::new() }
     }
 
     /// Brokers 1 to 3, alive, and a topic `t` of one partition on all of them.
-    pub fn three() -> World {
+    pub(crate) fn three() -> World {
         Self::three_with(&[])
     }
 
-    pub fn three_with(configs: &[(&str, &str)]) -> World {
+    pub(crate) fn three_with(configs: &[(&str, &str)]) -> World {
         let mut world = World::empty();
         for broker in 1..=3 {
             world.registers(broker, AFTER_KILL);
@@ -76,7 +76,7 @@ impl World {
         world
     }
 
-    pub fn applies(&mut self, command: &Command) -> Answer {
+    pub(crate) fn applies(&mut self, command: &Command) -> Answer {
         let index = RaftIndex(self.next);
         self.next += 1;
         let applied = self.image.apply(index, command);
@@ -85,31 +85,31 @@ impl World {
         applied.answer
     }
 
-    pub fn registers(&mut self, broker: i32, how: Restart) -> Answer {
+    pub(crate) fn registers(&mut self, broker: i32, how: Restart) -> Answer {
         self.processes += 1;
         self.applies(&Command::RegisterBroker(registration(broker, self.processes, how)))
     }
 
-    pub fn epoch(&self, broker: i32) -> BrokerEpoch {
+    fn epoch(&self, broker: i32) -> BrokerEpoch {
         self.image.brokers.get(&BrokerId(broker)).map_or(BrokerEpoch(-1), |b| b.epoch)
     }
 
-    pub fn unfences(&mut self, broker: i32) {
+    pub(crate) fn unfences(&mut self, broker: i32) {
         let command = Command::UnfenceBroker { broker: BrokerId(broker), epoch: self.epoch(broker) };
         assert_eq!(self.applies(&command), Answer::Done);
     }
 
-    pub fn fences(&mut self, brokers: &[i32]) {
+    pub(crate) fn fences(&mut self, brokers: &[i32]) {
         let brokers = brokers.iter().map(|b| (BrokerId(*b), self.epoch(*b))).collect();
         assert_eq!(self.applies(&Command::FenceBrokers { brokers, reason: FenceReason::SessionExpired }), Answer::Done);
     }
 
-    pub fn stops(&mut self, broker: i32) {
+    fn stops(&mut self, broker: i32) {
         let command = Command::BeginShutdown { broker: BrokerId(broker), epoch: self.epoch(broker) };
         assert_eq!(self.applies(&command), Answer::Done);
     }
 
-    pub fn creates(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
+    pub(crate) fn creates(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
         let topic = NewTopic {
             name: name.into(),
             id: TopicId(id(7)),
@@ -122,12 +122,12 @@ impl World {
         );
     }
 
-    pub fn partition_id() -> TopicPartition {
+    pub(crate) fn partition_id() -> TopicPartition {
         TopicPartition::new(TopicId(id(7)), 0)
     }
 
     /// Lets the leader propose an ISR, with the epochs that the image has now. Returns the answer.
-    pub fn proposes(&mut self, leader: i32, isr: &[i32]) -> Result<PartitionEpoch, MetadataError> {
+    pub(crate) fn proposes(&mut self, leader: i32, isr: &[i32]) -> Result<PartitionEpoch, MetadataError> {
         let partition = self.image.partition(Self::partition_id()).unwrap();
         let proposal = IsrProposal {
             partition: Self::partition_id(),
@@ -138,7 +138,7 @@ impl World {
         self.sends(leader, proposal)
     }
 
-    pub fn sends(&mut self, leader: i32, proposal: IsrProposal) -> Result<PartitionEpoch, MetadataError> {
+    fn sends(&mut self, leader: i32, proposal: IsrProposal) -> Result<PartitionEpoch, MetadataError> {
         let command =
             Command::AlterIsr { broker: BrokerId(leader), epoch: self.epoch(leader), proposals: vec![proposal] };
         match self.applies(&command) {
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    pub fn elects(&mut self, leader: i32, reason: ElectionReason) -> Result<(), MetadataError> {
+    pub(crate) fn elects(&mut self, leader: i32, reason: ElectionReason) -> Result<(), MetadataError> {
         let partition_epoch = self.image.partition(Self::partition_id()).unwrap().partition_epoch;
         let election = Election { partition: Self::partition_id(), partition_epoch, leader: BrokerId(leader), reason };
         match self.applies(&Command::ElectLeaders { elections: vec![election] }) {
@@ -157,11 +157,11 @@ impl World {
         }
     }
 
-    pub fn sets(&mut self, resource: ConfigResource, name: &str, value: Option<&str>) {
+    pub(crate) fn sets(&mut self, resource: ConfigResource, name: &str, value: Option<&str>) {
         assert_eq!(self.tries_to_set(resource, name, value), Ok(()));
     }
 
-    pub fn tries_to_set(
+    pub(crate) fn tries_to_set(
         &mut self,
         resource: ConfigResource,
         name: &str,
@@ -175,7 +175,7 @@ impl World {
     }
 
     #[track_caller]
-    pub fn expects(&self, expected: &str) {
+    pub(crate) fn expects(&self, expected: &str) {
         let partition = self.image.partition(Self::partition_id()).unwrap();
         let list = |set: &[BrokerId]| {
             let text: Vec<String> = set.iter().map(|b| b.to_string()).collect();
@@ -195,11 +195,11 @@ impl World {
         assert_eq!(again.hash(), self.image.hash());
     }
 
-    pub fn moves(&mut self, replicas: &[i32]) -> Result<(), MetadataError> {
+    pub(crate) fn moves(&mut self, replicas: &[i32]) -> Result<(), MetadataError> {
         self.reassigns(Some(replicas.iter().copied().map(BrokerId).collect()))
     }
 
-    pub fn cancels(&mut self) -> Result<(), MetadataError> {
+    pub(crate) fn cancels(&mut self) -> Result<(), MetadataError> {
         self.reassigns(None)
     }
 
@@ -212,18 +212,18 @@ impl World {
         }
     }
 
-    pub fn drains(&mut self, broker: i32, draining: bool) {
+    pub(crate) fn drains(&mut self, broker: i32, draining: bool) {
         let command = Command::SetDraining { broker: BrokerId(broker), draining };
         assert_eq!(self.applies(&command), Answer::Done);
     }
 
     /// Adds a broker to the first three.
-    pub fn adds_broker(&mut self, broker: i32) {
+    pub(crate) fn adds_broker(&mut self, broker: i32) {
         self.registers(broker, AFTER_KILL);
         self.unfences(broker);
     }
 
-    pub fn replicas(&self) -> Vec<i32> {
+    pub(crate) fn replicas(&self) -> Vec<i32> {
         self.image.partition(Self::partition_id()).unwrap().replicas.iter().map(|b| b.0).collect()
     }
 }
@@ -519,7 +519,7 @@ fn topics_are_created_extended_and_deleted() {
     assert!(w.image.topic_by_name("t").is_none());
 }
 
-pub fn group_write(generation: i32, is_whole: bool) -> GroupWrite {
+pub(crate) fn group_write(generation: i32, is_whole: bool) -> GroupWrite {
     let header =
         GroupHeader::Classic { protocol_type: "consumer".into(), protocol: None, generation, leader: None, is_whole };
     GroupWrite { header, put: Vec::new(), removed: Vec::new(), blobs: Vec::new(), rebalance: None }

@@ -9,7 +9,7 @@ use highwater_ids::*;
 
 /// The next state of a partition, as decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decision {
+pub(crate) struct Decision {
     pub isr: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
     /// Replicas that lost their data. They may not stay eligible.
@@ -26,13 +26,13 @@ pub struct Decision {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaSet {
+pub(crate) struct ReplicaSet {
     pub replicas: Vec<BrokerId>,
     pub reassignment: Option<Box<Reassignment>>,
 }
 
 impl Decision {
-    pub fn new(isr: Vec<BrokerId>, leader: Option<BrokerId>) -> Decision {
+    pub(crate) fn new(isr: Vec<BrokerId>, leader: Option<BrokerId>) -> Decision {
         Decision {
             isr,
             leader,
@@ -52,7 +52,7 @@ impl Decision {
 ///
 /// A changed leader, even to none, begins a new leader epoch. So does a replica that leaves the set: it may be added
 /// again later with an empty log, and a delayed fetch of its old log must not count then.
-pub fn apply_decision(old: &Partition, next: Decision, min_isr: impl Fn(usize) -> usize) -> Partition {
+pub(crate) fn apply_decision(old: &Partition, next: Decision, min_isr: impl Fn(usize) -> usize) -> Partition {
     let Decision { isr, leader, lost, unclean, unsynced_lost, replicas, begins_epoch } = next;
     let ReplicaSet { replicas, reassignment } = replicas.unwrap_or_else(|| replica_set_of(old));
     let min_isr = min_isr(counted_replicas(&replicas, reassignment.as_deref()));
@@ -91,12 +91,12 @@ pub fn apply_decision(old: &Partition, next: Decision, min_isr: impl Fn(usize) -
     }
 }
 
-pub fn replica_set_of(partition: &Partition) -> ReplicaSet {
+pub(crate) fn replica_set_of(partition: &Partition) -> ReplicaSet {
     ReplicaSet { replicas: partition.replicas.clone(), reassignment: partition.reassignment.clone() }
 }
 
 /// Returns the first broker of `from` that may lead. A draining one is chosen only where no other may.
-pub fn elect(from: impl Iterator<Item = BrokerId> + Clone, image: &Image) -> Option<BrokerId> {
+pub(crate) fn elect(from: impl Iterator<Item = BrokerId> + Clone, image: &Image) -> Option<BrokerId> {
     let mut active = from.filter(|b| image.is_active(*b));
     active.clone().find(|b| !image.is_draining(*b)).or_else(|| active.next())
 }
@@ -110,7 +110,7 @@ pub fn elect(from: impl Iterator<Item = BrokerId> + Clone, image: &Image) -> Opt
 ///
 /// If the last members of the ISR are fenced in one step, all of them stay in it, because nothing was acked after the
 /// first of them left. Only lost data empties an ISR.
-pub fn on_fenced(old: &Partition, lost: &[BrokerId], image: &Image) -> Decision {
+pub(crate) fn on_fenced(old: &Partition, lost: &[BrokerId], image: &Image) -> Decision {
     let kept = |b: &BrokerId| !lost.contains(b);
     let remaining: Vec<BrokerId> = old.isr.iter().copied().filter(kept).filter(|b| image.is_alive(*b)).collect();
     let first =
@@ -133,7 +133,7 @@ pub fn on_fenced(old: &Partition, lost: &[BrokerId], image: &Image) -> Decision 
 
 /// Decides after `broker` was unfenced. If nobody leads and the broker is in the ISR, it leads, and the ISR keeps its
 /// live members. If the broker is in the ELR, it leads alone. The other replicas go to the ELR.
-pub fn elect_returned(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
+pub(crate) fn elect_returned(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
     if old.leader.is_some() {
         return None;
     }
@@ -146,7 +146,7 @@ pub fn elect_returned(old: &Partition, broker: BrokerId, image: &Image) -> Optio
 
 /// Decides after `broker` began to shut down. It hands its leadership to another in-sync replica, and leaves the ISR if
 /// the others are enough without it. If no other replica is in sync, it leads until it is fenced.
-pub fn hand_over(old: &Partition, broker: BrokerId, min_isr: usize, image: &Image) -> Option<Decision> {
+pub(crate) fn hand_over(old: &Partition, broker: BrokerId, min_isr: usize, image: &Image) -> Option<Decision> {
     if !old.isr.contains(&broker) {
         return None;
     }
@@ -163,7 +163,7 @@ pub fn hand_over(old: &Partition, broker: BrokerId, min_isr: usize, image: &Imag
 
 /// Decides after the draining of `broker` began. Another in-sync replica leads, if there is one that may lead and is
 /// not draining too. The ISR stays as it is.
-pub fn drain(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
+pub(crate) fn drain(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
     if old.leader != Some(broker) {
         return None;
     }
@@ -176,7 +176,7 @@ pub fn drain(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decisio
 /// replica, or else to a live eligible one. A new leader epoch begins in any case. Otherwise the leader could take the
 /// damaged follower back into the ISR on its old knowledge, before the damage is repaired. Returns `None` if no other
 /// replica holds all acked records.
-pub fn damaged(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
+pub(crate) fn damaged(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
     let others: Vec<BrokerId> = old.isr.iter().copied().filter(|b| *b != broker).collect();
     let first = |of: &[BrokerId]| elect(old.replicas.iter().copied().filter(|b| of.contains(b)), image);
     let eligible: Vec<BrokerId> = old.elr.iter().copied().filter(|b| *b != broker).collect();
@@ -195,13 +195,13 @@ pub fn damaged(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decis
 
 /// Decides after `broker` lost its copy with a log folder. As [`damaged`], but if no other replica can take over, the
 /// partition has no leader (rule 11).
-pub fn lost(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
+pub(crate) fn lost(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
     damaged(old, broker, image).or_else(|| Some(on_fenced(old, &[broker], image)))
 }
 
 /// Decides on a `leader` that an operator or the controller chose. Returns `None` unless the choice is clean: the
 /// replica is in the ISR, or in the ELR of a partition without a leader.
-pub fn choose(old: &Partition, leader: BrokerId, image: &Image) -> Option<Decision> {
+pub(crate) fn choose(old: &Partition, leader: BrokerId, image: &Image) -> Option<Decision> {
     match old.leader {
         Some(_) => old.isr.contains(&leader).then(|| Decision::new(old.isr.clone(), Some(leader))),
         None => elect_returned(old, leader, image),

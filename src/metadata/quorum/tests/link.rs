@@ -10,13 +10,13 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The present quality of a link; a test may change it.
 #[derive(Clone, Copy, Debug)]
-pub struct Quality {
+pub(crate) struct Quality {
     pub one_way: Duration,
     pub bytes_per_second: u64,
 }
 
 impl Quality {
-    pub fn round_trip(ms: u64) -> Quality {
+    pub(crate) fn round_trip(ms: u64) -> Quality {
         Quality { one_way: Duration::from_millis(ms) / 2, bytes_per_second: 1 << 40 }
     }
 }
@@ -26,14 +26,14 @@ const CHUNKS_MAX: usize = 16;
 const CHUNK_BYTES: usize = 8 << 10;
 
 /// A link to one node, which gets everything that is sent to `address`. The link ends when it is dropped.
-pub struct Link {
+pub(crate) struct Link {
     pub address: SocketAddr,
     pub quality: Arc<Mutex<Quality>>,
     _stop: oneshot::Sender<()>,
 }
 
 impl Link {
-    pub fn to(node: SocketAddr, quality: Quality) -> Link {
+    pub(crate) fn to(node: SocketAddr, quality: Quality) -> Link {
         let quality = Arc::new(Mutex::new(quality));
         let (stop, stopped) = oneshot::channel::<()>();
         let (bound, wait) = std::sync::mpsc::channel();

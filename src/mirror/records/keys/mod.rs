@@ -8,5 +8,5 @@
 //! ```
 
 mod comparison;
-pub mod schedule;
+pub(crate) mod schedule;
 pub mod table;

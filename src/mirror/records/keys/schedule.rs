@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub struct KeySchedule {
+pub(crate) struct KeySchedule {
     /// The log may lack tombstones below this offset.
     doubted_end: Offset,
     /// A comparison has found no difference below this offset.
@@ -26,42 +26,42 @@ pub struct KeySchedule {
 }
 
 impl KeySchedule {
-    pub fn doubt(&mut self, end: Offset, due: Instant) {
+    pub(crate) fn doubt(&mut self, end: Offset, due: Instant) {
         (self.doubted_end, self.due) = (end, Some(due));
     }
 
-    pub fn is_in_doubt(&self) -> bool {
+    pub(crate) fn is_in_doubt(&self) -> bool {
         self.doubted_end > self.proven_end
     }
 
     /// Returns whether a promotion must wait, and makes the comparison urgent if so.
-    pub fn holds_promotion(&mut self) -> bool {
+    pub(crate) fn holds_promotion(&mut self) -> bool {
         self.is_awaited = self.is_in_doubt();
         self.is_awaited
     }
 
     /// Whether a command waits for a comparison.
-    pub fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.is_awaited || self.last.as_ref().map_or(0, |(number, _)| *number) < self.requested
     }
 
     /// Asks for a comparison that begins after this call, and returns its number.
-    pub fn request(&mut self) -> u32 {
+    pub(crate) fn request(&mut self) -> u32 {
         self.requested = self.begun.saturating_add(1);
         self.requested
     }
 
-    pub fn was_requested(&self, number: u32) -> bool {
+    pub(crate) fn was_requested(&self, number: u32) -> bool {
         (1..=self.requested).contains(&number)
     }
 
     /// Returns the outcome of this comparison or a later one.
-    pub fn outcome(&self, number: u32) -> Option<Result<KeyTally, String>> {
+    pub(crate) fn outcome(&self, number: u32) -> Option<Result<KeyTally, String>> {
         self.last.as_ref().filter(|(last, _)| *last >= number).map(|(_, outcome)| outcome.clone())
     }
 
     /// Begins a comparison if one is due. `stable_end` is the last stable offset of a copy that has caught up.
-    pub fn begin(&mut self, stable_end: Option<Offset>, only_urgent: bool, now: Instant) -> bool {
+    pub(crate) fn begin(&mut self, stable_end: Option<Offset>, only_urgent: bool, now: Instant) -> bool {
         let has_come = |time: Option<Instant>| time.is_none_or(|time| time <= now);
         let can_prove = self.is_in_doubt() && stable_end >= Some(self.doubted_end) && has_come(self.retry);
         let is_due = can_prove && (self.is_awaited || (!only_urgent && has_come(self.due)));
@@ -73,7 +73,7 @@ impl KeySchedule {
     }
 
     /// Takes the end of the compared records with their tally.
-    pub fn finish(&mut self, outcome: Result<(Offset, KeyTally), String>, now: Instant) {
+    pub(crate) fn finish(&mut self, outcome: Result<(Offset, KeyTally), String>, now: Instant) {
         match &outcome {
             Ok((end, tally)) if tally.first_difference.is_none() => self.proven_end = *end,
             Ok((end, _)) => {
@@ -87,7 +87,7 @@ impl KeySchedule {
     }
 
     /// Tells the operator why a promotion has had to wait.
-    pub fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         self.is_awaited.then(|| match &self.last {
             Some((_, Err(error))) => format!("a promotion needs a comparison of the keys, which has failed: {error}"),
             _ => "the link compares the keys of this compacted partition with the source's; a promotion waits for that"

@@ -11,7 +11,7 @@ use std::ops::{Range, RangeInclusive};
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub(crate) enum Side {
     Copy,
     Source,
 }
@@ -36,9 +36,9 @@ pub struct KeyTally {
 }
 
 /// The keys that differed in the first reading, with their records.
-pub struct Suspects(Vec<(u64, [Newest; 2])>);
+pub(crate) struct Suspects(Vec<(u64, [Newest; 2])>);
 
-pub struct KeyTable {
+pub(crate) struct KeyTable {
     /// The share of all keys that this table holds. It shrinks when the table is full.
     hashes: RangeInclusive<u64>,
     keys: HashMap<u64, [Newest; 2]>,
@@ -47,17 +47,17 @@ pub struct KeyTable {
 }
 
 impl KeyTable {
-    pub fn new(first_hash: u64, keys_max: usize) -> KeyTable {
+    pub(crate) fn new(first_hash: u64, keys_max: usize) -> KeyTable {
         KeyTable { hashes: first_hash..=u64::MAX, keys: HashMap::new(), keys_max, takes_new_keys: true }
     }
 
     /// Returns the first hash of the next table, if this one had no room for all keys.
-    pub fn next_hash(&self) -> Option<u64> {
+    pub(crate) fn next_hash(&self) -> Option<u64> {
         self.hashes.end().checked_add(1)
     }
 
     /// Notes the records of one read_committed response. `aborted` has the first offsets of its aborted transactions.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         side: Side,
         read: &ValidBatches,
@@ -108,7 +108,7 @@ impl KeyTable {
     ///
     /// Records below `offsets` count as deleted. A key with a record behind `offsets` is left out, because that record
     /// may have replaced the older ones on one side only.
-    pub fn suspects(&mut self, offsets: &Range<Offset>, tally: &mut KeyTally) -> Option<Suspects> {
+    pub(crate) fn suspects(&mut self, offsets: &Range<Offset>, tally: &mut KeyTally) -> Option<Suspects> {
         let mut suspects = Vec::new();
         self.keys.retain(|hash, newest| match values(*newest, offsets) {
             Some([ours, theirs]) if ours != theirs => {
@@ -125,7 +125,7 @@ impl KeyTable {
     }
 
     /// Counts the keys that differ in both readings alike. A compaction during one reading can fake a difference.
-    pub fn confirm(&self, suspects: &Suspects, offsets: &Range<Offset>, tally: &mut KeyTally) {
+    pub(crate) fn confirm(&self, suspects: &Suspects, offsets: &Range<Offset>, tally: &mut KeyTally) {
         for (_, newest) in suspects.0.iter().filter(|(hash, newest)| self.keys.get(hash) == Some(newest)) {
             let Some([ours, theirs]) = values(*newest, offsets).filter(|[ours, theirs]| ours != theirs) else {
                 continue;

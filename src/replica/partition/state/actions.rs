@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// Actions that remain to be done once the lock is released, in the order in which `Partition::perform` does them.
 #[derive(Default)]
-pub struct PendingActions {
+pub(crate) struct PendingActions {
     /// The partition's share in the gauges before and after.
     pub gauge_change: Option<(GaugeFlags, GaugeFlags)>,
     /// Damage was noted, and the integrity task must report it.
@@ -38,14 +38,14 @@ pub struct PendingActions {
 }
 
 #[derive(Clone, Copy)]
-pub struct AppendedRecords {
+pub(crate) struct AppendedRecords {
     pub bytes: u64,
     pub records: u64,
     pub at_ms: i64,
 }
 
 impl PendingActions {
-    pub fn changes(&self) -> [Option<Change>; 4] {
+    pub(crate) fn changes(&self) -> [Option<Change>; 4] {
         [
             self.epoch.then_some(Change::Epoch),
             self.data.then_some(Change::Data),

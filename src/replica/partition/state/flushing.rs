@@ -12,12 +12,12 @@ use highwater_platform::clock;
 use tokio::sync::mpsc;
 
 /// Dropped when the flush that it waits for has ended.
-pub type Waiter = mpsc::Sender<()>;
+pub(crate) type Waiter = mpsc::Sender<()>;
 
 /// The flushes of one log. Invariants:
 /// - At most one is under way, see [`highwater_log::disk::flusher::Flushable`].
 /// - With synced acks, only records below the log's durable end count for the high watermark.
-pub struct Flushing {
+pub(crate) struct Flushing {
     durability: Durability,
     under_way: bool,
     is_paused: bool,
@@ -34,29 +34,29 @@ impl Flushing {
         Flushing { durability, under_way: false, is_paused: false, again: false, waiting: vec![], served: vec![] }
     }
 
-    pub fn durability(&self) -> Durability {
+    pub(crate) fn durability(&self) -> Durability {
         self.durability
     }
 
     /// Returns the previous durability if it differs.
-    pub fn configure(&mut self, durability: Durability) -> Option<Durability> {
+    pub(crate) fn configure(&mut self, durability: Durability) -> Option<Durability> {
         Some(std::mem::replace(&mut self.durability, durability)).filter(|before| *before != durability)
     }
 
     /// Returns the end of the log, and the end of the part that counts for the high watermark.
-    pub fn ends(&self, log: &PartitionLog) -> Ends {
+    pub(crate) fn ends(&self, log: &PartitionLog) -> Ends {
         let end = log.log_end();
         Ends { log: end, counted: if self.durability == Durability::Sync { log.durable_end().min(end) } else { end } }
     }
 
     /// Whether records below `end` need a flush before they count.
-    pub fn is_needed_for(&self, log: &PartitionLog, end: Offset) -> bool {
+    pub(crate) fn is_needed_for(&self, log: &PartitionLog, end: Offset) -> bool {
         self.durability == Durability::Sync && log.durable_end() < end
     }
 
     /// Whether a leader must queue a flush after an append at `base`. That holds after a retry or a failed append too:
     /// an earlier flush may have failed temporarily, and nothing else would queue another.
-    pub fn is_due_after_append(&self, log: &PartitionLog, base: Offset) -> bool {
+    pub(crate) fn is_due_after_append(&self, log: &PartitionLog, base: Offset) -> bool {
         match self.durability {
             Durability::Sync => log.durable_end() < log.log_end(),
             Durability::PageCache => log.has_rolled_at(base),
@@ -65,29 +65,29 @@ impl Flushing {
 
     /// Has a page-cache topic synced if it exceeds `flush.messages` or `flush.ms`. Returns whether the next tick must
     /// look again.
-    pub fn keep_limits(&self, log: &PartitionLog, now_ms: i64, actions: &mut PendingActions) -> bool {
+    pub(crate) fn keep_limits(&self, log: &PartitionLog, now_ms: i64, actions: &mut PendingActions) -> bool {
         let has_limits = self.durability == Durability::PageCache;
         actions.flush |= has_limits && log.exceeds_flush_limits(now_ms);
         has_limits && log.waits_for_flush_ms()
     }
 
-    pub fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         self.under_way
     }
 
     /// No flush begins during a pause. The caller queues one afterwards.
-    pub fn set_paused(&mut self, is_paused: bool) {
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
 
-    pub fn wait(&mut self, waiter: Waiter) {
+    pub(crate) fn wait(&mut self, waiter: Waiter) {
         self.waiting.push(waiter);
     }
 
     /// Begins a flush. If one is under way, another is begun after it. If there is nothing to flush, returns the
     /// waiters, which need not wait.
     #[must_use = "dropped once no lock is held"]
-    pub fn begin(&mut self, log: Option<&mut PartitionLog>) -> (Option<FlushTask>, Vec<Waiter>) {
+    pub(crate) fn begin(&mut self, log: Option<&mut PartitionLog>) -> (Option<FlushTask>, Vec<Waiter>) {
         self.again |= self.under_way;
         if self.under_way || self.is_paused {
             return (None, Vec::new());
@@ -104,7 +104,7 @@ impl Flushing {
     }
 
     /// Begins a flush through the journal, if that suffices.
-    pub fn begin_journaled(&mut self, log: &mut PartitionLog) -> Option<FlushTask> {
+    pub(crate) fn begin_journaled(&mut self, log: &mut PartitionLog) -> Option<FlushTask> {
         if self.durability != Durability::Sync || self.under_way || self.is_paused {
             return None;
         }
@@ -115,14 +115,14 @@ impl Flushing {
 
     /// Ends the flush. Returns whether another was asked for, and the waiters of this one.
     #[must_use = "dropped once no lock is held"]
-    pub fn end(&mut self) -> (bool, Vec<Waiter>) {
+    pub(crate) fn end(&mut self) -> (bool, Vec<Waiter>) {
         self.under_way = false;
         (std::mem::take(&mut self.again), std::mem::take(&mut self.served))
     }
 
     /// Returns the waiters of the next flush, which will not come because the flusher has stopped.
     #[must_use = "dropped once no lock is held"]
-    pub fn give_up(&mut self) -> Vec<Waiter> {
+    pub(crate) fn give_up(&mut self) -> Vec<Waiter> {
         std::mem::take(&mut self.waiting)
     }
 }

@@ -18,7 +18,7 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// - Damage is repaired only while nobody relies on this copy, and only in a later epoch than `noted_in`.
 /// - `noted_in`, `alone` and `holds_ready` are valid only while the log has damage.
 #[derive(Default)]
-pub struct Integrity {
+pub(crate) struct Integrity {
     copy_status: CopyStatus,
     /// The leader epoch in which the damage was noted. In later epochs this copy sends only fetches that fill the
     /// damage.
@@ -31,7 +31,7 @@ pub struct Integrity {
 }
 
 impl Integrity {
-    pub fn show(&mut self, view: &PartitionImage, me: BrokerId) {
+    pub(crate) fn show(&mut self, view: &PartitionImage, me: BrokerId) {
         self.copy_status = CopyStatus {
             is_trusted: view.isr.contains(&me) || view.elr.contains(&me),
             has_other_leader: view.leader.is_some_and(|leader| leader != me),
@@ -40,7 +40,7 @@ impl Integrity {
     }
 
     /// Whether no other replica is in the ISR or the ELR.
-    pub fn is_only_copy(&self) -> bool {
+    pub(crate) fn is_only_copy(&self) -> bool {
         self.copy_status.is_only
     }
 
@@ -49,17 +49,17 @@ impl Integrity {
     }
 
     /// Has damage reported that was noted in this leader epoch.
-    pub fn on_damage(&mut self, epoch: LeaderEpoch, actions: &mut PendingActions) {
+    pub(crate) fn on_damage(&mut self, epoch: LeaderEpoch, actions: &mut PendingActions) {
         (self.noted_in, self.alone, actions.damaged) = (epoch, false, true);
     }
 
     /// Has damage reported before the node becomes ready. Fetches of the previous process no longer count.
-    pub fn on_damage_at_opening(&mut self, hold: impl FnOnce() -> ReadyHold, actions: &mut PendingActions) {
+    pub(crate) fn on_damage_at_opening(&mut self, hold: impl FnOnce() -> ReadyHold, actions: &mut PendingActions) {
         (self.noted_in, actions.damaged) = (LeaderEpoch::NONE, true);
         self.holds_ready.get_or_insert_with(hold);
     }
 
-    pub fn release_ready(&mut self) {
+    pub(crate) fn release_ready(&mut self) {
         self.holds_ready = None;
     }
 
@@ -70,7 +70,7 @@ impl Integrity {
 
     /// Returns the report for the controller. The inner `None` means that nothing is to be reported now, the outer one
     /// that there is no damage any more.
-    pub fn report(
+    pub(crate) fn report(
         &mut self,
         id: TopicPartition,
         damage: Option<&Damage>,
@@ -85,24 +85,24 @@ impl Integrity {
     }
 
     /// Notes that the controller has refused a report. Returns true the first time.
-    pub fn on_refusal(&mut self) -> bool {
+    pub(crate) fn on_refusal(&mut self) -> bool {
         !std::mem::replace(&mut self.alone, true)
     }
 
     /// Has the records from `offset` on checked for damage, unless the last check began a moment ago.
-    pub fn suspect(&mut self, offset: Offset, now: Instant, actions: &mut PendingActions) {
+    pub(crate) fn suspect(&mut self, offset: Offset, now: Instant, actions: &mut PendingActions) {
         if self.last_checked_at.is_none_or(|at| now.saturating_duration_since(at) >= CHECK_INTERVAL_MIN) {
             self.check(offset..offset, now, actions);
         }
     }
 
     /// Has a range checked for damage at once. The next suspicion must wait.
-    pub fn check(&mut self, range: Range<Offset>, now: Instant, actions: &mut PendingActions) {
+    pub(crate) fn check(&mut self, range: Range<Offset>, now: Instant, actions: &mut PendingActions) {
         (self.last_checked_at, actions.suspect) = (Some(now), Some(range));
     }
 
     /// Returns where a read at `offset` must end, or an error if the record there is damaged.
-    pub fn read_end(&self, log: &PartitionLog, offset: Offset, upper: Offset) -> Result<Offset, PartitionError> {
+    pub(crate) fn read_end(&self, log: &PartitionLog, offset: Offset, upper: Offset) -> Result<Offset, PartitionError> {
         match log.damage() {
             Some(damage) if damage.covers(offset) => {
                 Err(PartitionError::Damaged { from: damage.from, to: damage.to, alone: self.alone })
@@ -115,7 +115,7 @@ impl Integrity {
 
 /// Returns where the damage in the remaining log begins, if good batches may lie behind it. If a recovery has cut the
 /// damage off, there is nothing to fill.
-pub fn fill_start(log: &PartitionLog) -> Option<Offset> {
+pub(crate) fn fill_start(log: &PartitionLog) -> Option<Offset> {
     let damage = log.damage().filter(|damage| !damage.is_cut())?;
     let from = damage.from.max(log.log_start());
     (from < damage.to && from < log.log_end()).then_some(from)
@@ -123,7 +123,7 @@ pub fn fill_start(log: &PartitionLog) -> Option<Offset> {
 
 /// The next step for noted damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Tell the controller, because others may rely on this copy, or the leader may believe that it is whole.
     Report,
     /// Fill the damage, or cut it off, and fetch again.

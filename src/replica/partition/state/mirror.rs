@@ -9,7 +9,7 @@ use highwater_records::validate::ValidBatches;
 
 /// The image's facts about a mirror partition. All but `is_in_cutover` change only with the leader epoch.
 #[derive(Clone, Debug)]
-pub struct MirrorRules {
+pub(crate) struct MirrorRules {
     is_writable: bool,
     is_in_cutover: bool,
     epoch_floor: LeaderEpoch,
@@ -21,7 +21,7 @@ pub struct MirrorRules {
 
 impl MirrorRules {
     /// Returns `None` for an ordinary partition.
-    pub fn of(image: &Image, id: TopicPartition) -> Option<Box<MirrorRules>> {
+    pub(crate) fn of(image: &Image, id: TopicPartition) -> Option<Box<MirrorRules>> {
         let (topic, partition) = (image.mirrors.topics.get(&id.topic)?, image.mirrors.partition(id)?);
         let mut rules = MirrorRules {
             is_writable: partition.is_writable,
@@ -35,18 +35,18 @@ impl MirrorRules {
         Some(Box::new(rules))
     }
 
-    pub fn follow_state(&mut self, image: &Image, topic: TopicId) {
+    pub(crate) fn follow_state(&mut self, image: &Image, topic: TopicId) {
         self.is_in_cutover = image.mirrors.topics.get(&topic).is_some_and(|topic| {
             matches!(topic.state, MirrorState::Promoting | MirrorState::FailingOver | MirrorState::Promoted { .. })
         });
     }
 
-    pub fn is_read_only(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         !self.is_writable
     }
 
     /// Decides whether a client or a coordinator may append these batches.
-    pub fn admit(&self, records: &ValidBatches) -> Result<(), MirrorRefusal> {
+    pub(crate) fn admit(&self, records: &ValidBatches) -> Result<(), MirrorRefusal> {
         if !self.is_writable {
             return Err(if self.is_in_cutover { MirrorRefusal::BeingPromoted } else { MirrorRefusal::ReadOnly });
         }
@@ -62,21 +62,21 @@ impl MirrorRules {
     /// The log would name its start for such an epoch, and the consumer would read everything again. Before the
     /// cut-over the epoch has no known end, because the source may be further than this leader has ever seen. A consumer
     /// that is ahead then waits, and asks again in the leader epoch that the cut-over begins.
-    pub fn end_of_source_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
+    pub(crate) fn end_of_source_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
         let is_own = || log.end_of_epoch(epoch).is_some_and(|(_, end)| log.epoch_at(Offset(end.0 - 1)) == Some(epoch));
         let is_of_source = epoch.0 >= 0 && epoch < self.epoch_floor && !is_own();
         is_of_source.then_some(self.mirrored_end.unwrap_or(Offset(i64::MAX)))
     }
 
     /// Returns the reversal, if the log still ends with records that this cluster took behind the common end.
-    pub fn uncopied_tail(&self, log: &PartitionLog) -> Option<Reversal> {
+    pub(crate) fn uncopied_tail(&self, log: &PartitionLog) -> Option<Reversal> {
         let end = log.log_end();
         let is_own = |reversal: &Reversal| log.epoch_at(Offset(end.0 - 1)).is_some_and(|last| last < reversal.epoch);
         self.reversal.filter(|reversal| end > reversal.common_end && is_own(reversal))
     }
 
     /// Returns where a former source that leads in `epoch` cuts off its own records, if the operator has allowed it.
-    pub fn cut_before_leading(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
+    pub(crate) fn cut_before_leading(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
         let end = log.log_end();
         // Retention may have left nothing of the tail but its offsets, which the other cluster has given out again.
         let has_expired = |it: &Reversal| it.epoch == epoch && log.log_start() == end && end > it.common_end;

@@ -7,8 +7,8 @@ use highwater_platform::clock;
 use std::collections::VecDeque;
 use tokio::sync::oneshot;
 
-pub type ReplySender = oneshot::Sender<Result<Acknowledged, PartitionError>>;
-pub type ReplyReceiver = oneshot::Receiver<Result<Acknowledged, PartitionError>>;
+pub(crate) type ReplySender = oneshot::Sender<Result<Acknowledged, PartitionError>>;
+pub(crate) type ReplyReceiver = oneshot::Receiver<Result<Acknowledged, PartitionError>>;
 
 struct Waiting {
     /// The high watermark must reach this.
@@ -19,7 +19,7 @@ struct Waiting {
 
 /// Invariant: ordered by `required`. Bound: the requests in flight that connections allow.
 #[derive(Default)]
-pub struct Parked {
+pub(crate) struct Parked {
     waiting: VecDeque<Waiting>,
 }
 
@@ -27,7 +27,7 @@ pub struct Parked {
 const KEPT_CAPACITY: usize = 64;
 
 impl Parked {
-    pub fn park(&mut self, required: Offset) -> ReplyReceiver {
+    pub(crate) fn park(&mut self, required: Offset) -> ReplyReceiver {
         let (reply, receiver) = oneshot::channel();
         // A new append has the highest offset. Only a retry of an earlier batch is inserted before others.
         let at = match self.waiting.back() {
@@ -39,7 +39,7 @@ impl Parked {
     }
 
     /// Notes the time for the replies whose records have just reached the leader's disk.
-    pub fn note_synced(&mut self, durable_end: Offset) {
+    pub(crate) fn note_synced(&mut self, durable_end: Offset) {
         let synced = self.waiting.partition_point(|w| w.required <= durable_end);
         let mut now = None;
         for waiting in self.waiting.range_mut(..synced).rev().take_while(|w| w.acknowledged.synced_at.is_none()) {
@@ -48,7 +48,7 @@ impl Parked {
     }
 
     /// Moves the replies that the high watermark has reached to `released`. They must be sent outside the lock.
-    pub fn release(&mut self, high_watermark: Offset, released: &mut Vec<(ReplySender, Acknowledged)>) {
+    pub(crate) fn release(&mut self, high_watermark: Offset, released: &mut Vec<(ReplySender, Acknowledged)>) {
         if self.waiting.front().is_none_or(|first| first.required > high_watermark) {
             return;
         }
@@ -60,7 +60,7 @@ impl Parked {
     }
 
     /// Takes all replies, because none of them can succeed here any more.
-    pub fn take_all(&mut self) -> Vec<ReplySender> {
+    pub(crate) fn take_all(&mut self) -> Vec<ReplySender> {
         std::mem::take(&mut self.waiting).into_iter().map(|w| w.reply).collect()
     }
 }

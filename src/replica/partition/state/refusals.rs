@@ -67,7 +67,7 @@ struct Gap {
 }
 
 #[derive(Debug, Default)]
-pub struct Refusals {
+pub(crate) struct Refusals {
     by_producer: HashMap<ProducerId, Refusal>,
     gaps: HashMap<ProducerId, Gap>,
     /// When this broker last became leader. A re-election of the same leader does not count.
@@ -77,7 +77,7 @@ pub struct Refusals {
 impl Refusals {
     /// Decides whether producers that the log does not know may begin with the sequences of `records`. An error is the
     /// client's answer.
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         records: &ValidBatches,
         knows: impl Fn(ProducerId) -> bool,
@@ -101,7 +101,7 @@ impl Refusals {
     }
 
     /// Notes how an append ended, and returns the answer for the client.
-    pub fn judge<T>(
+    pub(crate) fn judge<T>(
         &mut self,
         records: &ValidBatches,
         outcome: Result<T, PartitionError>,
@@ -131,7 +131,7 @@ impl Refusals {
     }
 
     /// Notes batches that came while this broker does not lead. It may learn a moment later that it does.
-    pub fn not_leader(&mut self, records: &ValidBatches, hint: LeaderHint, now: Instant) -> PartitionError {
+    pub(crate) fn not_leader(&mut self, records: &ValidBatches, hint: LeaderHint, now: Instant) -> PartitionError {
         self.note(records, Reason::NotLeader, hint, now)
     }
 
@@ -172,7 +172,7 @@ impl Refusals {
     }
 
     /// Called when this broker becomes leader anew: each producer's missing batches may be on their way again.
-    pub fn lead(&mut self, now: Instant) {
+    pub(crate) fn lead(&mut self, now: Instant) {
         self.gaps.clear();
         self.leads_since = Some(now);
     }

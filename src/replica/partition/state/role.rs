@@ -9,7 +9,7 @@ use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_platform::bugs::{self, Bug};
 
 /// Invariants: all facts come from one image, the epochs never fall, and a stopped replica accepts no further image.
-pub struct Role {
+pub(crate) struct Role {
     kind: Kind,
     /// Its epoch is −1 until the first image is shown.
     hint: LeaderHint,
@@ -35,7 +35,7 @@ impl Role {
     /// Takes the facts of an image, or returns `None` if it is refused. The caller must then lead or follow.
     ///
     /// Returns true if the leader or its epoch has changed, or if this replica has left the ISR.
-    pub fn show(&mut self, view: &PartitionImage, me: BrokerId) -> Option<bool> {
+    pub(crate) fn show(&mut self, view: &PartitionImage, me: BrokerId) -> Option<bool> {
         let is_old = view.leader_epoch < self.hint.epoch || view.partition_epoch < self.partition_epoch;
         if is_old || matches!(self.kind, Kind::Stopped) {
             return None;
@@ -47,49 +47,49 @@ impl Role {
         Some(has_changed)
     }
 
-    pub fn lead(&mut self, leader: LeaderState) {
+    pub(crate) fn lead(&mut self, leader: LeaderState) {
         assert_eq!(leader.epoch(), self.hint.epoch, "a replica leads only in the newest epoch that it has seen");
         self.kind = Kind::Leader(Box::new(leader));
     }
-    pub fn follow(&mut self) {
+    pub(crate) fn follow(&mut self) {
         self.kind = Kind::Follower;
     }
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.kind = Kind::Stopped;
     }
 
-    pub fn hint(&self) -> LeaderHint {
+    pub(crate) fn hint(&self) -> LeaderHint {
         self.hint
     }
-    pub fn epoch(&self) -> LeaderEpoch {
+    pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.hint.epoch
     }
     /// The leader epoch of the last unclean election.
-    pub fn unclean_epoch(&self) -> Option<LeaderEpoch> {
+    pub(crate) fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.unclean_epoch
     }
     /// Whether this replica is in the committed ISR.
-    pub fn is_in_sync(&self) -> bool {
+    pub(crate) fn is_in_sync(&self) -> bool {
         self.in_sync
     }
-    pub fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leader().is_some()
     }
-    pub fn is_follower(&self) -> bool {
+    pub(crate) fn is_follower(&self) -> bool {
         matches!(self.kind, Kind::Follower)
     }
-    pub fn follows_in(&self, epoch: LeaderEpoch) -> bool {
+    pub(crate) fn follows_in(&self, epoch: LeaderEpoch) -> bool {
         self.is_follower() && self.hint.epoch == epoch
     }
-    pub fn leader(&self) -> Option<&LeaderState> {
+    pub(crate) fn leader(&self) -> Option<&LeaderState> {
         if let Kind::Leader(leader) = &self.kind { Some(leader) } else { None }
     }
-    pub fn leader_mut(&mut self) -> Option<&mut LeaderState> {
+    pub(crate) fn leader_mut(&mut self) -> Option<&mut LeaderState> {
         if let Kind::Leader(leader) = &mut self.kind { Some(leader) } else { None }
     }
 
     /// Returns the leader's state if this node leads and `given` is the current epoch. An epoch of −1 is not checked.
-    pub fn leading(&self, given: LeaderEpoch) -> Result<&LeaderState, PartitionError> {
+    pub(crate) fn leading(&self, given: LeaderEpoch) -> Result<&LeaderState, PartitionError> {
         if given != LeaderEpoch::NONE && given != self.hint.epoch && !bugs::is(Bug::FenceWithoutEpoch) {
             let is_old = given < self.hint.epoch;
             return Err(if is_old { PartitionError::FencedEpoch(self.hint) } else { PartitionError::UnknownEpoch });
@@ -98,11 +98,11 @@ impl Role {
     }
 
     /// Whether an unclean election came after this log's last epoch. If so, records above the common part are given up.
-    pub fn is_unclean_since(&self, log: &PartitionLog) -> bool {
+    pub(crate) fn is_unclean_since(&self, log: &PartitionLog) -> bool {
         self.unclean_epoch.is_some_and(|unclean| log.latest_epoch().is_none_or(|(last, _)| unclean > last))
     }
 
-    pub fn snapshot(&self) -> RoleSnapshot {
+    pub(crate) fn snapshot(&self) -> RoleSnapshot {
         match &self.kind {
             Kind::Leader(leader) => RoleSnapshot::Leading(leader.epoch()),
             Kind::Follower => RoleSnapshot::Following { leader: self.hint.leader, epoch: self.hint.epoch },

@@ -32,7 +32,7 @@ const FOLLOWER_WAIT_MS: i64 = 30_000;
 /// - `entry` never goes back to an older image.
 /// - `wanted_start` and `restart` belong to one leader epoch, in which `wanted_start` never falls.
 /// - Local retention and trims never reach above the high watermark.
-pub struct TierState {
+pub(crate) struct TierState {
     tiering: Tiering,
     /// The topic's own retention and compaction, which apply to the bucket. The log has the local ones.
     whole: LogConfig,
@@ -68,7 +68,7 @@ pub struct TierState {
 
 /// The other parts of the replica, as far as the tier's decisions look at them.
 #[derive(Clone, Copy)]
-pub struct LocalCopy<'a> {
+pub(crate) struct LocalCopy<'a> {
     pub log: &'a PartitionLog,
     pub role: &'a Role,
     pub integrity: &'a Integrity,
@@ -90,7 +90,7 @@ enum Restart {
 
 impl TierState {
     /// Returns the state for a topic with this config. It is `None` unless the topic is tiered.
-    pub fn configured(known: Option<Box<TierState>>, config: &TopicConfig) -> Option<Box<TierState>> {
+    pub(crate) fn configured(known: Option<Box<TierState>>, config: &TopicConfig) -> Option<Box<TierState>> {
         let (tiering, whole) = (config.tiering?, untiered_log_config(config));
         Some(Box::new(match known {
             Some(known) => TierState { tiering, whole, is_trim_due: true, is_retention_due: true, ..*known },
@@ -130,20 +130,20 @@ impl TierState {
     }
 
     /// Forgets the wishes of the last leader epoch.
-    pub fn begin_epoch(&mut self) {
+    pub(crate) fn begin_epoch(&mut self) {
         (self.wanted_start, self.restart) = (Offset::ZERO, Restart::No);
         (self.pending_since_ms, self.follower_wait_since_ms, self.problem) = (None, None, None);
     }
 
     /// Returns a token that keeps new revisions from beginning; `None` while another caller holds one.
-    pub fn pause(&mut self) -> Option<Arc<()>> {
+    pub(crate) fn pause(&mut self) -> Option<Arc<()>> {
         let token = (self.pause.strong_count() == 0).then(|| Arc::new(()))?;
         self.pause = Arc::downgrade(&token);
         Some(token)
     }
 
     /// Returns the status without its pending bytes, because they need a read.
-    pub fn status(&self, LocalCopy { log, role, .. }: LocalCopy<'_>) -> TierStatus {
+    pub(crate) fn status(&self, LocalCopy { log, role, .. }: LocalCopy<'_>) -> TierStatus {
         let entry = self.entry.unwrap_or_default();
         // A follower that failed to take the shortcut fetches from its leader instead.
         let is_retried = role.is_leader() || matches!(self.restart, Restart::Needed(_));
@@ -167,7 +167,7 @@ impl TierState {
     ///
     /// A log that ends exactly at the local start may hold other records than the bucket. Its producers and open
     /// transactions would outlive those records.
-    pub fn sends_to_bucket(&self, log: &PartitionLog, offset: Offset, last_epoch: LeaderEpoch) -> bool {
+    pub(crate) fn sends_to_bucket(&self, log: &PartitionLog, offset: Offset, last_epoch: LeaderEpoch) -> bool {
         let Some(stored) = self.readable(log).and_then(|entry| entry.stored) else { return false };
         if offset != log.log_start() || last_epoch == LeaderEpoch::NONE {
             return offset < log.log_start();
@@ -177,7 +177,7 @@ impl TierState {
 
     /// Keeps the local start for a while, or a follower that begins at the tiered end could be below it again at once.
     /// A wait is followed by as long a time without one, so a follower that never arrives cannot fill the disk.
-    pub fn begin_wait_for_follower(&mut self, now_ms: i64) {
+    pub(crate) fn begin_wait_for_follower(&mut self, now_ms: i64) {
         if !self.has_wait_begun_within(2 * FOLLOWER_WAIT_MS, now_ms) {
             self.follower_wait_since_ms = Some(now_ms);
         }
@@ -194,7 +194,7 @@ impl TierState {
 
     /// Whether the producer has an open transaction whose marker was lost with the disks. An uploaded transaction had
     /// its marker, and the bucket records the outcome. A mirror copies the marker again from its source.
-    pub fn has_lost_marker(&self, log: &PartitionLog, producer: ProducerId) -> bool {
+    pub(crate) fn has_lost_marker(&self, log: &PartitionLog, producer: ProducerId) -> bool {
         let Some(entry) = self.entry.filter(|entry| entry.stored.is_some_and(|it| it.state.is_some())) else {
             return false;
         };
@@ -203,22 +203,22 @@ impl TierState {
     }
 
     /// Returns the entry, if clients can read from its start on without a gap.
-    pub fn readable(&self, log: &PartitionLog) -> Option<TieredPartition> {
+    pub(crate) fn readable(&self, log: &PartitionLog) -> Option<TieredPartition> {
         self.entry.filter(|entry| entry.has_records() && log.log_start() <= entry.end())
     }
 
     /// Returns the log start that clients see.
-    pub fn log_start(&self, log: &PartitionLog) -> Offset {
+    pub(crate) fn log_start(&self, log: &PartitionLog) -> Offset {
         self.readable(log).map_or(log.log_start().max(self.obsolete_end()), |entry| entry.start)
     }
 
     /// Returns the offset from which the disk may be read.
-    pub fn local_start(&self, log: &PartitionLog) -> Offset {
+    pub(crate) fn local_start(&self, log: &PartitionLog) -> Offset {
         log.log_start().max(self.obsolete_end())
     }
 
     /// Returns the offset below which retention or a client has deleted the records.
-    pub fn deleted_end(&self) -> Offset {
+    pub(crate) fn deleted_end(&self) -> Offset {
         self.entry.map_or(Offset::ZERO, |entry| entry.start)
     }
 
@@ -229,17 +229,17 @@ impl TierState {
     }
 
     /// Returns the offset at which the next upload begins.
-    pub fn covered_end(&self) -> Offset {
+    pub(crate) fn covered_end(&self) -> Offset {
         self.entry.map_or(Offset::ZERO, |entry| entry.covered_end())
     }
 
     /// Returns the offset behind the last uploaded record.
-    pub fn tiered_end(&self) -> Offset {
+    pub(crate) fn tiered_end(&self) -> Offset {
         self.entry.map_or(Offset::ZERO, |entry| entry.end())
     }
 }
 
 /// Returns the log start that clients see, of a tiered partition or any other.
-pub fn visible_start(tier: &Option<Box<TierState>>, log: &PartitionLog, high_watermark: Offset) -> Offset {
+pub(crate) fn visible_start(tier: &Option<Box<TierState>>, log: &PartitionLog, high_watermark: Offset) -> Offset {
     tier.as_ref().map_or(log.log_start(), |tier| tier.log_start(log).min(high_watermark))
 }

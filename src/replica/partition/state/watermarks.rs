@@ -14,7 +14,7 @@ use highwater_wire::compaction::LeaderCompaction;
 /// - log start ≤ high watermark ≤ log end. The log derives the last stable offset, which lies between the first two.
 /// - A leader's high watermark never falls. A follower's falls only with the end of its log.
 /// - A reply is released only once the high watermark has reached the end of its records.
-pub struct Watermarks {
+pub(crate) struct Watermarks {
     high: Offset,
     /// Below this offset every replica is compacted, so no tombstone is needed there any more. Zero until a leader has
     /// heard from all of them.
@@ -28,24 +28,24 @@ impl Watermarks {
         Watermarks { high, tombstones_needed_from: Offset::ZERO, parked: Parked::default() }
     }
 
-    pub fn high(&self) -> Offset {
+    pub(crate) fn high(&self) -> Offset {
         self.high
     }
-    pub fn tombstones_needed_from(&self) -> Offset {
+    pub(crate) fn tombstones_needed_from(&self) -> Offset {
         self.tombstones_needed_from
     }
 
     /// Parks an acks=all reply until the high watermark reaches `end`. Returns `None` if it has.
-    pub fn wait_for(&mut self, end: Offset) -> Option<HighWatermarkWait> {
+    pub(crate) fn wait_for(&mut self, end: Offset) -> Option<HighWatermarkWait> {
         (end > self.high).then(|| HighWatermarkWait(self.parked.park(end)))
     }
 
-    pub fn note_synced(&mut self, durable_end: Offset) {
+    pub(crate) fn note_synced(&mut self, durable_end: Offset) {
         self.parked.note_synced(durable_end);
     }
 
     /// Applies the leader's decisions: a new high watermark releases the replies that wait for it.
-    pub fn apply(&mut self, effects: Effects, actions: &mut PendingActions) {
+    pub(crate) fn apply(&mut self, effects: Effects, actions: &mut PendingActions) {
         if let Some(high) = effects.high_watermark {
             assert!(high >= self.high, "the high watermark of a leader never falls");
             (self.high, actions.high_watermark) = (high, true);
@@ -60,35 +60,35 @@ impl Watermarks {
         }
     }
 
-    pub fn fail_parked(&mut self, error: impl Fn() -> PartitionError, actions: &mut PendingActions) {
+    pub(crate) fn fail_parked(&mut self, error: impl Fn() -> PartitionError, actions: &mut PendingActions) {
         actions.failed.extend(self.parked.take_all().into_iter().map(|reply| (reply, error())));
     }
 
     /// Takes over a leader's high watermark, as far as the log reaches. Returns whether this one has risen.
-    pub fn follow(&mut self, of_leader: Offset, log: &PartitionLog) -> bool {
+    pub(crate) fn follow(&mut self, of_leader: Offset, log: &PartitionLog) -> bool {
         let high = of_leader.min(log.log_end()).max(self.high).max(log.log_start());
         high > std::mem::replace(&mut self.high, high)
     }
 
     /// Moves the high watermark into a log that was cut, emptied, or given its leader's start.
-    pub fn fit(&mut self, log: &PartitionLog) {
+    pub(crate) fn fit(&mut self, log: &PartitionLog) {
         self.high = self.high.clamp(log.log_start(), log.log_end());
     }
 
     /// Notes that all replicas are compacted up to `end`. Returns whether that is further than before.
-    pub fn note_compacted(&mut self, end: Offset) -> bool {
+    pub(crate) fn note_compacted(&mut self, end: Offset) -> bool {
         let before = self.tombstones_needed_from;
         self.tombstones_needed_from = before.max(end);
         end > before
     }
 
     /// Called when this replica begins to lead. After an unclean election, offsets above its end get other records.
-    pub fn begin_epoch(&mut self, log: &PartitionLog) {
+    pub(crate) fn begin_epoch(&mut self, log: &PartitionLog) {
         self.tombstones_needed_from = self.tombstones_needed_from.min(log.log_end());
     }
 
     /// Returns the response to a read, still without records.
-    pub fn outcome(&self, log: &PartitionLog) -> ReadOutcome {
+    pub(crate) fn outcome(&self, log: &PartitionLog) -> ReadOutcome {
         let (start, high, end) = (log.log_start(), self.high, log.log_end());
         assert!(start <= high && high <= end, "log start {start} ≤ high watermark {high} ≤ log end {end}");
         ReadOutcome {

@@ -29,16 +29,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A record as a consumer gets it: its offset, key and value.
-pub type Seen = (i64, String, Option<String>);
+pub(crate) type Seen = (i64, String, Option<String>);
 
-pub struct World {
+pub(crate) struct World {
     pub store: Store,
     pub image: Image,
     replicas: Vec<Replica>,
     pub leader: i32,
 }
 
-pub fn request(offset: i64) -> ReadRequest {
+pub(crate) fn request(offset: i64) -> ReadRequest {
     ReadRequest {
         offset: Offset(offset),
         max_bytes: 500,
@@ -51,13 +51,13 @@ pub fn request(offset: i64) -> ReadRequest {
 }
 
 /// The time of the record that [`World::produce`] writes for this number.
-pub fn time_of(number: i64) -> i64 {
+pub(crate) fn time_of(number: i64) -> i64 {
     1_000_000 + number * 10
 }
 
 impl World {
     /// Broker 1 leads a tiered topic whose replicas keep as little as they can.
-    pub async fn new(configs: &[(&str, &str)]) -> World {
+    pub(crate) async fn new(configs: &[(&str, &str)]) -> World {
         let mut image = image(1, &[1, 2, 3], 0, 0, None);
         image.index = RaftIndex(1_000);
         let mut world = World { store: Store::in_memory(), image, replicas: Vec::new(), leader: 1 };
@@ -80,35 +80,35 @@ impl World {
         Replica::with(broker, Durability::PageCache, ReplicaConfig { bucket: Some(bucket), ..ReplicaConfig::default() })
     }
 
-    pub fn replica(&self, broker: i32) -> &Replica {
+    pub(crate) fn replica(&self, broker: i32) -> &Replica {
         &self.replicas[broker as usize - 1]
     }
 
-    pub fn partition(&self, broker: i32) -> &Arc<Partition> {
+    pub(crate) fn partition(&self, broker: i32) -> &Arc<Partition> {
         &self.replica(broker).partition
     }
 
-    pub fn objects(&self, broker: i32) -> CachedObjects {
+    fn objects(&self, broker: i32) -> CachedObjects {
         self.replica(broker).node.remote.as_ref().unwrap().of(id())
     }
 
-    pub fn entry(&self) -> TieredPartition {
+    pub(crate) fn entry(&self) -> TieredPartition {
         self.image.tiers.partitions[&id()]
     }
 
     /// Gives a broker an empty disk and an empty cache.
-    pub fn wipe(&mut self, broker: i32) {
+    pub(crate) fn wipe(&mut self, broker: i32) {
         self.replicas[broker as usize - 1] = self.empty_replica(broker);
     }
 
-    pub fn configure(&mut self, configs: &[(&str, &str)]) {
+    pub(crate) fn configure(&mut self, configs: &[(&str, &str)]) {
         let set = configs.iter().map(|(name, value)| (name.to_string(), Some(value.to_string()))).collect();
         self.apply(&Command::SetConfigs {
             changes: vec![ConfigChange { resource: ConfigResource::Topic("t".into()), set }],
         });
     }
 
-    pub fn elect(&mut self, leader: i32, isr: &[i32], is_unclean: bool) {
+    pub(crate) fn elect(&mut self, leader: i32, isr: &[i32], is_unclean: bool) {
         let view = &mut Arc::make_mut(self.image.topics.get_mut(&id().topic).unwrap()).partitions[0];
         (view.leader, view.isr) = (Some(BrokerId(leader)), isr.iter().copied().map(BrokerId).collect());
         (view.leader_epoch, view.partition_epoch) = (view.leader_epoch.next(), view.partition_epoch.next());
@@ -117,14 +117,14 @@ impl World {
         self.show();
     }
 
-    pub fn apply(&mut self, command: &Command) -> Answer {
+    pub(crate) fn apply(&mut self, command: &Command) -> Answer {
         let answer = self.image.apply(RaftIndex(self.image.index.0 + 1), command).answer;
         self.show();
         answer
     }
 
     /// Returns whether the controller accepts the change.
-    pub fn commit(&mut self, broker: i32, change: TierChange) -> bool {
+    pub(crate) fn commit(&mut self, broker: i32, change: TierChange) -> bool {
         self.apply(&Command::CommitTier { broker: BrokerId(broker), changes: vec![change] })
             == Answer::Tiers(vec![Ok(())])
     }
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Writes a record for each number, with that number as its key and its value.
-    pub async fn produce(&self, numbers: Range<i64>) {
+    pub(crate) async fn produce(&self, numbers: Range<i64>) {
         for number in numbers {
             self.append(BatchBuilder::new(), number, &number.to_string(), Some(&number.to_string())).unwrap();
         }
@@ -146,7 +146,7 @@ impl World {
     }
 
     /// Returns the offset of the record.
-    pub fn append(
+    pub(crate) fn append(
         &self,
         mut batch: BatchBuilder,
         number: i64,
@@ -166,17 +166,17 @@ impl World {
         Ok(outcome?.appended.base_offset.0)
     }
 
-    pub fn append_in_transaction(&self, producer: i64, sequence: i32, key: &str, value: &str) {
+    pub(crate) fn append_in_transaction(&self, producer: i64, sequence: i32, key: &str, value: &str) {
         let batch = BatchBuilder::new().producer(ProducerId(producer), ProducerEpoch(0), sequence).transactional();
         self.append(batch, 0, key, Some(value)).unwrap();
     }
 
-    pub fn end_transaction(&self, producer: i64, outcome: Outcome) {
+    pub(crate) fn end_transaction(&self, producer: i64, outcome: Outcome) {
         self.partition(self.leader).append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
     }
 
     /// Lets the followers in the ISR catch up, and learn the high watermark.
-    pub async fn replicate(&self) {
+    pub(crate) async fn replicate(&self) {
         let isr = self.image.partition(id()).unwrap().isr.clone();
         for broker in isr.iter().chain(&isr).filter(|broker| broker.0 != self.leader) {
             self.fetch(broker.0).await;
@@ -184,14 +184,14 @@ impl World {
     }
 
     /// Fetches until nothing new comes, or the follower must wait.
-    pub async fn fetch(&self, broker: i32) {
+    pub(crate) async fn fetch(&self, broker: i32) {
         let (follower, epoch) = (self.replica(broker), self.image.partition(id()).unwrap().leader_epoch);
         while follower.partition.position(epoch).is_some() && follower.fetch(self.replica(self.leader)).await.unwrap() {
         }
     }
 
     /// Takes the local steps of a broker until none is left.
-    pub async fn step_locally(&mut self, broker: i32) -> Result<(), StepError> {
+    pub(crate) async fn step_locally(&mut self, broker: i32) -> Result<(), StepError> {
         let (partition, objects) = (self.partition(broker).clone(), self.objects(broker));
         while let Some(step) = partition.next_local_step(clock::wall_ms()) {
             match step {
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// Writes the objects of the leader's next revision, and commits nothing.
-    pub async fn write(&self) -> Result<Option<TierChange>, StepError> {
+    pub(crate) async fn write(&self) -> Result<Option<TierChange>, StepError> {
         let (partition, objects) = (self.partition(self.leader), self.objects(self.leader));
         let config = objects.remote.bucket.config().clone();
         let circumstances =
@@ -235,7 +235,7 @@ impl World {
     }
 
     /// Takes all steps of the replicas in the ISR until none is left.
-    pub async fn settle(&mut self) {
+    pub(crate) async fn settle(&mut self) {
         for _ in 0..500 {
             self.step_locally(self.leader).await.unwrap();
             self.replicate().await;
@@ -252,19 +252,19 @@ impl World {
     }
 
     /// Uploads everything that is stable.
-    pub async fn sync(&mut self) {
+    pub(crate) async fn sync(&mut self) {
         self.replicate().await;
         let leader = self.partition(self.leader);
         leader.upload_up_to(leader.status().last_stable);
         self.settle().await;
     }
 
-    pub fn offset(&self, spec: OffsetSpec) -> Option<i64> {
+    pub(crate) fn offset(&self, spec: OffsetSpec) -> Option<i64> {
         self.partition(self.leader).find_offset(spec, false, LeaderEpoch::NONE).unwrap().map(|found| found.offset.0)
     }
 
     /// Reads from the log start as a read_committed consumer does.
-    pub fn consume(&self) -> Vec<Seen> {
+    pub(crate) fn consume(&self) -> Vec<Seen> {
         let leader = self.partition(self.leader);
         let (mut next, mut seen, mut aborting) = (leader.status().log_start.0, Vec::new(), Vec::new());
         while next < leader.status().last_stable.0 {
@@ -288,12 +288,12 @@ impl World {
         seen
     }
 
-    pub fn values(&self) -> Vec<String> {
+    pub(crate) fn values(&self) -> Vec<String> {
         self.consume().into_iter().filter_map(|(_, _, value)| value).collect()
     }
 
     /// Checks that a consumer reads exactly these records of [`World::produce`], each at its own offset.
-    pub fn assert_holds(&self, numbers: Range<i64>) {
+    pub(crate) fn assert_holds(&self, numbers: Range<i64>) {
         let expected: Vec<Seen> =
             numbers.map(|number| (number, number.to_string(), Some(number.to_string()))).collect();
         assert_eq!(self.consume(), expected);

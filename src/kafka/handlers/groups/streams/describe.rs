@@ -15,7 +15,7 @@ use highwater_wire::streams::common::{Endpoint, KeyValue, TopicInfo};
 use highwater_wire::streams::describe::*;
 use std::collections::BTreeMap;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<StreamsGroupDescribeRequest>,
 ) -> StreamsGroupDescribeResponse {

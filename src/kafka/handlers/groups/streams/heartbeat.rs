@@ -17,7 +17,7 @@ const AFTER_CREATION_INTERVAL_MS: i32 = 200;
 /// Kafka's default. With 0, members would send the offsets of their tasks in every heartbeat.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, scope }: Authorized<StreamsGroupHeartbeatRequest>,
 ) -> StreamsGroupHeartbeatResponse {

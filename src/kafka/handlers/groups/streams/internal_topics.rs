@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const MESSAGE_CHARS_MAX: usize = 500;
 
 /// Fails with a sentence for the application's log if one of the topics is still missing.
-pub async fn create(
+pub(crate) async fn create(
     context: &RequestContext,
     scope: &Scope<StreamsGroupHeartbeatRequest>,
     missing: &BTreeMap<String, InternalTopic>,

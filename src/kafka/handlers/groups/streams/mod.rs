@@ -5,8 +5,8 @@
 //!                                                       └─→ internal_topics: creates the missing ones
 //! ```
 
-pub mod describe;
-pub mod heartbeat;
+pub(crate) mod describe;
+pub(crate) mod heartbeat;
 mod internal_topics;
 mod request;
-pub mod topology_description;
+pub(crate) mod topology_description;

@@ -10,7 +10,10 @@ use highwater_wire::streams::heartbeat::{self as wire, StreamsGroupHeartbeatRequ
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The offsets of tasks are hints for warm-up tasks, and are ignored.
-pub fn translate(context: &RequestContext, request: StreamsGroupHeartbeatRequest) -> Result<Heartbeat, GroupError> {
+pub(crate) fn translate(
+    context: &RequestContext,
+    request: StreamsGroupHeartbeatRequest,
+) -> Result<Heartbeat, GroupError> {
     let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
     if request.group_id.is_empty() {
         return refuse("GroupId must not be empty");

@@ -6,7 +6,7 @@ use crate::errors;
 use crate::handlers::groups::deposed::unless_deposed;
 use highwater_wire::streams::topology_description::*;
 
-pub async fn handle(
+pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<StreamsGroupTopologyDescriptionUpdateRequest>,
 ) -> StreamsGroupTopologyDescriptionUpdateResponse {

@@ -16,23 +16,23 @@ const BYTES_PER_SEGMENT: u64 = 512 << 10;
 impl Journal {
     /// Makes a whole checkpoint without pauses. Returns false if the disk has no room for the journal.
     #[cfg(test)]
-    pub fn checkpoint(&self) -> io::Result<bool> {
+    pub(crate) fn checkpoint(&self) -> io::Result<bool> {
         let has_begun = self.begin_checkpoint()?;
         self.finish_checkpoint(&mut self.spare.lock())?;
         Ok(has_begun)
     }
 
     /// Whether the active file is missing or nearly full.
-    pub fn wants_checkpoint(&self) -> bool {
+    pub(crate) fn wants_checkpoint(&self) -> bool {
         self.staging.lock().wants_checkpoint
     }
 
-    pub fn has_entries(&self) -> bool {
+    pub(crate) fn has_entries(&self) -> bool {
         !self.staging.lock().segments.is_empty()
     }
 
     /// Begins a new lap in the other file. Returns false if the disk has no room for the journal.
-    pub fn begin_checkpoint(&self) -> io::Result<bool> {
+    pub(crate) fn begin_checkpoint(&self) -> io::Result<bool> {
         let mut spare = self.spare.lock();
         self.finish_checkpoint(&mut spare)?;
         let (lap, is_full) = {
@@ -68,7 +68,7 @@ impl Journal {
     }
 
     /// Syncs the segments that are due. Returns the pause before the next call, or `None` if no checkpoint is left.
-    pub fn continue_checkpoint(&self) -> io::Result<Option<Duration>> {
+    pub(crate) fn continue_checkpoint(&self) -> io::Result<Option<Duration>> {
         let mut spare = self.spare.lock();
         let Spare::InCheckpoint(checkpoint) = &mut *spare else { return Ok(None) };
         let free_bytes = self.staging.lock().free_bytes;
@@ -104,7 +104,7 @@ impl Journal {
 
     /// Syncs all segments and removes the journal's files, which needs no free space. Staged entries count as
     /// committed afterwards.
-    pub fn remove_files(&self) -> io::Result<()> {
+    pub(crate) fn remove_files(&self) -> io::Result<()> {
         let mut spare = self.spare.lock();
         self.finish_checkpoint(&mut spare)?;
         let mut active = self.active.lock();

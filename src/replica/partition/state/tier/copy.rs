@@ -12,7 +12,12 @@ use std::ops::Range;
 
 impl TierState {
     /// Returns the next step that needs both the bucket and the disk.
-    pub fn next_copy_step(&mut self, copy: LocalCopy<'_>, node: &ReplicaContext, now_ms: i64) -> Option<CopyStep> {
+    pub(crate) fn next_copy_step(
+        &mut self,
+        copy: LocalCopy<'_>,
+        node: &ReplicaContext,
+        now_ms: i64,
+    ) -> Option<CopyStep> {
         let step = self.plan_copy_step(copy, node, now_ms);
         if step.is_none() {
             (self.copy_problem, self.unconfirmed_at) = (None, None);
@@ -41,31 +46,31 @@ impl TierState {
     }
 
     /// Notes the first offset that the bucket was found to lack, or that it lacks none.
-    pub fn note_unconfirmed(&mut self, offset: Option<Offset>) {
+    pub(crate) fn note_unconfirmed(&mut self, offset: Option<Offset>) {
         self.unconfirmed_at = offset;
     }
 
-    pub fn unconfirmed_at(&self) -> Option<Offset> {
+    pub(crate) fn unconfirmed_at(&self) -> Option<Offset> {
         self.unconfirmed_at
     }
 
-    pub fn begin_trim(&mut self) {
+    pub(crate) fn begin_trim(&mut self) {
         self.is_trim_due = false;
     }
 
     /// Returns the offset below which the disk's records are deleted.
-    pub fn trim_target(&self, copy: LocalCopy<'_>) -> Offset {
+    pub(crate) fn trim_target(&self, copy: LocalCopy<'_>) -> Offset {
         self.deleted_end().min(copy.high_watermark)
     }
 
     /// Returns the offset up to which local retention may remove the segments that the bucket is seen to have.
-    pub fn droppable_end(&self, high_watermark: Offset, now_ms: i64) -> Offset {
+    pub(crate) fn droppable_end(&self, high_watermark: Offset, now_ms: i64) -> Offset {
         let keeps_uploaded = self.tiering.downloads || self.waits_for_follower(now_ms);
         high_watermark.min(if keeps_uploaded { self.deleted_end() } else { self.covered_end() })
     }
 
     /// Notes the segments that local retention has passed. Returns whether some wait for a look at the bucket.
-    pub fn note_expired(&mut self, copy: LocalCopy<'_>, now_ms: i64) -> io::Result<bool> {
+    pub(crate) fn note_expired(&mut self, copy: LocalCopy<'_>, now_ms: i64) -> io::Result<bool> {
         let expired = copy.log.log_start_after_retention(now_ms, self.droppable_end(copy.high_watermark, now_ms))?;
         self.expired_local_end = expired.map_or(Offset::ZERO, |start| start.offset());
         Ok(self.expired_local_end > copy.log.log_start())
@@ -73,7 +78,7 @@ impl TierState {
 
     /// Returns the offset below which the bucket's records take the place of the disk's. They were compacted there, or
     /// they are damaged here and no other replica can repair them.
-    pub fn superseded_end(&self, copy: LocalCopy<'_>) -> Offset {
+    pub(crate) fn superseded_end(&self, copy: LocalCopy<'_>) -> Offset {
         let damage = copy.log.damage().filter(|damage| !damage.is_cut() && copy.integrity.is_alone());
         let damaged_end = damage.and_then(|it| Some(it.to.min(self.covered_end())).filter(|end| *end > it.from));
         let end = self.obsolete_end().max(damaged_end.unwrap_or_default()).min(copy.high_watermark);
@@ -81,7 +86,7 @@ impl TierState {
     }
 
     /// Returns the offsets whose records the disk has, and which are committed and decided.
-    pub fn held_offsets(&self, copy @ LocalCopy { log, .. }: LocalCopy<'_>) -> Vec<Range<Offset>> {
+    pub(crate) fn held_offsets(&self, copy @ LocalCopy { log, .. }: LocalCopy<'_>) -> Vec<Range<Offset>> {
         if log.is_offline() || !self.has_history_of(copy) {
             return Vec::new();
         }
@@ -97,14 +102,14 @@ impl TierState {
     }
 
     /// Whether the disk may serve a consumer at `offset`.
-    pub fn is_on_disk(&self, copy: LocalCopy<'_>, offset: Offset) -> bool {
+    pub(crate) fn is_on_disk(&self, copy: LocalCopy<'_>, offset: Offset) -> bool {
         let is_unfit = || self.is_ahead_of(copy.log) || self.differs_from(copy, copy.role.is_in_sync());
         offset >= self.local_start(copy.log) && (copy.role.is_leader() || !is_unfit())
     }
 
     /// Returns whether a replica that was elected must first begin again at the tiered end, and notes that. The bucket
     /// wins, because consumers may have read it, and other replicas have dropped their copies.
-    pub fn must_restart_to_lead(&mut self, copy: LocalCopy<'_>) -> bool {
+    pub(crate) fn must_restart_to_lead(&mut self, copy: LocalCopy<'_>) -> bool {
         let must_restart = self.is_ahead_of(copy.log) || self.differs_from(copy, true);
         self.restart = if must_restart { Restart::Needed(Offset::ZERO) } else { Restart::No };
         must_restart
@@ -112,7 +117,7 @@ impl TierState {
 
     /// Returns whether a follower must begin again at the tiered end before it fetches, and notes that. Only the
     /// fetcher asks, so no response for the old log is on its way during the restart.
-    pub fn must_restart_to_follow(&mut self, copy: LocalCopy<'_>, node: &ReplicaContext) -> bool {
+    pub(crate) fn must_restart_to_follow(&mut self, copy: LocalCopy<'_>, node: &ReplicaContext) -> bool {
         let (log, has_records) = (copy.log, self.entry.is_some_and(|entry| entry.has_records()));
         let is_empty = log.log_start() == log.log_end();
         self.restart = match self.restart {
@@ -129,12 +134,12 @@ impl TierState {
     }
 
     /// Has the log begin again at `leader_start` or later, because the leader's disk has no older records.
-    pub fn require_restart(&mut self, leader_start: Offset) {
+    pub(crate) fn require_restart(&mut self, leader_start: Offset) {
         self.restart = Restart::Needed(leader_start);
     }
 
     /// Lets an empty follower fetch from the leader, because the bucket has failed it.
-    pub fn decline_shortcut(&mut self) {
+    pub(crate) fn decline_shortcut(&mut self) {
         if self.restart == Restart::Shortcut {
             self.restart = Restart::Declined;
         }
@@ -142,7 +147,7 @@ impl TierState {
 
     /// Returns the lowest offset of the leader's disk that this follower would not copy after its restart, if that is
     /// known. Also tells whether the restart is only a shortcut.
-    pub fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
+    pub(crate) fn skipped_by_restart(&self) -> (Option<Offset>, bool) {
         match self.restart {
             Restart::Shortcut => (Some(Offset::ZERO), true),
             Restart::Needed(leader_start) if leader_start > Offset::ZERO => (Some(leader_start), false),
@@ -151,7 +156,7 @@ impl TierState {
     }
 
     /// Returns whether the log is still to begin again at `offset`.
-    pub fn confirm_restart(&mut self, offset: Offset, node: &ReplicaContext) -> bool {
+    pub(crate) fn confirm_restart(&mut self, offset: Offset, node: &ReplicaContext) -> bool {
         if self.restart == Restart::Shortcut && !node.may_skip_to_tiered_end() {
             self.restart = Restart::Declined;
         }
@@ -159,7 +164,7 @@ impl TierState {
             && self.entry.is_some_and(|now| now.covered_end() >= offset)
     }
 
-    pub fn end_restart(&mut self) {
+    pub(crate) fn end_restart(&mut self) {
         self.restart = Restart::Declined;
     }
 

@@ -9,26 +9,26 @@ use highwater_tier::compaction::may_be_due;
 
 impl TierState {
     /// Has the leader commit a higher log start, after which the replicas drop their records.
-    pub fn raise_start(&mut self, start: Offset) {
+    pub(crate) fn raise_start(&mut self, start: Offset) {
         self.wanted_start = self.wanted_start.max(start);
     }
 
     /// Has the leader apply the topic's retention to the bucket.
-    pub fn ask_for_retention(&mut self) {
+    pub(crate) fn ask_for_retention(&mut self) {
         self.is_retention_due = true;
     }
 
-    pub fn upload_up_to(&mut self, end: Offset) {
+    pub(crate) fn upload_up_to(&mut self, end: Offset) {
         self.urgent_end = self.urgent_end.max(end);
     }
 
     /// Notes that all records were uploaded that were stable when the upload began.
-    pub fn note_caught_up(&mut self) {
+    pub(crate) fn note_caught_up(&mut self) {
         self.pending_since_ms = None;
     }
 
     /// Returns the next step that writes no object.
-    pub fn next_local_step(&mut self, copy: LocalCopy<'_>, me: BrokerId, now_ms: i64) -> Option<LocalStep> {
+    pub(crate) fn next_local_step(&mut self, copy: LocalCopy<'_>, me: BrokerId, now_ms: i64) -> Option<LocalStep> {
         let (log, epoch) = (Some(copy.log).filter(|log| !log.is_offline())?, copy.role.epoch());
         if self.is_trim_due || self.trim_target(copy) > log.log_start() {
             return Some(LocalStep::Trim);
@@ -63,7 +63,11 @@ impl TierState {
     }
 
     /// Returns the next change of the partition's objects, if this replica leads.
-    pub fn next_bucket_step(&mut self, copy: LocalCopy<'_>, circumstances: Circumstances<'_>) -> Option<BucketStep> {
+    pub(crate) fn next_bucket_step(
+        &mut self,
+        copy: LocalCopy<'_>,
+        circumstances: Circumstances<'_>,
+    ) -> Option<BucketStep> {
         let (epoch, entry) = (copy.role.leader()?.epoch(), self.entry.filter(|_| self.pause.strong_count() == 0)?);
         let work = match upkeep(self, &entry, copy.log, circumstances) {
             Some(work) if circumstances.has_just_uploaded => work,
