@@ -106,6 +106,8 @@ impl Partition {
                 if is_empty && base < before {
                     // The leader's log starts inside a batch, and only whole batches are sent.
                     log.restart_at(base)?;
+                    // The append below may fail, and then the log ends below the old high watermark.
+                    state.watermarks.fit(log);
                 }
                 let end = log.log_end();
                 if base > end && asked != before {

@@ -5,6 +5,7 @@ use crate::error::PartitionError;
 use crate::partition::IntegrityEvent;
 use crate::testing::{Replica, batch, first_fetch, flip, image, three};
 use highwater_log::config::LogConfig;
+use highwater_platform::disk::faults::{self, Fault};
 use highwater_wire::compaction::LeaderCompaction;
 
 #[tokio::test]
@@ -48,6 +49,24 @@ async fn a_follower_below_the_leaders_start_begins_anew_even_inside_a_batch() {
     two.fetch(&one).await.unwrap();
     assert_eq!(two.partition.status().log_start, Offset(1));
     assert!(matches!(one.partition.delete_records(Offset(5)), Err(PartitionError::OutOfRange { .. })));
+}
+
+#[tokio::test]
+async fn a_follower_still_serves_reads_if_its_disk_refuses_the_batch_that_holds_its_start() {
+    let [one, two, late] = three(Durability::PageCache);
+    one.show(&image(1, &[1, 2], 0, 1, None));
+    one.partition.append(&batch(&["a", "b", "c"]), 1).unwrap();
+    two.catch_up(&one).await;
+    one.partition.delete_records(Offset(1)).unwrap();
+    late.fetch(&one).await.unwrap();
+    let full = faults::arm(late.folder.path(), Fault::full_after(40));
+    let refused = late.fetch(&one).await;
+    assert!(matches!(refused, Err(FollowError::Append(_))), "{refused:?}");
+    let status = late.partition.status();
+    assert_eq!((status.log_start, status.high_watermark, status.log_end), (Offset(0), Offset(0), Offset(0)));
+    drop(full);
+    late.catch_up(&one).await;
+    assert_eq!((late.partition.status().log_start, late.end()), (Offset(1), 3));
 }
 
 #[tokio::test]
