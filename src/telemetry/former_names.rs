@@ -62,6 +62,9 @@ pub const MOVED: &[(&str, &str)] = &[
     ("transaction::batcher", "client::batcher"),
 ];
 
+/// Modules that have left a module which still exists. A directive for the whole of that module still covers them.
+const SPLIT_OFF: &[(&str, &str)] = &[("admin", "backup"), ("replica", "client::batcher")];
+
 /// Adds to a filter, for each directive about a former name, the same directives for the present names. They come
 /// first, so a directive of the filter itself about a present name still wins.
 pub fn with_present_names(filter: &str) -> String {
@@ -76,7 +79,8 @@ pub(crate) fn present_directives(directive: &str) -> impl Iterator<Item = String
     let directive = directive.trim();
     // A directive is `module`, `module=level`, or `module[span]=level`.
     let (module, rest) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
-    MOVED.iter().filter_map(move |(former, present)| {
+    let split_off = SPLIT_OFF.iter().filter(move |(whole, _)| module.strip_prefix("highwater::") == Some(whole));
+    MOVED.iter().chain(split_off).filter_map(move |(former, present)| {
         let below = module.strip_prefix("highwater::")?.strip_prefix(former)?;
         (below.is_empty() || below.starts_with("::")).then(|| format!("highwater::{present}{below}{rest}"))
     })
@@ -106,8 +110,14 @@ mod tests {
     }
 
     #[test]
+    fn a_whole_module_covers_the_parts_that_have_left_it() {
+        assert_eq!(with_present_names("highwater::admin=off"), "highwater::backup=off,highwater::admin=off");
+        assert_eq!(with_present_names("highwater::admin::server=off"), "highwater::admin::server=off");
+    }
+
+    #[test]
     fn other_directives_stay_as_they_are() {
-        for filter in ["", "info", "info,sled=warn,highwater::replica=debug", "highwater::group::shells=debug"] {
+        for filter in ["", "info", "info,sled=warn,highwater::kafka=debug", "highwater::group::shells=debug"] {
             assert_eq!(with_present_names(filter), filter);
         }
     }
