@@ -64,6 +64,37 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// The compiler cannot tell that an exported item is unused. This test notices it, unless the name is a common one.
+#[test]
+fn other_crates_name_each_public_function_and_constant() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut files = Vec::new();
+    ["src", "tests", "benches", "fuzz/src"].iter().for_each(|top| rust_files(&root.join(top), &mut files));
+    let texts: Vec<String> = files.iter().map(|file| fs::read_to_string(file).expect("readable")).collect();
+    let mut users: BTreeMap<&str, BTreeSet<PathBuf>> = BTreeMap::new();
+    let mut public = Vec::new();
+    for (file, text) in files.iter().zip(&texts) {
+        let file = file.strip_prefix(root).expect("in the repository");
+        for line in text.lines() {
+            let words = line.split(|letter: char| !letter.is_alphanumeric() && letter != '_' && letter != '$');
+            let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+            // An exported macro expands in other crates.
+            let user: PathBuf =
+                if words.contains(&"$crate") { "a macro".into() } else { file.iter().take(2).collect() };
+            for word in &words {
+                users.entry(word).or_default().insert(user.clone());
+            }
+            if let ["pub", "async" | "const", "fn", name, ..] | ["pub", "fn" | "const" | "static", name, ..] = words[..]
+            {
+                public.extend((file.starts_with("src") && !name.starts_with('$')).then_some((file, name)));
+            }
+        }
+    }
+    assert!(public.len() > 500, "the test finds no public items");
+    public.retain(|(file, name)| users[name].len() == 1 && !file.ends_with("build.rs"));
+    assert!(public.is_empty(), "only their own crates use these items; make them pub(crate): {public:#?}");
+}
+
 /// Adds the paths of a `use` tree such as `super::{a::B, c}` to `found`.
 fn expand(prefix: &str, tree: &str, found: &mut Vec<String>) {
     let tree = tree.trim();
