@@ -1,4 +1,4 @@
-//! Keeps the tables of `docs/configuration.md` equal to the definitions. `GOLDEN=write cargo test --lib manual` writes
+//! Keeps the tables of `docs/configuration.md` equal to the definitions. `GOLDEN=write cargo test -p highwater-config manual` writes
 //! them anew.
 
 use super::definition::{Definition, Effect, Kind};
@@ -89,6 +89,9 @@ fn the_manual_lists_every_config_as_it_is_defined() {
         return;
     }
     let difference = page.lines().zip(current.lines()).find(|(old, new)| old != new);
-    assert_eq!(difference, None, "(page, definitions); GOLDEN=write cargo test --lib manual writes the tables");
+    assert_eq!(
+        difference, None,
+        "(page, definitions); GOLDEN=write cargo test -p highwater-config manual writes the tables"
+    );
     assert_eq!(page.len(), current.len());
 }

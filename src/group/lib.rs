@@ -34,7 +34,7 @@
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
-//! `settings` have all bounds. The drawing in `metadata/mod.rs` shows the way through Raft.
+//! `settings` have all bounds. The drawing in `metadata/lib.rs` shows the way through Raft.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 

@@ -1,6 +1,6 @@
 //! Golden scripts of a share group's members. Each line is an event, and the lines with `->` show the effects.
 //!
-//! `GOLDEN=write cargo test --lib share::golden` rewrites the scripts with the present outcomes.
+//! `GOLDEN=write cargo test -p highwater-group share::golden` rewrites the scripts with the present outcomes.
 //!
 //! | line | event |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! A broker's test of itself. The results go into the verdict on health, and decide whether the broker should lead.
 //!
 //! ```text
-//! tasks ─┬→ record: append, sync and read in each log directory ─┬→ judge ─→ report ─┬→ admin/doctor
+//! tasks ─┬→ record: append, sync and read in each log directory ─┬→ judge ─→ report ─┬→ doctor
 //!        ├→ a request over a new connection                      │                   └→ heartbeats ─→ controller
 //!        └→ free space, crashes, errors of clients' requests ────┘
 //! ```

@@ -36,7 +36,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Number of random lives. `LOG_MODEL_CASES=5000 cargo test --lib log::partition::tests::model` tries more.
+/// Number of random lives. `LOG_MODEL_CASES=5000 cargo test -p highwater-log tests::model` tries more.
 pub(super) fn cases() -> u32 {
     std::env::var("LOG_MODEL_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(60)
 }

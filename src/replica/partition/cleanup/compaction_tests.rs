@@ -234,7 +234,7 @@ impl World {
     }
 }
 
-/// Number of random lives. `COMPACTION_CASES=2000 cargo test --lib partition::compaction` tries more.
+/// Number of random lives. `COMPACTION_CASES=2000 cargo test -p highwater-replica compaction_tests` tries more.
 fn cases() -> u32 {
     std::env::var("COMPACTION_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20)
 }
