@@ -27,12 +27,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// The wait for one node in a call that a person watches.
 pub const BRIEF_WAIT: Duration = Duration::from_millis(700);
 /// The terms of a call that is passed on to the broker in charge. The wait is longer than that broker's own waits.
-pub const FORWARDED: CallTerms = CallTerms::wait(Duration::from_secs(15)).any_release();
+///
+/// Each such call has its own connection. A broker that has vanished then fails the dial, and the caller knows that a
+/// retry is safe. Slow calls also take none of the shared connection's streams.
+pub const FORWARDED: CallTerms =
+    CallTerms { is_pooled: false, ..CallTerms::wait(Duration::from_secs(15)).any_release() };
 /// Size limit of a response: a group or a topic with some 50,000 partitions.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Size limit of a response with a whole record, whose batch may have 64 MiB, or with the history of all nodes.
@@ -45,11 +49,12 @@ pub struct CallTerms {
     bytes_max: usize,
     any_release: bool,
     skips_fenced: bool,
+    is_pooled: bool,
 }
 
 impl CallTerms {
     pub const fn wait(wait: Duration) -> CallTerms {
-        CallTerms { wait, bytes_max: RESPONSE_BYTES_MAX, any_release: false, skips_fenced: false }
+        CallTerms { wait, bytes_max: RESPONSE_BYTES_MAX, any_release: false, skips_fenced: false, is_pooled: true }
     }
 
     /// Also calls brokers before 0.3. Other calls to them fail with UNIMPLEMENTED, and do not reach their admin ports.
@@ -151,14 +156,17 @@ impl Nodes {
             if terms.skips_fenced && self.channels.is_fenced(node) {
                 return Err(Cause::Fenced);
             }
-            let channel = self.channels.get(node, terms.any_release).await?;
+            let channel = self.channels.get(node, terms.any_release, terms.is_pooled).await?;
             let mut client = Grpc::new(channel).max_decoding_message_size(terms.bytes_max);
             let response = match client.ready().await {
                 Ok(()) => client.unary(Request::new(request), PathAndQuery::from_static(path), RawCodec).await,
                 Err(error) => Err(Status::unknown(format!("Service was not ready: {error}"))),
             };
             // The node's address or this node's certificate may be mended before the next call.
-            response.map(Response::into_inner).map_err(Cause::Failed).inspect_err(|_| self.channels.close(node))
+            if terms.is_pooled && response.as_ref().is_err_and(|status| status.code() != Code::Unimplemented) {
+                self.channels.close(node);
+            }
+            response.map(Response::into_inner).map_err(Cause::Failed)
         };
         // After a timeout the connection stays, because its handshake may only be slow.
         Box::pin(

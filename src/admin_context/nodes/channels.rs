@@ -51,10 +51,10 @@ impl Channels {
     }
 
     /// Returns a channel that connects when it is first used.
-    pub(crate) async fn get(&self, node: BrokerId, any_release: bool) -> Result<Channel, Cause> {
+    pub(crate) async fn get(&self, node: BrokerId, any_release: bool, is_pooled: bool) -> Result<Channel, Cause> {
         let unknown = || Cause::NoAddress(Status::not_found("the cluster has no such node"));
         let known = self.address(node, any_release).ok_or_else(unknown)?;
-        let kept = self.open.lock().get(&node).filter(|(address, _)| *address == known).cloned();
+        let kept = self.open.lock().get(&node).filter(|(address, _)| is_pooled && *address == known).cloned();
         if let Some((_, channel)) = kept {
             return Ok(channel);
         }
@@ -70,10 +70,12 @@ impl Channels {
         })?;
         let endpoint = endpoint.tcp_nodelay(true).http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
         let channel = grpc::channel(endpoint.keep_alive_while_idle(true), &self.connector, CONNECT_TIMEOUT);
-        let all = self.known_nodes();
-        let mut open = self.open.lock();
-        open.retain(|node, _| all.contains(node));
-        open.insert(node, (known, channel.clone()));
+        if is_pooled {
+            let all = self.known_nodes();
+            let mut open = self.open.lock();
+            open.retain(|node, _| all.contains(node));
+            open.insert(node, (known, channel.clone()));
+        }
         Ok(channel)
     }
 
