@@ -57,6 +57,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("replica::hosted", "replica::registry"),
     ("replica::hosted", "replica::reconcile::opening"),
     ("replica::opening", "replica::reconcile::opening"),
+    ("replica::partition::tier_copy", "replica::partition::tier"),
     ("replica::role", "replica::partition::flush"),
     ("replica::role", "replica::partition::roles"),
     ("transaction::batcher", "client::batcher"),
