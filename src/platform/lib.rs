@@ -7,6 +7,8 @@
 //! work that waits for the disk       threads: a blocking job, or the steps of a worker
 //! ```
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
 pub mod address;
 pub mod backoff;
 pub mod bugs;

@@ -129,7 +129,7 @@ impl Bucket {
         Ok(Bucket::new(Store::open(&config.store)?, config, true))
     }
 
-    /// As [`Bucket::for_tests`], with other settings.
+    /// Returns a bucket for tests, which needs no probe. `change` alters the default settings.
     pub fn for_tests_with(store: Store, change: impl FnOnce(&mut TierConfig)) -> Bucket {
         let mut config = TierConfig::with_location(Location::Directory("/".into()), &Default::default());
         change(&mut config);

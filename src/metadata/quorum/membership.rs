@@ -24,7 +24,7 @@ impl Quorum {
     }
 
     /// Forms the cluster of these voters, with this node among them. Returns once that is on this node's disk. The
-    /// cluster has formed when a majority of the voters agreed ([`await_formed`](Self::await_formed)).
+    /// cluster has formed when a majority of the voters agreed.
     pub async fn initialize(
         &self,
         cluster_id: ClusterId,

@@ -349,7 +349,7 @@ impl File {
         Ok(self.inner.metadata()?.len())
     }
 
-    fn is_empty(&self) -> io::Result<bool> {
+    pub fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
