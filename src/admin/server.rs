@@ -128,10 +128,12 @@ impl AdminPort {
 
     /// Starts the services. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics`
     /// are counted from this call on.
-    pub async fn serve(self, parts: AdminParts) -> io::Result<()> {
-        let router = services(Arc::new(parts), self.stop, self.ready).await?;
-        self.router.get_or_init(|| router);
-        Ok(())
+    pub fn serve(self, parts: AdminParts) -> BoxFuture<(), io::Error> {
+        Box::pin(async move {
+            let router = services(Arc::new(parts), self.stop, self.ready).await?;
+            self.router.get_or_init(|| router);
+            Ok(())
+        })
     }
 }
 

@@ -3,11 +3,10 @@
 use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::parts::StartedParts;
+use futures::future::LocalBoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_telemetry::health::Health;
 use highwater_telemetry::traffic::totals::are_client_listeners_closed;
-use std::future::Future;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
@@ -19,11 +18,18 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs one node until `stop` resolves (on SIGTERM, for example), then stops it cleanly. An error means that the node
 /// did not start or must not go on, and that the process should end.
-pub async fn run(config: NodeConfig, health: Health, stop: impl Future<Output = ()>) -> Result<(), BrokerError> {
+pub fn run(
+    config: NodeConfig,
+    health: Health,
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), BrokerError>> {
+    Box::pin(run_node(config, health, stop))
+}
+
+async fn run_node(config: NodeConfig, health: Health, stop: LocalBoxFuture<'_, ()>) -> Result<(), BrokerError> {
     let config = Arc::new(config);
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
     let mut parts = StartedParts::new(config, folder, health)?;
-    let mut stop = pin!(stop);
     let fatal = parts.fatal.subscribe();
     let result = {
         let serving = async {
@@ -33,7 +39,7 @@ pub async fn run(config: NodeConfig, health: Health, stop: impl Future<Output = 
         tokio::select! {
             result = serving => result,
             why = quorum_failure(fatal) => Err(BrokerError::QuorumFailed(why)),
-            () = &mut stop => Ok(()),
+            () = stop => Ok(()),
         }
     };
     match &result {

@@ -1,6 +1,7 @@
 //! The client's side of a SASL login.
 
 use super::connection::{ClientError, Connection};
+use futures::future::BoxFuture;
 use highwater_platform::clock;
 use highwater_security::sasl::client::Login;
 use highwater_security::sasl::keys;
@@ -34,7 +35,15 @@ pub enum LoginError {
 }
 
 /// Logs in, or logs in again. `timeout` applies to each request.
-pub async fn log_in(connection: &mut Connection, login: &Login, timeout: Duration) -> Result<(), LoginError> {
+pub fn log_in<'a>(
+    connection: &'a mut Connection,
+    login: &'a Login,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<(), LoginError>> {
+    Box::pin(exchange_with_token(connection, login, timeout))
+}
+
+async fn exchange_with_token(connection: &mut Connection, login: &Login, timeout: Duration) -> Result<(), LoginError> {
     let Login::Endpoint(tokens) = login else { return exchange(connection, login, timeout).await };
     let mut token = tokens.token().await.map_err(LoginError::Token)?;
     // The extensions follow the token in the first message, each behind the byte 1 (RFC 7628).

@@ -54,7 +54,7 @@ pub async fn serve(
     let (counted, listener) = (ListenerConnections::register(&listener.name, is_replica), Arc::from(listener.name));
     let acceptor = Acceptor { handshake, frames, listener, is_replica, counted, services, stop };
     logging::debug!(listener = %acceptor.listener, %address, "bound");
-    Ok((address, tokio::spawn(acceptor.accept(socket))))
+    Ok((address, acceptor.spawn(socket)))
 }
 
 /// Returns how many connections a listener may have. The value can change while the node runs.
@@ -74,6 +74,11 @@ struct Acceptor {
 }
 
 impl Acceptor {
+    /// Not async, so that the code of connections is compiled in this crate (decision 18).
+    fn spawn(self, socket: network::TcpListener) -> JoinHandle<()> {
+        tokio::spawn(self.accept(socket))
+    }
+
     async fn accept(self, socket: TcpListener) {
         let mut connections = JoinSet::new();
         let mut stop = self.stop.clone();

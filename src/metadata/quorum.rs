@@ -33,6 +33,7 @@ use super::raft::server::RaftService;
 use super::raft::state_machine::StateMachine;
 use super::raft::types::*;
 use super::update::Update;
+use futures::future::BoxFuture;
 use highwater_ids::*;
 use highwater_platform::disk::File;
 use highwater_platform::disk::free_space::FreeSpace;
@@ -93,8 +94,8 @@ struct Core {
 impl Quorum {
     /// Opens the folder and starts the Raft core on the current runtime. The caller mounts the service on the cluster
     /// port.
-    pub async fn start(config: QuorumConfig) -> Result<(Quorum, RaftService), StartError> {
-        Quorum::start_with(config, Box::new(File::sync_data), SILENCE).await
+    pub fn start(config: QuorumConfig) -> BoxFuture<'static, Result<(Quorum, RaftService), StartError>> {
+        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), SILENCE))
     }
 
     async fn start_with(

@@ -96,7 +96,7 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
         let health = Health::default();
         tokio::spawn(crate::readiness::report(health.watch(), serve.ready_line.clone()));
         match stop_signal() {
-            Ok(stop) => highwater_broker::run(config, health, stop).await.map_err(anyhow::Error::new),
+            Ok(stop) => highwater_broker::run(config, health, Box::pin(stop)).await.map_err(anyhow::Error::new),
             Err(error) => Err(anyhow::Error::new(error).context("cannot install the signal handlers")),
         }
     });

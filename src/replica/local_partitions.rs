@@ -14,6 +14,7 @@ use super::registry::{LeadershipListener, PartitionRegistry};
 use super::tiering;
 use super::upkeep;
 use super::{folder_moves, folder_watch};
+use futures::future::BoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
 use highwater_log::disk::close_many::close_all;
@@ -92,7 +93,11 @@ impl LocalPartitions {
 
     /// Follows the image until told to stop. Opens logs, makes partitions leaders or followers, drops deleted ones,
     /// proposes ISR changes, applies retention and stores high watermarks. Runs once.
-    pub async fn run(&self, mut stop: watch::Receiver<bool>) {
+    pub fn run(&self, stop: watch::Receiver<bool>) -> BoxFuture<'_, ()> {
+        Box::pin(self.run_tasks(stop))
+    }
+
+    async fn run_tasks(&self, mut stop: watch::Receiver<bool>) {
         let registry = &self.registry;
         let Some(TaskReceivers { proposals, integrity_events }) = self.receivers.lock().take() else { return };
         let mut tasks = JoinSet::new();
