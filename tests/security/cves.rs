@@ -210,7 +210,7 @@ fn each_check_of_a_secret_calls_that_comparison() {
         ("src/security/sasl/keys.rs", "matches_password", "are_equal("),
         ("src/security/sasl/scram.rs", "verify", "keys::are_equal("),
         ("src/security/sasl/tokens.rs", "find", "keys::are_equal("),
-        ("src/admin/gate/tokens.rs", "find", "keys::are_equal("),
+        ("src/admin_api/tokens.rs", "find", "keys::are_equal("),
     ] {
         let source = source(file);
         let body = source.split("fn ").find(|item| item.split(['(', '<']).next() == Some(function));
