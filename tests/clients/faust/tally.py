@@ -13,6 +13,8 @@ bootstrap, folder = sys.argv[1:]
 app = faust.App(
     "tally", broker=["kafka://" + address for address in bootstrap.split(",")], datadir=folder, store="memory://",
     web_enabled=False, topic_partitions=1, topic_replication_factor=3,
+    # If a leader moves before aiokafka has looked up its first offset, it asks the old one until its metadata expires.
+    consumer_metadata_max_age_ms=1000,
     broker_session_timeout=6, broker_heartbeat_interval=0.5, broker_commit_interval=0.2, stream_recovery_delay=0)
 events = app.topic("events", key_serializer="raw", value_serializer="raw")
 counts = app.Table("counts", default=int)
