@@ -1,6 +1,6 @@
 //! Tests committed offsets and lag on three real nodes: how they are listed, measured, reset, deleted and expired.
 
-use crate::support::{Cluster, have, python, wait_for};
+use crate::support::{Cluster, have, leaders, python, wait_for};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext};
@@ -203,6 +203,34 @@ fn a_group_is_described_measured_reset_and_deleted() {
     wait_for("the metrics no longer have the group's lag", DEADLINE, || {
         samples(&cluster, "highwater_group_total_lag_records").is_empty().then_some(())
     });
+}
+
+#[test]
+fn a_silent_coordinator_leaves_doubt_only_about_changes() {
+    let cluster = Cluster::start("silent-coordinator", 3, &[]);
+    cluster.create_topic("t", 1, 3, &[]);
+    commit(&cluster, "shop", "t", &[0]);
+    let asked = leaders::coordinator(&cluster, "shop") % 3 + 1;
+    wait_for("the group is known", DEADLINE, || cli(&cluster, asked, &["group", "describe", "shop"]));
+    // Without a quorum, the group gets no other coordinator.
+    for node in (1..=3).filter(|node| *node != asked) {
+        cluster.dev(&["pause", &node.to_string()]).assert_ok("pause");
+    }
+    let reset = "group reset-offsets shop --topic t --to-earliest";
+    let commands = [("group describe shop", false), (reset, false), (&format!("{reset} --execute"), true)];
+    std::thread::scope(|scope| {
+        for (command, is_change) in commands {
+            let cluster = &cluster;
+            scope.spawn(move || {
+                let error = cluster.cli(asked, &Vec::from_iter(command.split(' '))).stderr();
+                assert!(error.contains("coordinator did not answer"), "{command}: {error}");
+                assert_eq!(error.contains("whether the change was made"), is_change, "{command}: {error}");
+            });
+        }
+    });
+    for node in (1..=3).filter(|node| *node != asked) {
+        cluster.dev(&["resume", &node.to_string()]).assert_ok("resume");
+    }
 }
 
 #[test]

@@ -24,7 +24,9 @@ mod reset_offsets;
 
 /// How long the other coordinators may take to list their groups.
 const LIST_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
-const SILENCE: &str = "the group's coordinator did not answer; check whether the change was made before you retry";
+const SILENCE: &str = "the group's coordinator did not answer; retry";
+const SILENCE_AFTER_CHANGE: &str =
+    "the group's coordinator did not answer; check whether the change was made before you retry";
 
 #[derive(Clone)]
 pub(crate) struct GroupsService {
@@ -125,13 +127,14 @@ impl Groups for GroupsService {
     async fn reset_offsets(&self, request: Request<ResetOffsetsRequest>) -> Reply<ResetOffsetsResponse> {
         let mut request = request.into_inner();
         let image = self.parts.image();
+        let silence = if request.execute { SILENCE_AFTER_CHANGE } else { SILENCE };
         if is_without_groups(&image) {
             // This is the cluster's first group, for which a broker must create the offsets topic.
             let Some(groups) = self.parts.groups.get() else {
                 let alive = image.brokers.iter().find(|(_, broker)| !broker.fenced);
                 let (broker, _) =
                     alive.ok_or_else(|| Status::unavailable("no broker is alive; start one and retry"))?;
-                return self.parts.nodes.forward(*broker, rpc::groups::RESET_OFFSETS, request, SILENCE).await;
+                return self.parts.nodes.forward(*broker, rpc::groups::RESET_OFFSETS, request, silence).await;
             };
             groups.locate(&request.name).await.map_err(|_| {
                 Status::unavailable(format!("{OFFSETS_TOPIC} cannot be created yet: too few brokers are alive; retry"))
@@ -140,7 +143,7 @@ impl Groups for GroupsService {
         match self.coordinator_location(&request.name, request.local_only)? {
             CoordinatorLocation::There(broker) => {
                 request.local_only = true;
-                self.parts.nodes.forward(broker, rpc::groups::RESET_OFFSETS, request, SILENCE).await
+                self.parts.nodes.forward(broker, rpc::groups::RESET_OFFSETS, request, silence).await
             }
             CoordinatorLocation::Here(groups) => {
                 reset_offsets::reset(groups, &self.parts.image(), request).await.map(Response::new)
@@ -153,7 +156,7 @@ impl Groups for GroupsService {
         match self.coordinator_location(&request.name, request.local_only)? {
             CoordinatorLocation::There(broker) => {
                 request.local_only = true;
-                self.parts.nodes.forward(broker, rpc::groups::DELETE, request, SILENCE).await
+                self.parts.nodes.forward(broker, rpc::groups::DELETE, request, SILENCE_AFTER_CHANGE).await
             }
             CoordinatorLocation::Here(groups) => {
                 let deleted = groups.delete_with(&request.name, queues::consent(request.give_up_dead_letters)).await;
