@@ -1,5 +1,6 @@
 //! Checks that imports go only downward. A crate may depend only on crates of lower layers, which `src/lib.rs` draws.
-//! Inside a crate, no files import each other in a circle.
+//! Inside a crate, no files import each other in a circle. Two more rules about the source are checked here, because
+//! the compiler cannot check them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -65,6 +66,18 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// The compiler cannot tell that an exported item is unused. This test notices it, unless the name is a common one.
+/// A log in JSON has the fields of a line beside its own keys, so such a field would give one key twice.
+#[test]
+fn no_field_of_a_log_line_has_the_name_of_a_key_of_the_log() {
+    let field = r#"\b(error|warn|info|debug)!\(([^"]*,)?\s*[%?]?(target|level|timestamp|message)\s*[=,]"#;
+    let field = regex::Regex::new(field).expect("a pattern");
+    assert!(field.is_match(r#"logging::warn!(%broker, ?target, "dialed")"#));
+    let mut files = Vec::new();
+    rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut files);
+    files.retain(|path| field.is_match(&fs::read_to_string(path).expect("readable")));
+    assert!(files.is_empty(), "rename the field in {files:?}");
+}
+
 #[test]
 fn other_crates_name_each_public_function_and_constant() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -206,7 +206,7 @@ impl SessionTask {
         let timeout = self.timing.dial + round_trip * 2;
         tokio::spawn(async move {
             let outcome = probe::probe(&target, timeout).await;
-            logging::debug!(%broker, ?target, ?outcome, "dialed");
+            logging::debug!(%broker, address = ?target, ?outcome, "dialed");
             if let Some(events) = events.upgrade() {
                 let _ = events.send(Event::Dialed { broker, epoch, outcome }).await;
             }
