@@ -11,14 +11,11 @@
 
 mod admin;
 mod args;
-mod chance;
-mod checker;
 mod clock;
 mod cluster;
 mod early;
 mod faults;
 mod form;
-mod history;
 mod hub;
 mod logs;
 mod mode;
@@ -31,6 +28,7 @@ mod takeover;
 mod verify;
 mod workload;
 
+use chaos_checker::{chance, checker, history};
 use clap::Parser;
 use std::process::ExitCode;
 

@@ -164,11 +164,11 @@ pub fn run(
         small_disk_bytes,
     };
     let progress = Arc::new(load::progress(&workloads));
-    let mut cluster = blueprint.start(layout, progress.clone(), chance.next())?;
+    let mut cluster = blueprint.start(layout, progress.clone(), chance.number())?;
     form::create_topics(&mut cluster)?;
     let mirror_progress = Arc::new(Progress::new(Places::of(&[Workload::Plain]).count(), 1));
     let mirror =
-        mirror_layout.map(|layout| blueprint.start(layout, mirror_progress.clone(), chance.next())).transpose()?;
+        mirror_layout.map(|layout| blueprint.start(layout, mirror_progress.clone(), chance.number())).transpose()?;
     if let Some(mirror) = &mirror {
         takeover::link::create(&cluster, mirror)?;
     }

@@ -250,7 +250,7 @@ impl TestedCluster {
         let Some(power) = &self.power else { return Ok("without a power-cut layer, no write is undone".to_string()) };
         let mut reports = Vec::new();
         for node in nodes {
-            let seed = self.chance.next();
+            let seed = self.chance.number();
             reports.push(power.rewind(&self.nodes.layout, *node, seed)?);
         }
         Ok(reports.join("; "))
@@ -284,7 +284,7 @@ impl TestedCluster {
         self.break_disk(node, None)?;
         let is_lossy = disk::has_lossy_metadata(&self.nodes.layout, node);
         if let Some(power) = &self.power {
-            power.lose(&self.nodes.layout, node, self.chance.next())?;
+            power.lose(&self.nodes.layout, node, self.chance.number())?;
         }
         self.nodes.start_node(node)?;
         let mut complaint = (!ended).then(|| format!("node {node} did not end after its disk failed"));

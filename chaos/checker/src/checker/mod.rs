@@ -29,4 +29,4 @@ mod tests;
 
 pub use copies::{compare, compare_uploaded};
 pub use table::are_compacted;
-pub use verdict::{Anomaly, Kind, Verdict, check, check_so_far};
+pub use verdict::{Anomaly, Counts, Kind, Verdict, check, check_so_far};

@@ -82,7 +82,7 @@ pub struct Promise {
     pub name: &'static str,
     /// Each value appears once, because the producer is idempotent and patient. (When a message times out, librdkafka
     /// begins with a new producer id. It may then send a value again that it already sent under the old id. Each of
-    /// those batches is there once, as [`crate::logs::broken_sequences`] checks, but their values may not be.)
+    /// those batches is there once, as the comparison of the logs checks, but their values may not be.)
     pub once: bool,
     /// An acked record stays, because the producer uses acks=all.
     pub kept: bool,

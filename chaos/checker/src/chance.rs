@@ -10,7 +10,7 @@ impl Random {
         Random { state: seed }
     }
 
-    pub fn next(&mut self) -> u64 {
+    pub fn number(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         mix(self.state)
     }
@@ -18,11 +18,11 @@ impl Random {
     /// Returns a number from `low` to `high` − 1.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         assert!(low < high, "an empty range has nothing to choose");
-        low + self.next() % (high - low)
+        low + self.number() % (high - low)
     }
 
     pub fn one_in(&mut self, n: u64) -> bool {
-        self.next().is_multiple_of(n)
+        self.number().is_multiple_of(n)
     }
 
     pub fn choose<'a, T>(&mut self, from: &'a [T]) -> &'a T {
