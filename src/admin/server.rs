@@ -236,7 +236,7 @@ mod tests {
         let ours = ["highwater.admin.v1.Cluster", "highwater.admin.v1.Events"];
         let nothing: Page = Arc::new(|| Box::pin(async { Ok(None) }));
         let router = Routes::new().with(reflection(&ours).build_v1().unwrap()).into_router(ready, nothing);
-        let socket = network::listen("127.0.0.1:0").await.unwrap();
+        let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", socket.local_addr().unwrap());
         tokio::spawn(Server::builder().serve_with_incoming(router, TcpListenerStream::new(socket)));
         let channel = tonic::transport::Endpoint::from_shared(address).unwrap().connect().await.unwrap();

@@ -75,7 +75,6 @@ pub fn start(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use highwater_platform::network;
     use tokio::sync::oneshot;
     use tonic::transport::server::TcpIncoming;
     use tonic_health::pb::HealthCheckRequest;
@@ -91,7 +90,7 @@ mod tests {
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
-                let listener = network::listen("127.0.0.1:0").await.unwrap();
+                let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
                 bound.send(listener.local_addr().unwrap()).unwrap();
                 let (_reporter, health) = tonic_health::server::health_reporter();
                 tokio::spawn(builder().add_service(health).serve_with_incoming(TcpIncoming::from(listener)));

@@ -19,7 +19,6 @@ use highwater_replica::produce::topic_rules::TopicRules;
 use highwater_security::acl::authorizer::Authorizer;
 use highwater_security::acl::settings::AclSettings;
 use std::sync::Arc;
-use std::thread;
 use tokio::sync::Semaphore;
 
 /// Bytes of requests being read, over all connections.
@@ -82,7 +81,7 @@ impl KafkaState {
             denial_log_limit: LogLimit::default(),
             commit_streaks: CommitStreaks::default(),
             producer_owners: ProducerOwners::default(),
-            record_threads: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, usize::from))),
+            record_threads: Arc::new(Semaphore::new(highwater_platform::process::cores())),
             log_limit: LogLimit::default(),
             slow_log: Arc::default(),
         }

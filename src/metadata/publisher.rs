@@ -6,7 +6,7 @@ use super::image::Image;
 use super::update::Update;
 use arc_swap::ArcSwap;
 use highwater_ids::RaftIndex;
-use highwater_platform::{clock, threads};
+use highwater_platform::{clock, simulated, threads};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::{broadcast, watch};
@@ -42,7 +42,7 @@ impl Publisher {
 
     /// Hashes the image at every [`HASHED_EVERY`]th entry, in the background. Called with the image after each entry.
     pub(crate) fn hash_when_due(self: &Arc<Self>, image: &Image) {
-        if image.index.0 > 0 && image.index.0.is_multiple_of(HASHED_EVERY) {
+        if image.index.0 > 0 && image.index.0.is_multiple_of(simulated::limit("hashed entries", HASHED_EVERY)) {
             let (own, image) = (self.clone(), image.clone());
             threads::spawn_blocking(move || own.keep_hash(image.index, image.hash()));
         }

@@ -1,5 +1,6 @@
-//! Deliberate bugs, which prove that the chaos program catches them. In a binary built without the feature
-//! `chaos-bugs`, [`is`] is the constant false, and the code that depends on it is not compiled in.
+//! Deliberate bugs, which prove that the chaos program and the simulator catch them. In a binary built without the
+//! features `chaos-bugs` and `simulation`, [`is`] is the constant false, and the code that depends on it is not compiled
+//! in.
 
 /// The bugs that the variable `HIGHWATER_CHAOS_BUG` can choose, one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,46 +33,58 @@ pub enum Bug {
     ConfirmBeforeStore,
 }
 
-/// Whether this build can have deliberate bugs.
+/// The bugs with their names.
+#[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
+pub const NAMES: [(&str, Bug); 12] = [
+    ("ack-before-isr", Bug::AckBeforeIsr),
+    ("no-truncation", Bug::NoTruncation),
+    ("no-fsync", Bug::NoFsync),
+    ("fence-without-epoch", Bug::FenceWithoutEpoch),
+    ("hw-jumps", Bug::HighWatermarkJumps),
+    ("forget-producer-state", Bug::ForgetProducerState),
+    ("zombie-commits", Bug::ZombieCommits),
+    ("unstable-reads", Bug::UnstableReads),
+    ("aborted-offsets", Bug::AbortedOffsets),
+    ("link-skips-batch", Bug::LinkSkipsBatch),
+    ("drop-before-upload", Bug::DropBeforeUpload),
+    ("confirm-before-store", Bug::ConfirmBeforeStore),
+];
+
+/// Whether a real node of this build can have deliberate bugs.
 pub const ARE_BUILT_IN: bool = cfg!(feature = "chaos-bugs");
 
 /// Whether this process has that bug.
-#[cfg(not(feature = "chaos-bugs"))]
+#[cfg(not(any(feature = "chaos-bugs", feature = "simulation")))]
 pub const fn is(_: Bug) -> bool {
     false
 }
 
-#[cfg(not(feature = "chaos-bugs"))]
+#[cfg(not(any(feature = "chaos-bugs", feature = "simulation")))]
 const _: () = assert!(!is(Bug::AckBeforeIsr), "a build without the feature chaos-bugs has no deliberate bugs");
 
+/// Whether this process has that bug.
+#[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
+pub fn is(bug: Bug) -> bool {
+    crate::simulated::if_simulated!(|simulator| simulator.bug().is_some_and(|name| NAMES.contains(&(name, bug))));
+    #[cfg(feature = "chaos-bugs")]
+    return chosen::is(bug);
+    #[cfg(not(feature = "chaos-bugs"))]
+    false
+}
+
 #[cfg(feature = "chaos-bugs")]
-pub use chosen::{is, start};
+pub use chosen::start;
 
 #[cfg(feature = "chaos-bugs")]
 mod chosen {
-    use super::Bug;
+    use super::{Bug, NAMES};
     use std::sync::OnceLock;
 
     const VARIABLE: &str = "HIGHWATER_CHAOS_BUG";
-    const NAMES: [(&str, Bug); 12] = [
-        ("ack-before-isr", Bug::AckBeforeIsr),
-        ("no-truncation", Bug::NoTruncation),
-        ("no-fsync", Bug::NoFsync),
-        ("fence-without-epoch", Bug::FenceWithoutEpoch),
-        ("hw-jumps", Bug::HighWatermarkJumps),
-        ("forget-producer-state", Bug::ForgetProducerState),
-        ("zombie-commits", Bug::ZombieCommits),
-        ("unstable-reads", Bug::UnstableReads),
-        ("aborted-offsets", Bug::AbortedOffsets),
-        ("link-skips-batch", Bug::LinkSkipsBatch),
-        ("drop-before-upload", Bug::DropBeforeUpload),
-        ("confirm-before-store", Bug::ConfirmBeforeStore),
-    ];
 
     static CHOSEN: OnceLock<Option<Bug>> = OnceLock::new();
 
-    /// Whether this process has that bug.
-    pub fn is(bug: Bug) -> bool {
+    pub(super) fn is(bug: Bug) -> bool {
         CHOSEN.get() == Some(&Some(bug))
     }
 

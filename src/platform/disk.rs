@@ -4,7 +4,8 @@
 //! say so in their name.
 //!
 //! This file has the functions that take a path. [`File`] is an open file. [`FolderLock`] keeps other processes out of
-//! a folder. [`free_space`](mod@free_space) keeps a full disk from ending the node.
+//! a folder. [`free_space`](mod@free_space) keeps a full disk from ending the node. All calls go through
+//! [`system`](mod@system), so that a simulation can replace them.
 
 #![allow(clippy::disallowed_methods, reason = "only this module may call it")]
 
@@ -15,22 +16,30 @@ pub mod faults;
 mod file;
 pub mod file_system;
 pub mod free_space;
+mod kernel;
 mod lock;
 pub mod private;
+pub mod system;
 
 pub use self::error::{is_full, is_open_failure, is_transient, is_unreadable};
 pub use self::file::{File, Reach, sync_file_system};
 pub use self::lock::FolderLock;
+pub use self::system::{Entry, PathKind};
 
 use self::error::open_failure;
+use self::kernel::system;
+#[cfg(not(feature = "simulation"))]
+use self::system::{Descriptor, FileSystem};
+use self::system::{Opening, SyncExtent};
+use crate::simulated::if_simulated;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 /// Raises this process's limit on open files as far as the process may, and returns the limit.
 pub fn raise_open_files_limit() -> io::Result<u64> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    if_simulated!(|_| Ok(crate::simulated::limit("open files", 1 << 20)));
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum {
         setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
@@ -38,20 +47,13 @@ pub fn raise_open_files_limit() -> io::Result<u64> {
     Ok(maximum.unwrap_or(u64::MAX))
 }
 
-/// An entry of a folder, as [`list`] returns it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    pub name: String,
-    pub is_folder: bool,
-}
-
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
-    fs::create_dir_all(path)
+    system().create_dir_all(path)
 }
 
 /// Makes a directory in one that exists.
 pub fn create_dir(path: &Path) -> io::Result<()> {
-    fs::create_dir(path)
+    system().create_dir(path)
 }
 
 /// Makes a folder and the missing ones above it, each with a durable name. If a folder's name was not synced, the
@@ -62,7 +64,7 @@ pub fn create_dir_all_durable(path: &Path) -> io::Result<()> {
         Some(above) => above,
         None => return Ok(()),
     };
-    if path.is_dir() {
+    if path_kind(path).is_ok_and(|kind| kind == PathKind::Folder) {
         // An earlier run may have made the folder and stopped before it synced the name. If the folder above may not be
         // read, somebody else made this one long ago.
         return match sync_dir(above) {
@@ -77,13 +79,7 @@ pub fn create_dir_all_durable(path: &Path) -> io::Result<()> {
 
 /// Returns the folder's entries sorted by name. Names that are not UTF-8 are left out, because the node makes none.
 pub fn list(path: &Path) -> io::Result<Vec<Entry>> {
-    let mut entries = Vec::new();
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        if let Ok(name) = entry.file_name().into_string() {
-            entries.push(Entry { name, is_folder: entry.file_type()?.is_dir() });
-        }
-    }
+    let mut entries = system().list(path)?;
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(entries)
 }
@@ -92,7 +88,7 @@ pub fn list(path: &Path) -> io::Result<Vec<Entry>> {
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     #[cfg(feature = "testing")]
     faults::count_change(from)?;
-    fs::rename(from, to)
+    system().rename(from, to)
 }
 
 /// As [`rename`], for a folder. An overlay file system cannot rename a folder of its lower layer. Its files then move
@@ -108,14 +104,14 @@ pub fn rename_folder(from: &Path, to: &Path) -> io::Result<()> {
         move_entry(&from.join(name), &to.join(name))?;
     }
     sync_dir(to)?;
-    fs::remove_dir(from)
+    system().remove_dir(from)
 }
 
 /// Removes a file; one that is not there is no error.
 pub fn remove_file(path: &Path) -> io::Result<()> {
     #[cfg(feature = "testing")]
     faults::count_change(path)?;
-    match fs::remove_file(path) {
+    match system().remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     }
@@ -123,7 +119,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 
 /// Removes a folder with all in it; one that is not there is no error.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
+    match system().remove_dir_all(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     }
@@ -133,75 +129,53 @@ pub fn remove_dir_all(path: &Path) -> io::Result<()> {
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     #[cfg(feature = "testing")]
     faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
-    let folder = fs::File::open(path).map_err(|error| open_failure(path, error))?;
+    let folder = system().open(path, Opening::ToRead).map_err(|error| open_failure(path, error))?;
     #[cfg(feature = "testing")]
     faults::check(path, faults::Operation::Sync).and_then(|()| faults::count_change(path))?;
-    folder.sync_all()
-}
-
-/// What a path leads to, behind symbolic links.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PathKind {
-    File,
-    Folder,
-    /// A pipe, a socket or a device.
-    Special,
+    folder.sync(SyncExtent::All)
 }
 
 pub fn path_kind(path: &Path) -> io::Result<PathKind> {
-    let found = fs::metadata(path)?.file_type();
-    Ok(match (found.is_file(), found.is_dir()) {
-        (true, _) => PathKind::File,
-        (_, true) => PathKind::Folder,
-        _ => PathKind::Special,
-    })
+    Ok(system().stat(path)?.kind)
 }
 
 /// Returns a number that differs from those of all other files on the same disk. A file keeps it under a new name.
 pub fn file_number(path: &Path) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
-    Ok(fs::metadata(path)?.ino())
+    Ok(system().stat(path)?.inode)
 }
 
 /// Returns a number that is the same for all paths on one file system.
 pub fn file_system_number(path: &Path) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
-    Ok(fs::metadata(path)?.dev())
+    Ok(system().stat(path)?.device)
 }
 
 pub fn exists(path: &Path) -> bool {
-    path.exists()
+    system().stat(path).is_ok()
 }
 
 /// The length of the file at `path`.
 pub fn len(path: &Path) -> io::Result<u64> {
-    Ok(fs::metadata(path)?.len())
+    Ok(system().stat(path)?.length)
 }
 
 /// Returns the disk space in bytes that the files of a folder take, those in its subfolders included.
 pub fn bytes_in(folder: &Path) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        bytes += match entry.file_type()?.is_dir() {
-            true => bytes_in(&entry.path())?,
-            // These blocks always have 512 bytes, even if the file system's own are larger (stat(2)).
-            false => entry.metadata()?.blocks() * 512,
-        };
+    for Entry { name, is_folder } in system().list(folder)? {
+        let path = folder.join(name);
+        bytes += if is_folder { bytes_in(&path)? } else { system().stat(&path)?.allocated_bytes };
     }
     Ok(bytes)
 }
 
 /// When the file was last written, in milliseconds since 1970.
 pub fn modified_ms(path: &Path) -> io::Result<i64> {
-    let modified = fs::metadata(path)?.modified()?;
-    Ok(modified.duration_since(UNIX_EPOCH).map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX)))
+    Ok(system().stat(path)?.modified_ms)
 }
 
 /// Returns the whole file, or `None` if it is not there. Only for files whose size the node itself bounds.
 pub fn read_file(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
+    match system().read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(e),
@@ -265,20 +239,18 @@ fn temporary(path: &Path) -> PathBuf {
 
 /// Bytes that this process may still write to the file system of `path`.
 pub fn free_space(path: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(path)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    Ok(system().space(path)?.free_bytes)
 }
 
 /// The size in bytes of the file system of `path`.
 pub fn total_space(path: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(path)?;
-    Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    Ok(system().space(path)?.total_bytes)
 }
 
 /// Returns the id of this boot of the machine. While it is the same, the page cache has survived (replication.md, rule
 /// 9).
 pub fn boot_id() -> io::Result<String> {
-    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_string())
+    system().boot_id()
 }
 
 #[cfg(test)]

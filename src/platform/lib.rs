@@ -5,6 +5,7 @@
 //! a record on its way to the disk    log/ ─→ disk::free_space (is there room?) ─→ disk::File: write_at, sync_data
 //! a process that may be dead         a connection breaks ─→ probe ─→ network: dial once ─→ refused: it is gone
 //! work that waits for the disk       threads: a blocking job, or the steps of a worker
+//! a cluster in one thread            simulated: each of these calls goes to the simulator
 //! ```
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
@@ -21,6 +22,7 @@ pub mod probe;
 pub mod process;
 pub mod random;
 pub mod service_manager;
+pub mod simulated;
 pub mod stop;
 pub mod store;
 pub mod threads;

@@ -1,8 +1,12 @@
 //! Sockets: listening and dialling.
 
+#[cfg(feature = "simulation")]
+pub use crate::simulated::sockets::{TcpListener, TcpStream};
+#[cfg(not(feature = "simulation"))]
 pub use tokio::net::{TcpListener, TcpStream};
 
 use super::clock;
+use super::simulated::if_simulated;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -16,12 +20,14 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
 
 /// Returns the name of this machine or container.
 pub fn host_name() -> String {
+    if_simulated!(|_| "simulated".to_string());
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Returns the addresses of a host name.
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
+    if_simulated!(|_| Ok(vec![host.parse().map_err(io::Error::other)?]));
     Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip().to_canonical()).collect())
 }
 
@@ -29,6 +35,8 @@ pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
 /// The addresses of a name share the timeout, so that a silent one does not hide the others.
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub async fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    // The simulated network has no names.
+    if_simulated!(|_| dial_address(address.parse().map_err(io::Error::other)?, timeout).await);
     let began = clock::now();
     let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no connection to {address} within {timeout:?}"));
     let found = tokio::time::timeout(timeout, tokio::net::lookup_host(address)).await.map_err(|_| late())??;

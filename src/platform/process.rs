@@ -1,6 +1,7 @@
 //! Memory and CPU time of this process, as the kernel counts them, and its stop.
 
 use super::disk;
+use super::simulated::{self, if_simulated};
 use rustix::process::{Signal, getpid, kill_process};
 use std::io;
 use std::path::Path;
@@ -35,18 +36,26 @@ pub fn usage() -> io::Result<Usage> {
 
 /// Returns the limit on open files and sockets that is in force; `None` if there is none.
 pub fn open_files_limit() -> Option<u64> {
+    if_simulated!(|_| disk::raise_open_files_limit().ok());
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current
 }
 
 /// Counts the open files and sockets of this process.
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub fn count_open_files() -> io::Result<u64> {
+    if_simulated!(|_| Ok(0));
     Ok(std::fs::read_dir("/dev/fd")?.count() as u64)
+}
+
+/// Returns how many threads of this process can run at once.
+pub fn cores() -> usize {
+    if simulated::is_running() { 2 } else { std::thread::available_parallelism().map_or(1, usize::from) }
 }
 
 /// Sends SIGTERM to this process. Further calls do nothing, because a second signal would cut the clean stop short.
 pub fn request_stop() {
     static REQUESTED: Once = Once::new();
+    if_simulated!(|simulator| simulator.request_stop());
     // A process may always signal itself.
     REQUESTED.call_once(|| kill_process(getpid(), Signal::TERM).unwrap_or_default());
 }

@@ -11,17 +11,21 @@
 
 #![allow(clippy::disallowed_methods, reason = "only this module may call it")]
 
-use parking_lot::{Condvar, MutexGuard};
+pub use self::condition::Condition;
+
+use crate::simulated::{self, if_simulated};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
+mod condition;
 pub mod inbox;
 pub mod runtime;
 pub mod worker;
 
 /// Runs `job` on a thread that may block. The job runs to its end even if the handle is dropped.
 pub fn spawn_blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    if_simulated!(|simulator| tokio::spawn(simulated::seam::start_job(simulator, job)));
     tokio::task::spawn_blocking(job)
 }
 
@@ -30,12 +34,14 @@ pub fn spawn_blocking_in<T: Send + 'static>(
     jobs: &mut JoinSet<T>,
     job: impl FnOnce() -> T + Send + 'static,
 ) -> AbortHandle {
+    if_simulated!(|simulator| jobs.spawn(simulated::seam::start_job(simulator, job)));
     jobs.spawn_blocking(job)
 }
 
 /// Runs `work` on `threads` threads at once, the caller's among them, and waits for all. Fewer threads may take part, so
 /// the calls must share their work through a queue.
 pub fn in_parallel(threads: usize, work: impl Fn() + Sync) {
+    let threads = if simulated::is_running() { 1 } else { threads };
     std::thread::scope(|scope| {
         for _ in 1..threads {
             // If a thread cannot be started, the others do its share.
@@ -47,6 +53,12 @@ pub fn in_parallel(threads: usize, work: impl Fn() + Sync) {
 
 /// Blocks a job until a task has ended. Returns `None`, and aborts the task, if that takes longer than `timeout`.
 pub fn wait_for<T: Send + 'static>(task: JoinHandle<T>, timeout: Duration) -> Option<T> {
+    if_simulated!(|_| {
+        let abort = task.abort_handle();
+        let ended = simulated::seam::block_on(task, Some(crate::clock::now() + timeout));
+        abort.abort();
+        ended?.ok()
+    });
     let (abort, (sender, result)) = (task.abort_handle(), std::sync::mpsc::sync_channel(1));
     Handle::try_current().ok()?.spawn(async move { sender.send(task.await.ok()).is_ok() });
     let ended = blocking(|| result.recv_timeout(timeout));
@@ -56,23 +68,8 @@ pub fn wait_for<T: Send + 'static>(task: JoinHandle<T>, timeout: Duration) -> Op
 
 /// Pauses a blocking job, for a rate limit or before another try.
 pub fn sleep(pause: Duration) {
+    if_simulated!(|simulator| simulator.block(Some(crate::clock::now() + pause), &mut |_| std::task::Poll::Pending));
     std::thread::sleep(pause);
-}
-
-/// A condition on the state behind a lock, which a worker or a job makes true.
-#[derive(Default)]
-pub struct Condition(Condvar);
-
-impl Condition {
-    /// Gives up the lock and waits, for as long as `must_wait` returns true.
-    pub fn wait_while<T>(&self, state: &mut MutexGuard<'_, T>, must_wait: impl FnMut(&mut T) -> bool) {
-        self.0.wait_while(state, must_wait);
-    }
-
-    /// Lets all waiters look at the state again.
-    pub fn notify_all(&self) {
-        self.0.notify_all();
-    }
 }
 
 /// Runs `work` on this thread, while another thread takes over the other tasks that this one serves. This is for rare

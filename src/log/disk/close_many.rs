@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Closes the logs, and returns whether all of them closed cleanly. No flush of them may be under way.
 pub fn close_all(logs: &mut [PartitionLog]) -> bool {
     let mut logs: Vec<&mut PartitionLog> = logs.iter_mut().collect();
-    logs.sort_by_key(|log| Arc::as_ptr(log.context()));
+    // The marker has the path of the log directory, which orders the logs in the same way in every run.
+    logs.sort_by(|a, b| a.context().loss_marker.cmp(&b.context().loss_marker));
     let mut is_clean = true;
     for logs in logs.chunk_by_mut(|a, b| Arc::ptr_eq(a.context(), b.context())) {
         is_clean &= match logs[0].context().shared_sync.is_for(logs.len()) {

@@ -5,6 +5,7 @@
 //! them durable: the longer the disk takes, the more records a flush carries.
 
 use crate::partition::flush::FlushTask;
+use highwater_platform::simulated;
 use highwater_platform::threads::worker::{self, Next, Signal, WorkerHandle};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -111,7 +112,7 @@ impl Shared {
         }
         // The first of these syncs commits the entries of all logs.
         for (log, task) in staged {
-            let result = task.sync();
+            let result = sync(&task);
             match log.is_busy() {
                 // A second commit of an entry only repeats the result.
                 true => self.pass_on(log, Some(task)),
@@ -134,11 +135,19 @@ impl Shared {
             Err(next) => return next,
         };
         if let Some(task) = begun.or_else(|| log.begin_flush()) {
-            let result = task.sync();
+            let result = sync(&task);
             log.end_flush(task, result);
         }
         Next::Now
     }
+}
+
+/// Makes a flush durable. Appends and truncations go on meanwhile.
+fn sync(task: &FlushTask) -> io::Result<()> {
+    simulated::let_others_run();
+    let result = task.sync();
+    simulated::let_others_run();
+    result
 }
 
 impl<T> Default for Queue<T> {

@@ -9,7 +9,7 @@ use crate::disk::recent::BATCH_BYTES_MAX;
 use crate::error::AppendError;
 use crate::segment::Segment;
 use highwater_ids::*;
-use highwater_platform::disk;
+use highwater_platform::{disk, simulated};
 use highwater_records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
 use highwater_records::control::marker_in;
 use highwater_records::error::RecordError;
@@ -72,6 +72,7 @@ impl PartitionLog {
             let marker = marker_in(&header, batch.of(&records.bytes));
             self.producers.admit_transaction(&header, self.config.producers_max, &self.folder)?;
             if let Some(original) = self.producers.stage(&mut staged, &header, marker, now_ms)? {
+                simulated::reached("retry of a written batch");
                 return Ok(Appended {
                     base_offset: original.base_offset,
                     end_offset: original.last_offset + 1,

@@ -2,6 +2,7 @@
 
 use super::error::StartError;
 use crate::raft::types::SNAPSHOT_CHUNK_BYTES;
+use highwater_platform::simulated;
 use openraft::{Config, SnapshotPolicy};
 
 const HEARTBEAT_MS: u64 = 50;
@@ -21,6 +22,7 @@ const APPEND_ENTRIES_MAX: u64 = 256;
 const SNAPSHOT_PIECE_MS: u64 = 30_000;
 
 pub(crate) fn raft_config() -> Result<Config, StartError> {
+    let snapshot_entries = simulated::limit("snapshot entries", SNAPSHOT_ENTRIES);
     let config = Config {
         cluster_name: "metadata".into(),
         heartbeat_interval: HEARTBEAT_MS,
@@ -31,10 +33,10 @@ pub(crate) fn raft_config() -> Result<Config, StartError> {
         election_timeout_max: LEASE_MS,
         install_snapshot_timeout: SNAPSHOT_PIECE_MS,
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES as u64,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
+        max_in_snapshot_log_to_keep: simulated::limit("kept entries", KEPT_ENTRIES),
         // A follower that is this far behind gets a snapshot. The number is above the policy's, so that there is one.
-        replication_lag_threshold: 2 * SNAPSHOT_ENTRIES,
+        replication_lag_threshold: 2 * snapshot_entries,
         max_payload_entries: APPEND_ENTRIES_MAX,
         ..Config::default()
     };

@@ -15,9 +15,11 @@ pub use super::log_reader::LogReader;
 use super::log_reader::{COMMITTED, PART_BYTES, PURGED, VOTE, index_of, key, read_error, read_meta};
 use super::log_writer::{Committed, DiskWriter, Job, WRITE_BATCH_BYTES};
 use super::reserve::Reserve;
+use super::simulated_store::SimulatedStore;
 use super::sled_store::SledStore;
 pub use super::sled_store::SyncFile;
 use super::types::*;
+use highwater_platform::simulated;
 use highwater_platform::threads::inbox::{self, Sender};
 use highwater_platform::threads::worker;
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -51,8 +53,12 @@ impl LogStore {
     pub fn open_with(dir: &Path, reserve: Arc<Reserve>, mut sync: SyncFile) -> Result<LogStore, LogStoreError> {
         let flushes = Arc::new(FlushTime::default());
         let measured = flushes.clone();
-        let sync: SyncFile = Box::new(move |file| measured.measure(|| sync(file)));
-        let db: Arc<dyn KeyValueStore> = Arc::new(SledStore::open(dir, reserve, sync)?);
+        let sync: SyncFile =
+            Box::new(move |file| measured.measure(|| sync(file).inspect(|()| simulated::let_others_run())));
+        let db: Arc<dyn KeyValueStore> = match simulated::is_running() {
+            false => Arc::new(SledStore::open(dir, reserve, sync)?),
+            true => Arc::new(SimulatedStore::open(dir, reserve, sync)?),
+        };
         let purged: Option<LogId> = read_meta(&*db, "purged index", PURGED)?;
         let first = Arc::new(AtomicU64::new(purged.map_or(0, |id| id.index + 1)));
         let (disk, jobs) = inbox::bounded(WAITING_MAX);

@@ -40,6 +40,7 @@ mod peer;
 pub mod reserve;
 mod round_trips;
 pub mod server;
+mod simulated_store;
 mod sled_store;
 pub mod snapshot;
 pub(crate) mod state_machine;

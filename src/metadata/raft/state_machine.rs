@@ -9,7 +9,7 @@ use crate::event::IndexedEvent;
 use crate::image::Image;
 use crate::publisher::Publisher;
 use highwater_ids::RaftIndex;
-use highwater_platform::{random, threads};
+use highwater_platform::{random, simulated, threads};
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io::Cursor;
@@ -135,6 +135,7 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
+        simulated::reached("snapshot installed");
         let (kept, snapshots) = (meta.clone(), self.snapshots.clone());
         let installed = threads::spawn_blocking(move || {
             let body = snapshot.into_inner();

@@ -3,13 +3,14 @@
 use super::error::{is_unreadable, open_failure};
 #[cfg(feature = "testing")]
 use super::faults;
-use std::fs;
+use super::kernel::{Open, system};
+#[cfg(not(feature = "simulation"))]
+use super::system::{Descriptor, FileSystem};
+use super::system::{Opening, SyncExtent};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 #[cfg(feature = "testing")]
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
 
 /// The kernel takes at most this many slices in one vectored write (IOV_MAX).
 const SLICES_PER_WRITE_MAX: usize = 1024;
@@ -30,7 +31,7 @@ pub enum Reach {
 /// An open file, read and written at positions: it has no cursor, so threads share it freely.
 #[derive(Debug)]
 pub struct File {
-    inner: fs::File,
+    inner: Open,
     #[cfg(feature = "testing")]
     path: PathBuf,
 }
@@ -40,52 +41,45 @@ impl File {
     pub fn open(path: &Path) -> io::Result<File> {
         #[cfg(feature = "testing")]
         faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
-        let inner = fs::OpenOptions::new().read(true).write(true).open(path);
+        let inner = system().open(path, Opening::ToWrite);
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
     }
 
     /// As [`open`](Self::open), but only if the kernel has the whole path in memory. Every failure is `WouldBlock`,
     /// also that of Linux before 5.12, which cannot tell.
     pub fn open_cached(path: &Path) -> io::Result<File> {
-        use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
         #[cfg(feature = "testing")]
         for operation in [faults::Operation::ReadCached, faults::Operation::Open] {
             faults::check(path, operation).map_err(|_| io::ErrorKind::WouldBlock)?;
         }
-        let opened = openat2(CWD, path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED);
-        Self::wrap(opened.map_err(|_| io::ErrorKind::WouldBlock)?.into(), path)
+        Self::wrap(system().open(path, Opening::IfCached).map_err(|_| io::ErrorKind::WouldBlock)?, path)
     }
 
     /// As [`open`](Self::open), for [`read_without_caching_at`](Self::read_without_caching_at). It turns read-ahead
     /// off, because pages that were read ahead would look as if somebody else used them.
     pub fn open_without_readahead(path: &Path) -> io::Result<File> {
         let file = Self::open(path)?;
-        // This is only advice, so an error does not matter.
-        let _ = rustix::fs::fadvise(&file.inner, 0, None, rustix::fs::Advice::Random);
+        file.inner.stop_readahead();
         Ok(file)
     }
 
     /// Opens an existing file only for reading, for [`read_without_caching_at`](Self::read_without_caching_at). The
     /// process needs no right to write to it.
     pub fn open_to_read(path: &Path) -> io::Result<File> {
-        let inner = fs::File::open(path).map_err(|error| open_failure(path, error))?;
-        // This is only advice, so an error does not matter.
-        let _ = rustix::fs::fadvise(&inner, 0, None, rustix::fs::Advice::Random);
+        let inner = system().open(path, Opening::ToRead).map_err(|error| open_failure(path, error))?;
+        inner.stop_readahead();
         Self::wrap(inner, path)
     }
 
     /// Drops the file from the page cache, so that the next read shows the bytes that the disk has. After a failed
     /// write-back the kernel marks pages as clean although the disk may not have them.
     pub fn drop_cached_pages(&self) -> io::Result<()> {
-        Ok(rustix::fs::fadvise(&self.inner, 0, None, rustix::fs::Advice::DontNeed)?)
+        self.inner.drop_pages(None)
     }
 
     /// Turns O_DIRECT on or off. Fails if the file system does not have it.
     pub(super) fn set_direct(&self, is_direct: bool) -> io::Result<()> {
-        use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-        let mut flags = fcntl_getfl(&self.inner)?;
-        flags.set(OFlags::DIRECT, is_direct);
-        Ok(fcntl_setfl(&self.inner, flags)?)
+        self.inner.set_direct(is_direct)
     }
 
     /// Opens a file for reading and writing, creating it empty if it is not there. The name is durable only after
@@ -95,12 +89,12 @@ impl File {
         faults::check(path, faults::Operation::Create)
             .and_then(|()| faults::count_change(path))
             .map_err(|error| open_failure(path, error))?;
-        let inner = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
+        let inner = system().open(path, Opening::OrCreate);
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
     }
 
     #[cfg_attr(not(test), allow(unused_variables, reason = "tests remember the path to inject faults by it"))]
-    fn wrap(inner: fs::File, path: &Path) -> io::Result<File> {
+    fn wrap(inner: Open, path: &Path) -> io::Result<File> {
         Ok(File {
             inner,
             #[cfg(feature = "testing")]
@@ -112,7 +106,7 @@ impl File {
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut done = 0;
         while done < buffer.len() {
-            match self.inner.read_at(&mut buffer[done..], position + done as u64) {
+            match self.inner.read(&mut buffer[done..], position + done as u64) {
                 Ok(0) => break,
                 Ok(count) => done += count,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
@@ -134,7 +128,7 @@ impl File {
         let mut bytes: Vec<u8> = Vec::with_capacity(length);
         while bytes.len() < length {
             let at = position + bytes.len() as u64;
-            match rustix::io::pread(&self.inner, rustix::buffer::spare_capacity(&mut bytes), at) {
+            match self.inner.read_onto(&mut bytes, at) {
                 Ok(0) => break,
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(e) if bytes.len() >= needed && is_unreadable(&e.into()) => break,
@@ -149,7 +143,7 @@ impl File {
     /// As [`read_vec_at`](Self::read_vec_at), but reads only bytes that are in the page cache, and ends before the
     /// first that is not. `WouldBlock` if there is none, or if the file system cannot tell.
     pub fn read_cached_at(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
-        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        use rustix::io::Errno;
         #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::ReadCached)?;
         let mut bytes = Vec::with_capacity(length);
@@ -157,8 +151,7 @@ impl File {
             let done = bytes.len();
             let piece = (length - done).min(CACHED_PIECE_BYTES);
             bytes.resize(done + piece, 0);
-            let slices = &mut [io::IoSliceMut::new(&mut bytes[done..])];
-            let read = preadv2(&self.inner, slices, position + done as u64, ReadWriteFlags::NOWAIT);
+            let read = self.inner.read_cached(&mut bytes[done..], position + done as u64);
             bytes.truncate(done + read.unwrap_or(0));
             match read {
                 Ok(count) if count == piece => {}
@@ -186,8 +179,6 @@ impl File {
     /// pass over all data must not drive out pages that are in use. It reads in pieces, and afterwards drops the pages
     /// of each piece that was not wholly resident.
     pub fn read_without_caching_at(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
-        use rustix::fs::{Advice, fadvise};
-        use rustix::io::{ReadWriteFlags, preadv2};
         const PIECE_BYTES: usize = 128 * 1024;
         let mut bytes = vec![0; length];
         let mut done = 0;
@@ -195,16 +186,14 @@ impl File {
             let at = position + done as u64;
             let piece = (length - done).min(PIECE_BYTES);
             let slice = &mut bytes[done..done + piece];
-            let resident = preadv2(&self.inner, &mut [io::IoSliceMut::new(slice)], at, ReadWriteFlags::NOWAIT);
-            let count = match resident {
+            let count = match self.inner.read_cached(slice, at) {
                 Ok(count) if count == piece => count,
                 // The piece is resident in part or not at all, or the file system cannot tell. Read it, and drop its
                 // pages.
                 _ => {
                     let count = self.read_at(slice, at)?;
-                    let end = std::num::NonZeroU64::new(piece as u64);
                     // This is only advice. A file system that does not support it may keep the pages.
-                    let _ = fadvise(&self.inner, at, end, Advice::DontNeed);
+                    let _ = self.inner.drop_pages(Some(at..at + piece as u64));
                     count
                 }
             };
@@ -230,13 +219,13 @@ impl File {
         #[cfg(feature = "testing")]
         if let Some((fits, error)) = faults::cut_write(&self.path, slices.iter().map(|slice| slice.len()).sum()) {
             let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-            self.inner.write_all_at(&bytes[..fits], position)?;
+            self.inner.write(&[IoSlice::new(&bytes[..fits])], position)?;
             return Err(error);
         }
         IoSlice::advance_slices(&mut slices, 0);
         while !slices.is_empty() {
             let now = &slices[..slices.len().min(SLICES_PER_WRITE_MAX)];
-            match rustix::io::pwritev(&self.inner, now, position) {
+            match self.inner.write(now, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     position += count as u64;
@@ -253,7 +242,7 @@ impl File {
     pub fn sync_data(&self) -> io::Result<()> {
         #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Sync).and_then(|()| faults::count_change(&self.path))?;
-        self.inner.sync_data()
+        self.inner.sync(SyncExtent::Data)
     }
 
     /// Syncs a file that an earlier process wrote. The kernel keeps the error of a failed write-back until a sync has
@@ -270,7 +259,7 @@ impl File {
     pub fn sync_all(&self) -> io::Result<()> {
         #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Sync)?;
-        self.inner.sync_all()
+        self.inner.sync(SyncExtent::All)
     }
 
     /// Cuts the file, or lengthens it with zeros.
@@ -289,8 +278,7 @@ impl File {
     /// Sets the time that [`modified_ms`](super::modified_ms) returns, in milliseconds since 1970. The next write
     /// changes it again.
     pub fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
-        let since_1970 = Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
-        self.inner.set_modified(UNIX_EPOCH + since_1970)
+        self.inner.set_modified_ms(modified_ms)
     }
 
     /// Reserves disk blocks for `position..position + length`, lengthening the file with zeros. Where the file system
@@ -300,7 +288,7 @@ impl File {
         #[cfg(feature = "testing")]
         faults::check(&self.path, faults::Operation::Preallocate)?;
         loop {
-            match rustix::fs::fallocate(&self.inner, rustix::fs::FallocateFlags::empty(), position, length) {
+            match self.inner.allocate(position..position + length, false) {
                 Ok(()) => return Ok(()),
                 Err(Errno::INTR) => {}
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
@@ -315,10 +303,9 @@ impl File {
     /// Allocates blocks behind the file's end, which stays where it is: up to `most` bytes, once fewer than `least` are
     /// left. If there is no space for them, the file does without.
     pub fn allocate_ahead(&self, least: u64, most: u64) {
-        use std::os::unix::fs::MetadataExt;
-        let Ok(now) = self.inner.metadata() else { return };
-        if now.blocks() * 512 < now.len() + least {
-            let _ = rustix::fs::fallocate(&self.inner, rustix::fs::FallocateFlags::KEEP_SIZE, now.len(), most);
+        let Ok(now) = self.inner.stat() else { return };
+        if now.allocated_bytes < now.length + least {
+            let _ = self.inner.allocate(now.length..now.length + most, true);
         }
     }
 
@@ -328,7 +315,7 @@ impl File {
         use rustix::io::Errno;
         static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
         loop {
-            match rustix::fs::fallocate(&self.inner, rustix::fs::FallocateFlags::empty(), position, length) {
+            match self.inner.allocate(position..position + length, false) {
                 Ok(()) => return Ok(()),
                 Err(Errno::INTR) => {}
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => break,
@@ -346,7 +333,7 @@ impl File {
     }
 
     pub fn len(&self) -> io::Result<u64> {
-        Ok(self.inner.metadata()?.len())
+        Ok(self.inner.stat()?.length)
     }
 
     pub fn is_empty(&self) -> io::Result<bool> {
@@ -362,7 +349,7 @@ impl File {
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     #[cfg(feature = "testing")]
     faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
-    Ok(rustix::fs::syncfs(&file.inner)?)
+    file.inner.sync(SyncExtent::FileSystem)
 }
 
 #[cfg(test)]
@@ -393,13 +380,9 @@ mod tests {
         let file = File::open_without_readahead(&path).unwrap();
         assert_eq!(file.read_without_caching_at(bytes.len(), 0).unwrap(), bytes);
         assert_eq!(file.read_without_caching_at(100, 1_999_990).unwrap().len(), 10, "short only at the end");
-        let resident = |at: u64| {
-            let mut byte = [0];
-            let slices = &mut [io::IoSliceMut::new(&mut byte)];
-            rustix::io::preadv2(&file.inner, slices, at, rustix::io::ReadWriteFlags::NOWAIT).is_ok_and(|n| n == 1)
-        };
+        let resident = |at: u64| file.inner.read_cached(&mut [0], at) == Ok(1);
         let begin = resident(1_000_000);
-        rustix::fs::fadvise(&file.inner, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        file.drop_cached_pages().unwrap();
         if resident(1_000_000) {
             return; // A file system that lives in memory.
         }
@@ -408,7 +391,7 @@ mod tests {
         let mut tries = 0..20;
         assert!(
             tries.any(|_| {
-                rustix::fs::fadvise(&file.inner, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+                file.drop_cached_pages().unwrap();
                 assert_eq!(file.read_without_caching_at(bytes.len(), 0).unwrap(), bytes);
                 !resident(1_000_000)
             }),

@@ -1,5 +1,6 @@
 //! Tells how far the syncs of a file system can be trusted.
 
+use crate::simulated::if_simulated;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -16,6 +17,7 @@ const NFS: u32 = 0x6969;
 
 /// Whether syncfs is as good as a sync of each file on the file system of `path`.
 pub fn honours_syncfs(path: &Path) -> bool {
+    if_simulated!(|_| crate::simulated::limit("honours syncfs", 1) == 1);
     type_of(path).is_some_and(|found| is_syncfs_reliable(found, &rustix::system::uname().release().to_string_lossy()))
 }
 
@@ -64,6 +66,7 @@ fn is_mounted_volatile(mounts: &str, device: &str) -> bool {
 }
 
 fn type_of(path: &Path) -> Option<u32> {
+    if_simulated!(|_| Some(EXT4));
     rustix::fs::statfs(path).ok().map(|found| found.f_type as u32)
 }
 

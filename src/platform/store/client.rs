@@ -5,6 +5,7 @@ use super::directory;
 use super::error::{Failure, StoreError, StoreErrorKind};
 use super::runtime::StoreRuntime;
 use super::settings::{Location, StoreSettings};
+use crate::simulated::if_simulated;
 use crate::{random, threads};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -55,6 +56,10 @@ struct Backend {
 impl Store {
     /// Builds the client, and creates the directory if the store is one. Sends no request.
     pub fn open(settings: &StoreSettings) -> Result<Store, StoreError> {
+        if_simulated!(|simulator| {
+            let url = settings.location.to_string();
+            Ok(Store::new(simulator.bucket(&url), url, None, settings.timeout, StoreRuntime::default()))
+        });
         let failed = |failure: Failure| failure.of(format!("open {}", settings.location));
         let (objects, root) = connect(settings).map_err(failed)?;
         let runtime = StoreRuntime::start().map_err(|error| failed((&error).into()))?;

@@ -1,7 +1,8 @@
 //! The queue from an owner to its worker. Each item wakes the worker, and so does the end of the owner.
 
+use super::condition::Condition;
 use super::worker::Signal;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub enum Taken<T> {
 struct Shared<T> {
     queue: Mutex<Queue<T>>,
     items_max: usize,
-    has_room: Condvar,
+    has_room: Condition,
     signal: Signal,
 }
 
@@ -34,7 +35,7 @@ struct Queue<T> {
 /// Makes a queue in which up to `items_max` items wait.
 pub fn bounded<T>(items_max: usize) -> (Sender<T>, Inbox<T>) {
     let queue = Mutex::new(Queue { items: VecDeque::new(), is_closed: false });
-    let shared = Arc::new(Shared { queue, items_max, has_room: Condvar::new(), signal: Signal::default() });
+    let shared = Arc::new(Shared { queue, items_max, has_room: Condition::default(), signal: Signal::default() });
     (Sender(shared.clone()), Inbox(shared))
 }
 

@@ -3,8 +3,10 @@
 //! A step may use the disk, but it never waits for new work or for a time. It returns [`Next`] instead, so all waiting
 //! is in this file. Each worker has a thread of its own.
 
+use super::condition::Condition;
 use crate::clock;
-use parking_lot::{Condvar, Mutex};
+use crate::simulated::{self, if_simulated};
+use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -40,7 +42,7 @@ pub struct Signal(Arc<WakeUps>);
 #[derive(Default)]
 struct WakeUps {
     count: Mutex<u64>,
-    counted: Condvar,
+    counted: Condition,
 }
 
 impl Signal {
@@ -58,14 +60,28 @@ impl Signal {
 }
 
 /// A started worker. Dropping the handle lets the worker go on.
-pub struct WorkerHandle(JoinHandle<()>);
+pub struct WorkerHandle(Thread);
+
+enum Thread {
+    Real(JoinHandle<()>),
+    /// The thread's number, and a channel that closes at its end.
+    #[cfg(feature = "simulation")]
+    Simulated(usize, tokio::sync::oneshot::Receiver<()>),
+}
 
 impl WorkerHandle {
     /// Waits until the worker is done and dropped. Returns at once if the worker itself calls it.
     pub fn join(self) {
-        if self.0.thread().id() != thread::current().id() {
+        match self.0 {
+            Thread::Real(thread) if thread.thread().id() == thread::current().id() => {}
             // A panic aborts the process, so a join cannot fail.
-            let _ = self.0.join();
+            Thread::Real(thread) => drop(thread.join()),
+            #[cfg(feature = "simulation")]
+            Thread::Simulated(number, ended) => {
+                if simulated::seam::simulator().is_some_and(|simulator| simulator.thread_number() != Some(number)) {
+                    simulated::seam::block_on(ended, None);
+                }
+            }
         }
     }
 }
@@ -73,13 +89,24 @@ impl WorkerHandle {
 /// Starts a worker. Its first step needs no wake-up.
 pub fn start(name: impl Into<String>, signal: &Signal, worker: impl Worker) -> io::Result<WorkerHandle> {
     let wake_ups = signal.0.clone();
-    thread::Builder::new().name(name.into()).spawn(move || run(worker, &wake_ups)).map(WorkerHandle)
+    if_simulated!(|simulator| {
+        let (alive, ended) = tokio::sync::oneshot::channel();
+        let body = move || {
+            run(worker, &wake_ups);
+            drop(alive);
+        };
+        Ok(WorkerHandle(Thread::Simulated(simulator.spawn_thread(&name.into(), Box::new(body)), ended)))
+    });
+    let thread = thread::Builder::new().name(name.into()).spawn(move || run(worker, &wake_ups))?;
+    Ok(WorkerHandle(Thread::Real(thread)))
 }
 
 fn run(mut worker: impl Worker, wake_ups: &WakeUps) {
     loop {
         let seen = *wake_ups.count.lock();
-        match worker.step() {
+        let next = worker.step();
+        simulated::let_others_run();
+        match next {
             Next::Now => {}
             Next::WhenWoken => wake_ups.counted.wait_while(&mut wake_ups.count.lock(), |count| *count == seen),
             Next::At(time) => {

@@ -53,7 +53,7 @@ impl Logins {
         let derive = |(name, password): (&String, &Secret)| (name.clone(), keys::for_all_mechanisms(password.text()));
         first_users.extend(config.initial_users.iter().map(derive));
         let listeners = || config.kafka_listeners.iter();
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = highwater_platform::process::cores();
         Ok(Logins {
             mechanisms,
             own_mechanisms: listeners()

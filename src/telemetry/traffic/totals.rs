@@ -71,7 +71,9 @@ pub fn listeners() -> Vec<Arc<ListenerConnections>> {
     LISTENERS.lock().clone()
 }
 
-static CLIENT_LISTENERS_CLOSED: AtomicBool = AtomicBool::new(false);
+highwater_platform::per_process! {
+    static CLIENT_LISTENERS_CLOSED: AtomicBool = AtomicBool::new(false);
+}
 
 pub fn set_client_listeners_closed(are_closed: bool) {
     CLIENT_LISTENERS_CLOSED.store(are_closed, Relaxed);

@@ -39,7 +39,8 @@ impl SharedSync {
 
     /// Whether so many logs of one folder share their syncs.
     pub(crate) fn is_for(&self, logs: usize) -> bool {
-        logs >= SHARING_LOGS_MIN && self.is_honoured
+        logs as u64 >= highwater_platform::simulated::limit("logs that share syncs", SHARING_LOGS_MIN as u64)
+            && self.is_honoured
     }
 
     /// Notes the logs that an earlier run has left in the folder.

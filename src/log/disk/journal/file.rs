@@ -19,7 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Bounds of a file's size.
-pub(crate) const FILE_BYTES_MIN: u64 = 1 << 20;
+const FILE_BYTES_MIN: u64 = 1 << 20;
 pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
 
 pub(crate) const FILE_NAMES: [&str; 2] = [".journal-0", ".journal-1"];
@@ -44,6 +44,11 @@ pub(crate) struct JournalFile {
     frames_end: u64,
 }
 
+/// Returns the size of a new file.
+pub(crate) fn file_bytes_min() -> u64 {
+    highwater_platform::simulated::limit("journal bytes", FILE_BYTES_MIN)
+}
+
 impl JournalFile {
     /// Makes the lap's file empty, durably, and lets it grow to `bytes`. The caller syncs the folder.
     pub(crate) fn begin_lap(folder: &Path, lap: u64, bytes: u64, free_space: &FreeSpace) -> io::Result<JournalFile> {
@@ -54,7 +59,7 @@ impl JournalFile {
             file.write_at(&ZEROS, length)?;
             length += ZEROS.len() as u64;
             // Commits to the other file would wait behind one large sync.
-            if length.is_multiple_of(FILE_BYTES_MIN) {
+            if length.is_multiple_of(file_bytes_min()) {
                 file.sync_data()?;
             }
         }
@@ -72,7 +77,7 @@ impl JournalFile {
 
     /// Whether the next lap should begin. A small file leaves more room, because the other one may have to grow first.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        self.free_bytes() < (self.frames_end / 4).max(FILE_BYTES_MIN / 2)
+        self.free_bytes() < (self.frames_end / 4).max(file_bytes_min() / 2)
     }
 
     /// Writes one frame and syncs it. After `StorageFull` the file is still good; any other error is final.

@@ -4,7 +4,7 @@
 //! frame before a good one is damage.
 
 use super::entry::Entry;
-use super::file::{FILE_BYTES_MIN, FRAME_HEADER_BYTES, FRAMES_AT, HEADER_BYTES, parse_header};
+use super::file::{FRAME_HEADER_BYTES, FRAMES_AT, HEADER_BYTES, file_bytes_min, parse_header};
 use bytes::Buf;
 use highwater_platform::disk::direct::BLOCK_BYTES;
 use highwater_records::batch::{batches, compute_crc};
@@ -52,7 +52,7 @@ impl<'a> Lap<'a> {
         let end = lap.take_frames(bytes, salt);
         let torn_bytes = bytes.get(end..).and_then(|rest| frame_header(rest, salt)).map(|(length, _)| length);
         let next_frame = end / BLOCK_BYTES..(end + FRAME_HEADER_BYTES + torn_bytes.unwrap_or(0)).div_ceil(BLOCK_BYTES);
-        let is_cut_short = (bytes.len() as u64) < FILE_BYTES_MIN || !bytes.len().is_multiple_of(BLOCK_BYTES);
+        let is_cut_short = (bytes.len() as u64) < file_bytes_min() || !bytes.len().is_multiple_of(BLOCK_BYTES);
         if is_cut_short || unreadable.iter().any(|block| next_frame.contains(block)) {
             lap.lose_end();
         }

@@ -6,6 +6,7 @@
 use crate::image::Image;
 use crate::image::topics::{Partition, Reassignment, counted_replicas};
 use highwater_ids::*;
+use highwater_platform::simulated;
 
 /// The next state of a partition, as decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +120,7 @@ pub(crate) fn on_fenced(old: &Partition, lost: &[BrokerId], image: &Image) -> De
     let mut next = if let Some(leader) = staying.or_else(|| first(&remaining)) {
         Decision::new(remaining, Some(leader))
     } else if let Some(leader) = first(&old.elr) {
+        simulated::reached("election from the ELR");
         Decision::new(vec![leader], Some(leader))
     } else if remaining.is_empty() {
         Decision::new(old.isr.iter().copied().filter(kept).collect(), None)
@@ -141,7 +143,10 @@ pub(crate) fn elect_returned(old: &Partition, broker: BrokerId, image: &Image) -
         let isr = old.isr.iter().copied().filter(|b| image.is_alive(*b)).collect();
         return Some(Decision::new(isr, Some(broker)));
     }
-    old.elr.contains(&broker).then(|| Decision::new(vec![broker], Some(broker)))
+    old.elr.contains(&broker).then(|| {
+        simulated::reached("election from the ELR");
+        Decision::new(vec![broker], Some(broker))
+    })
 }
 
 /// Decides after `broker` began to shut down. It hands its leadership to another in-sync replica, and leaves the ISR if

@@ -3,7 +3,7 @@
 //! Commits wait for the disk behind each of these syncs. So a checkpoint goes in steps, no faster than it must.
 
 use super::{Journal, sync_all};
-use crate::disk::journal::file::{FILE_BYTES_MAX, FILE_BYTES_MIN, JournalFile, path_of};
+use crate::disk::journal::file::{FILE_BYTES_MAX, JournalFile, file_bytes_min, path_of};
 use crate::disk::journal::spare::{Checkpoint, SYNC_INTERVAL, Spare};
 use highwater_platform::{clock, disk, random};
 use std::io;
@@ -41,12 +41,12 @@ impl Journal {
         };
         // The file grows before its lap. A short lap would leave little time to sync many segments.
         let wanted = if is_full { self.staging.lock().segments.len() as u64 * BYTES_PER_SEGMENT } else { 0 };
-        let file_bytes = wanted.clamp(FILE_BYTES_MIN, FILE_BYTES_MAX);
+        let file_bytes = wanted.clamp(file_bytes_min(), FILE_BYTES_MAX);
         let next = match std::mem::take(&mut *spare) {
             Spare::Empty(file) if file.free_bytes() >= file_bytes / 2 => Some(file),
             Spare::Empty(_) => self.unless_failed(|| self.prepare(lap, file_bytes))?,
             // The disk may have had no room for a larger file.
-            _ => self.unless_failed(|| self.prepare(lap, FILE_BYTES_MIN))?,
+            _ => self.unless_failed(|| self.prepare(lap, file_bytes_min()))?,
         };
         let Some(next) = next else { return Ok(false) };
 
