@@ -1,0 +1,58 @@
+//! The rare branches that a run counts. A branch that no seed reaches needs a better fault or workload.
+
+/// The name of each branch, and a part of its log line. A branch without a line calls `simulated::reached`.
+pub const ALL: &[(&str, &str)] = &[
+    // The log and its disk.
+    ("journal replayed", "restored records from the journal"),
+    ("journal damaged", "the journal is damaged: its intact entries"),
+    ("journal stale", "the journal is older than the last run"),
+    ("recovery cuts a log", "recovery cuts the log at offset"),
+    ("recovery removes segments", "do not follow the log's end and are removed"),
+    ("recovery makes an index", "an index of the segment was missing"),
+    ("recovery finds old damage", "the log is damaged below its recovery point"),
+    ("producer snapshot unusable", "a producer snapshot cannot be used"),
+    ("retry of a written batch", ""),
+    ("directory full", "the log folder is full and refuses records"),
+    ("directory offline", "goes offline; replace the disk"),
+    ("directory lost", "a log folder has failed, is missing or was emptied"),
+    ("log not opened", "because its log cannot be opened now"),
+    // Replication.
+    ("truncation", "truncated this log to where it agrees"),
+    ("election from the ELR", ""),
+    ("ISR proposal refused", "the controller refused an ISR proposal"),
+    ("replica begins at the log start", "starts again at the leader's log start"),
+    ("damage found", "records on this disk are damaged"),
+    ("damage repaired in place", "the damaged records were replaced with the leader's copy"),
+    ("damage cut off", "this log was truncated where the damage begins"),
+    ("leadership given up", "fitter replicas lead where there are any"),
+    ("listeners closed", "closing the client listeners"),
+    // The control plane.
+    ("snapshot installed", ""),
+    ("metadata lives on its reserve", "the metadata store lives on its reserve"),
+    ("lost vote replaced", "this data folder votes now, in place of the lost one"),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::ALL;
+    use std::fs;
+    use std::path::Path;
+
+    fn sources(directory: &Path) -> String {
+        let read =
+            |path: &Path| if path.is_dir() { sources(path) } else { fs::read_to_string(path).unwrap_or_default() };
+        fs::read_dir(directory).unwrap().map(|entry| read(&entry.unwrap().path())).collect()
+    }
+
+    #[test]
+    fn the_list_and_the_sources_name_the_same_branches() {
+        let sources = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../src"));
+        for (name, line) in ALL {
+            let sign = if line.is_empty() { format!("simulated::reached({name:?})") } else { line.to_string() };
+            assert!(sources.contains(&sign), "no source has `{sign}`, the sign of the branch {name:?}");
+        }
+        for name in sources.split("simulated::reached(\"").skip(1).filter_map(|call| call.split('"').next()) {
+            assert!(ALL.contains(&(name, "")), "add the branch {name:?} to the list");
+        }
+    }
+}

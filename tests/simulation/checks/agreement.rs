@@ -1,0 +1,53 @@
+//! Checks that a healed cluster comes to rest: all nodes have one image, and all replicas the same records.
+
+use super::{liveness, replicas};
+use crate::cluster::Cluster;
+use crate::report;
+use crate::run::within;
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::{DescribeTopicRequest, DescribeTopicResponse, ListTopicsRequest};
+use std::time::Duration;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time to catch up, to replace a lost vote, and to find and repair a flipped bit.
+const REST_MAX: Duration = Duration::from_secs(90);
+
+pub async fn agreement(cluster: &Cluster) {
+    if cluster.nodes().is_empty() {
+        return;
+    }
+    liveness::ready(cluster).await;
+    within(REST_MAX, "the nodes did not reach one image", async || compare_images(cluster).await).await;
+    let compared = within(REST_MAX, "the replicas were not in sync and equal", async || {
+        topics(cluster).await?.iter().map(|topic| replicas::compare(cluster, topic)).sum()
+    });
+    report::count("replicas compared", compared.await);
+}
+
+/// Fails the run if two nodes differ at one index (invariant 5). Returns an error while they are at different ones.
+async fn compare_images(cluster: &Cluster) -> Result<(), String> {
+    let nodes = cluster.nodes();
+    let views = futures::future::join_all(nodes.iter().map(|node| node.describe(CALL_TIMEOUT))).await;
+    let images =
+        Vec::from_iter(views.iter().flatten().map(|view| (view.answered_by, view.image_index, view.image_hash)));
+    for (node, index, hash) in &images {
+        if let Some((other, ..)) = images.iter().find(|other| other.1 == *index && other.2 != *hash) {
+            report::fail("images differ", format_args!("nodes {node} and {other} at index {index}"));
+        }
+    }
+    let are_equal =
+        images.len() == nodes.len() && images.iter().all(|image| image.1 == images[0].1 && image.2.is_some());
+    if are_equal { Ok(()) } else { Err(format!("node, index and hash: {images:?}")) }
+}
+
+async fn topics(cluster: &Cluster) -> Result<Vec<DescribeTopicResponse>, String> {
+    let mut client = TopicsClient::new(cluster.brokers()[0].admin(CALL_TIMEOUT));
+    let listed =
+        client.list(ListTopicsRequest { include_internal: true }).await.map_err(|status| status.to_string())?;
+    let mut topics = Vec::new();
+    for topic in listed.into_inner().topics {
+        let described = client.describe(DescribeTopicRequest { name: topic.name, local_only: false }).await;
+        topics.push(described.map_err(|status| status.to_string())?.into_inner());
+    }
+    Ok(topics)
+}

@@ -1,0 +1,211 @@
+//! One Kafka client: its view of the cluster, and its connections.
+
+use crate::cluster::Cluster;
+use crate::cluster::node::Port;
+use crate::machine::{self, trace};
+use crate::report;
+use chaos_checker::chance::Random;
+use highwater_client::connection::Connection;
+use highwater_client::errors::code_name;
+use highwater_client::messages::{metadata_of_topics, text};
+use highwater_platform::tls::stream::Stream;
+use highwater_wire::codec;
+use highwater_wire::frame::FrameReader;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::FindCoordinatorRequest;
+use kafka_protocol::protocol::Request;
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use uuid::Uuid;
+
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a client asks for metadata again, although it got no error.
+const METADATA_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// Why one attempt did not succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// No response came. The request may have taken effect, or may do so later.
+    NoResponse,
+    Refused(ResponseError),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Leader {
+    pub broker: i32,
+    pub epoch: i32,
+    pub topic_id: Uuid,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum CoordinatorKind {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// Any number of calls may be under way, each on a connection of its own.
+pub struct Client {
+    pub name: String,
+    pub cluster: Rc<Cluster>,
+    chance: RefCell<Random>,
+    addresses: RefCell<BTreeMap<i32, String>>,
+    /// The leaders by topic and partition, with the time at which they were learnt.
+    leaders: RefCell<BTreeMap<(String, i32), (Leader, Duration)>>,
+    idle: RefCell<Vec<(String, FrameReader<Stream>)>>,
+}
+
+impl Client {
+    /// Makes a client. Its name must be unique, because its chance follows from it. Use it in one process only.
+    pub fn new(cluster: &Rc<Cluster>, name: impl Display) -> Rc<Client> {
+        let (name, (addresses, leaders, idle)) = (name.to_string(), Default::default());
+        let chance = RefCell::new(machine::stream(&name));
+        Rc::new(Client { name, cluster: cluster.clone(), chance, addresses, leaders, idle })
+    }
+
+    /// Returns the client's chance. Do not keep it over an `await`.
+    pub fn chance(&self) -> RefMut<'_, Random> {
+        self.chance.borrow_mut()
+    }
+
+    /// Waits for a random time between the bounds.
+    pub async fn pause(&self, low_ms: u64, high_ms: u64) {
+        let micros = self.chance().between(low_ms * 1_000, high_ms * 1_000);
+        machine::sleep(Duration::from_micros(micros)).await;
+    }
+
+    /// Waits before another attempt. Fails the run if the failure is one that ends a client.
+    pub async fn retry_after(&self, failure: Failure, request: impl Display) {
+        if matches!(failure, Failure::Refused(error) if !error.is_retriable()) {
+            report::fail("fatal error", format_args!("{} got {failure} for {request}", self.name));
+        }
+        self.pause(20, 200).await;
+    }
+
+    /// Adds a line to the story.
+    pub fn tell(&self, text: impl Display) {
+        trace::tell(format_args!("{}: {text}", self.name));
+    }
+
+    /// Returns the leader that the client knows, or asks one broker.
+    pub async fn leader(&self, topic: &str, partition: i32) -> Result<Leader, Failure> {
+        let key = (topic.to_string(), partition);
+        let known =
+            || self.leaders.borrow().get(&key).filter(|(_, since)| machine::now() < *since + METADATA_AGE_MAX).copied();
+        if let Some((leader, _)) = known() {
+            return Ok(leader);
+        }
+        let response = self.call_any(12, &metadata_of_topics([topic]), METADATA_TIMEOUT).await?;
+        let addresses =
+            response.brokers.iter().map(|broker| (broker.node_id.0, format!("{}:{}", &*broker.host, broker.port)));
+        self.addresses.borrow_mut().extend(addresses);
+        for found in &response.topics {
+            check(found.error_code)?;
+            for led in found.partitions.iter().filter(|led| led.leader_id.0 >= 0) {
+                let leader = Leader { broker: led.leader_id.0, epoch: led.leader_epoch, topic_id: found.topic_id };
+                self.leaders.borrow_mut().insert((topic.to_string(), led.partition_index), (leader, machine::now()));
+            }
+        }
+        known().map(|(leader, _)| leader).ok_or(Failure::Refused(ResponseError::LeaderNotAvailable))
+    }
+
+    pub fn forget_leader(&self, topic: &str, partition: i32) {
+        self.leaders.borrow_mut().remove(&(topic.to_string(), partition));
+    }
+
+    /// Asks one broker for the coordinator of a group or a transactional id.
+    pub async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Failure> {
+        let request = FindCoordinatorRequest::default().with_key_type(kind as i8).with_key(text(key));
+        let found = self.call_any(3, &request, METADATA_TIMEOUT).await?;
+        check(found.error_code)?;
+        self.addresses.borrow_mut().insert(found.node_id.0, format!("{}:{}", &*found.host, found.port));
+        Ok(found.node_id.0)
+    }
+
+    /// Sends a request to any broker of the cluster, whether it runs or not.
+    pub async fn call_any<T: Request>(
+        &self,
+        version: i16,
+        request: &T,
+        timeout: Duration,
+    ) -> Result<T::Response, Failure> {
+        let broker = self.chance().some(&self.cluster.brokers(), 1).pop().ok_or(Failure::NoResponse)?;
+        self.addresses.borrow_mut().insert(broker.id, broker.address(Port::Kafka));
+        self.call(broker.id, version, request, timeout).await
+    }
+
+    pub async fn call<T: Request>(
+        &self,
+        broker: i32,
+        version: i16,
+        request: &T,
+        timeout: Duration,
+    ) -> Result<T::Response, Failure> {
+        self.pipeline(broker, version, std::slice::from_ref(request), timeout).await.pop().ok_or(Failure::NoResponse)
+    }
+
+    /// Sends all requests on one connection before it reads a response. Returns the responses that came in time.
+    pub async fn pipeline<T: Request>(
+        &self,
+        broker: i32,
+        version: i16,
+        requests: &[T],
+        timeout: Duration,
+    ) -> Vec<T::Response> {
+        let mut responses = Vec::new();
+        let exchange = async {
+            let (address, mut frames) = self.connect(broker).await?;
+            for (number, request) in (0..).zip(requests) {
+                let frame =
+                    codec::encode_request(number, &self.name, version, request).expect("the request fits its version");
+                frames.get_mut().write_all(&frame).await.ok()?;
+            }
+            for number in 0..requests.len() as i32 {
+                let mut frame = frames.next().await.ok()??;
+                let header = codec::decode_response_header(T::KEY, version, &mut frame);
+                match (header, codec::decode_response::<T>(version, frame)) {
+                    (Ok(answered), Ok(response)) if answered == number => responses.push(response),
+                    _ => report::fail("malformed response", format_args!("from broker {broker} for API {}", T::KEY)),
+                }
+            }
+            self.idle.borrow_mut().push((address, frames));
+            Some(())
+        };
+        let _ = tokio::time::timeout(timeout, exchange).await;
+        responses
+    }
+
+    /// Closes the idle connections, as the end of a client's process would.
+    pub fn disconnect(&self) {
+        self.idle.take();
+    }
+
+    async fn connect(&self, broker: i32) -> Option<(String, FrameReader<Stream>)> {
+        let address = self.addresses.borrow().get(&broker)?.clone();
+        let place = self.idle.borrow().iter().rposition(|(known, _)| *known == address);
+        match place {
+            Some(place) => Some(self.idle.borrow_mut().remove(place)),
+            None => {
+                Some((address.clone(), Connection::open(&address, &self.name, DIAL_TIMEOUT).await.ok()?.into_frames()))
+            }
+        }
+    }
+}
+
+/// Turns the error code of a response into a result.
+pub fn check(code: i16) -> Result<(), Failure> {
+    ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(Failure::Refused(error)))
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Failure::NoResponse => f.write_str("no response"),
+            Failure::Refused(error) => f.write_str(&code_name(error.code())),
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! Small Kafka clients for the workloads, because librdkafka has threads and sockets of its own.
+//!
+//! ```text
+//! producer: sequences, retries ─┐
+//! reader: fetches, checked ─────┼→ client: metadata, coordinators, connections ─→ the simulated network
+//! topics ───────────────────────┘
+//! ```
+//!
+//! They behave as Java's client does: they keep stale metadata until an error, and retry what Kafka calls retriable. Any
+//! other error fails the run, because a well-behaved client must never get one.
+
+pub mod client;
+pub mod producer;
+pub mod reader;
+mod topics;

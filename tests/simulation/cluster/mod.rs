@@ -1,0 +1,7 @@
+//! A cluster of real nodes on simulated hosts, with a service manager that starts them again.
+
+mod admin;
+mod members;
+pub mod node;
+
+pub use self::members::Cluster;

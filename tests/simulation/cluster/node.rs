@@ -1,0 +1,190 @@
+//! One node: its host, its config, and the supervisor that starts its process again, as systemd would.
+
+use crate::machine::disk::{self, Mount};
+use crate::machine::host::Host;
+use crate::machine::process::{Death, Ending, ProcessId};
+use crate::machine::{self, trace};
+use crate::plan::shape::{Roles, Shape};
+use crate::report;
+use highwater_config::node::NodeConfig;
+use highwater_telemetry::health::Health;
+use std::cell::{Cell, RefCell};
+use std::fmt::Write;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+const DISK_BYTES: u64 = 512 << 20;
+const RESTART_PAUSE: Duration = Duration::from_millis(20);
+/// The pause after a start that failed.
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+/// A node whose metadata may be incomplete refuses to start, with this advice.
+const WIPE_ADVICE: &str = "the whole data folder aside";
+
+#[derive(Clone, Copy, Debug)]
+pub enum Port {
+    Kafka = 9092,
+    Cluster = 9093,
+    Admin = 9094,
+    Replica = 9095,
+}
+
+pub struct Node {
+    pub id: i32,
+    pub roles: Roles,
+    pub host: Host,
+    pub rack: Option<String>,
+    /// The mounts: `data`, and one for each log directory.
+    pub disks: Vec<String>,
+    sync_time: Duration,
+    config: RefCell<String>,
+    process: RefCell<Option<(ProcessId, Health)>>,
+    /// The reasons why the supervisor must not start the node now.
+    holds: Cell<usize>,
+    /// Whether a disk has failed, so that the node may end by itself.
+    pub may_fail: Cell<bool>,
+    /// How the next process dies, and after how many changes of its disks.
+    pub next_death: Cell<Option<(u64, Death)>>,
+}
+
+/// Keeps a node down once its process has ended, until this is dropped.
+pub struct Hold(Rc<Node>);
+
+impl Node {
+    pub(super) fn new(cluster: &str, id: i32, roles: Roles, shape: &Shape) -> Node {
+        let node = Node {
+            id,
+            roles,
+            host: Host::add(&format!("{cluster}-{id}")),
+            rack: (shape.racks > 0).then(|| format!("rack-{}", id as usize % shape.racks)),
+            disks: ["data".to_string()].into_iter().chain((1..=shape.log_disks).map(|n| format!("disk-{n}"))).collect(),
+            sync_time: Duration::from_micros(shape.sync_us),
+            config: RefCell::default(),
+            process: RefCell::default(),
+            holds: Cell::new(0),
+            may_fail: Cell::new(false),
+            next_death: Cell::new(None),
+        };
+        node.disks.iter().for_each(|name| node.replace_disk(name));
+        node
+    }
+
+    pub fn address(&self, port: Port) -> String {
+        format!("{}:{}", self.host.address(), port as u16)
+    }
+
+    pub fn is_broker(&self) -> bool {
+        self.roles != Roles::Controller
+    }
+
+    /// Returns the node's process, unless it has ended.
+    pub fn process(&self) -> Option<ProcessId> {
+        self.process.borrow().as_ref().map(|(process, _)| *process).filter(|process| process.is_alive())
+    }
+
+    /// Whether the node runs, and `/readyz` would say so.
+    pub fn is_ready(&self) -> bool {
+        self.process().is_some_and(|process| !process.is_paused()) && self.state() == "ready"
+    }
+
+    /// Returns the text of `/readyz`, or "down".
+    pub fn state(&self) -> String {
+        let health =
+            self.process.borrow().as_ref().filter(|(process, _)| process.is_alive()).map(|(_, health)| health.watch());
+        health.map_or_else(|| "down".to_string(), |health| health.borrow().to_string())
+    }
+
+    pub fn hold_down(self: &Rc<Self>) -> Hold {
+        self.holds.set(self.holds.get() + 1);
+        Hold(self.clone())
+    }
+
+    /// Kills the process, or cuts the power. The supervisor starts the node again unless it is held down.
+    pub fn die(&self, death: Death) {
+        let last = self.process.borrow().as_ref().map(|(process, _)| *process);
+        last.into_iter().for_each(|process| process.die(death));
+    }
+
+    /// Mounts an empty disk. The node must be down.
+    pub fn replace_disk(&self, name: &str) {
+        let mount = Mount { total_bytes: DISK_BYTES, sync_time: self.sync_time, ..Mount::default() };
+        disk::of(self.host, |disk| disk.mount(name, mount));
+    }
+
+    pub(super) fn write_config(&self, controllers: &[String], shape: &Shape) {
+        let roles = match self.roles {
+            Roles::Both => &["broker", "controller"][..],
+            Roles::Broker => &["broker"],
+            Roles::Controller => &["controller"],
+        };
+        let mut text = format!("node_id = {}\ndata_dir = \"/data/highwater\"\n", self.id);
+        let _ = writeln!(text, "roles = {roles:?}\ncontrollers = {controllers:?}");
+        if self.disks.len() > 1 {
+            let _ = writeln!(
+                text,
+                "log_dirs = {:?}",
+                Vec::from_iter(self.disks[1..].iter().map(|name| format!("/{name}")))
+            );
+        }
+        self.rack.iter().for_each(|rack| text += &format!("rack = {rack:?}\n"));
+        let listeners = [
+            ("listeners.plaintext", Port::Kafka),
+            ("cluster_listener", Port::Cluster),
+            ("admin_listener", Port::Admin),
+            ("replica_listener", Port::Replica),
+        ];
+        for (name, port) in listeners {
+            let _ = writeln!(text, "[{name}]\nbind = {:?}", self.address(port));
+        }
+        text += "[kafka]\n";
+        shape.configs.iter().for_each(|(name, value)| text += &format!("{name:?} = {value:?}\n"));
+        self.config.replace(text);
+    }
+
+    /// Keeps the node running. A node that ends by itself fails the run, unless one of its disks has failed.
+    pub(super) async fn supervise(self: Rc<Self>) {
+        loop {
+            machine::sleep(RESTART_PAUSE).await;
+            if self.holds.get() > 0 {
+                continue;
+            }
+            let Ending::Exited(Err(why)) = self.start().ended().await else { continue };
+            trace::tell(format_args!("{} has ended: {why}", self.host));
+            if !self.may_fail.get() && !self.is_new_on_a_full_disk() {
+                report::fail("node ended", format_args!("{}: {why}", self.host));
+            }
+            if why.contains(WIPE_ADVICE) {
+                trace::tell(format_args!("{} gets an empty data disk, as it has advised", self.host));
+                self.replace_disk("data");
+            }
+            machine::sleep(FAILURE_PAUSE).await;
+        }
+    }
+
+    /// A node that has run keeps a reserve for its metadata. A new one says that it finds no space, and ends.
+    fn is_new_on_a_full_disk(&self) -> bool {
+        let store = Path::new("/data/highwater/metadata/db");
+        disk::of(self.host, |disk| disk.mounts[0].foreign_bytes > 0 && disk.content(store, false).is_empty())
+    }
+
+    fn start(&self) -> ProcessId {
+        let (text, health) = (self.config.borrow().clone(), Health::default());
+        let own = health.clone();
+        let process = ProcessId::spawn(self.host, async move || {
+            let config = NodeConfig::load(Some((Path::new("highwater.toml"), &text)), [], &[]);
+            let stop = Box::pin(ProcessId::current().stop_requested());
+            highwater_broker::run(config.map_err(|error| error.to_string())?, own, stop)
+                .await
+                .map_err(|error| error.to_string())
+        });
+        self.next_death.take().into_iter().for_each(|(changes, death)| process.die_after(changes, death));
+        self.process.replace(Some((process, health)));
+        process
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.holds.set(self.0.holds.get() - 1);
+    }
+}

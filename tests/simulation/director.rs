@@ -1,0 +1,70 @@
+//! Plays one plan, from the start of the nodes to their clean stop.
+
+use crate::cluster::Cluster;
+use crate::machine::{self, network};
+use crate::plan::Plan;
+use crate::plan::shape::{Roles, Shape};
+use crate::run::{Phase, Run, within};
+use crate::{checks, faults, workloads};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::{JoinHandle, spawn_local};
+
+const PREPARING_MAX: Duration = Duration::from_secs(60);
+/// The time for the workloads to read back and check, and again for their finales.
+const FINISHING_MAX: Duration = Duration::from_secs(300);
+
+pub async fn play(plan: Plan) {
+    let run = start_clusters(plan).await;
+    let workloads = Vec::from_iter(workloads::of(&run.plan).map(|workload| spawn_local((workload.play)(run.clone()))));
+    wait_for(&run, &workloads, Some(Phase::Faults), PREPARING_MAX).await;
+
+    run.begin(Phase::Faults);
+    let (faults, lasting) = faults::start(&run);
+    machine::sleep(Duration::from_secs(run.plan.seconds)).await;
+
+    run.begin(Phase::Healing);
+    faults.healed().await;
+    if lasting.leaves_a_majority(&run) {
+        checks::progress(&run, "while one node stays broken").await;
+    }
+    lasting.heal().await;
+    checks::progress(&run, "after all faults were healed").await;
+
+    run.begin(Phase::Stopping);
+    wait_for(&run, &workloads, Some(Phase::Finale), FINISHING_MAX).await;
+    for cluster in run.clusters() {
+        checks::agreement(cluster).await;
+    }
+
+    run.begin(Phase::Finale);
+    wait_for(&run, &workloads, None, FINISHING_MAX).await;
+    for cluster in run.clusters() {
+        checks::clean_stop(cluster).await;
+    }
+}
+
+async fn start_clusters(plan: Plan) -> Rc<Run> {
+    network::set_latency(Duration::from_micros(plan.shape.latency_us));
+    let mut shape = plan.shape.clone();
+    workloads::of(&plan).for_each(|workload| (workload.configure)(&mut shape.configs));
+    let of_mirror = Shape { nodes: vec![Roles::Both; 3], ..plan.shape.clone() };
+    let cluster = Cluster::start("node", shape);
+    let mirror = plan.has_workload("link").then(|| Cluster::start("mirror", of_mirror));
+    let run = Run::new(plan, cluster, mirror);
+    for cluster in run.clusters() {
+        checks::ready(cluster).await;
+    }
+    run
+}
+
+/// Waits until each workload has returned, or waits for `phase`.
+async fn wait_for(run: &Run, workloads: &[JoinHandle<()>], phase: Option<Phase>, deadline: Duration) {
+    within(deadline, format_args!("the workloads did not finish the phase {:?}", run.phase()), async || {
+        let busy = run.plan.workloads.iter().zip(workloads).filter(|(_, task)| !task.is_finished());
+        let busy = Vec::from_iter(busy.map(|(name, _)| name));
+        let waiting = phase.map_or(0, |phase| run.waiting_for(phase));
+        if busy.len() <= waiting { Ok(()) } else { Err(format!("{busy:?} still run, and {waiting} of them wait")) }
+    })
+    .await;
+}

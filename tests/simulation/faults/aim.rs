@@ -1,0 +1,66 @@
+//! Finds the nodes and hosts that a planned fault means at this moment.
+
+use crate::cluster::Cluster;
+use crate::cluster::node::Node;
+use crate::machine::host::Host;
+use crate::machine::{self, trace};
+use crate::plan::fault::{Fault, Target};
+use crate::report;
+use crate::run::Run;
+use chaos_checker::chance::Random;
+use std::rc::Rc;
+
+pub(super) struct Aimed {
+    pub fault: Fault,
+    pub cluster: Rc<Cluster>,
+    /// The nodes among `on`.
+    pub nodes: Vec<Rc<Node>>,
+    pub on: Vec<Host>,
+    pub to: Vec<Host>,
+    /// The fault's own chance, which stays the same when other faults leave the plan.
+    pub chance: Random,
+}
+
+impl Aimed {
+    pub(super) async fn new(run: &Run, fault: Fault) -> Aimed {
+        let mut clusters = Vec::from_iter(run.clusters().cloned());
+        let cluster = clusters.remove(usize::from(fault.mirror).min(clusters.len() - 1));
+        let mut chance = machine::stream(&format!("{} at {}", fault.kind, fault.at_ms));
+        let targets = || fault.on.iter().chain(&fault.to);
+        let mut controller = chance.choose(&cluster.nodes()).id;
+        if targets().any(|target| *target == Target::Controller) {
+            controller = cluster.describe().await.and_then(|view| view.controller).unwrap_or(controller);
+        }
+        let is_named = |node: &Node, target: &Target| {
+            *target == Target::Node(node.id) || (*target == Target::Controller && node.id == controller)
+        };
+        let hosts_of = |target: &Target| -> Vec<Host> {
+            let mut nodes = cluster.nodes();
+            match target {
+                Target::Clients => return run.client_hosts(),
+                Target::FirstClient => return run.client_hosts()[..1].to_vec(),
+                Target::OtherCluster => nodes = clusters.iter().flat_map(|other| other.nodes()).collect(),
+                Target::Others => nodes.retain(|node| !targets().any(|target| is_named(node, target))),
+                named => nodes.retain(|node| is_named(node, named)),
+            }
+            nodes.iter().map(|node| node.host).collect()
+        };
+        let [on, to] = [&fault.on, &fault.to].map(|targets| Vec::from_iter(targets.iter().flat_map(hosts_of)));
+        let nodes = cluster.nodes().into_iter().filter(|node| on.contains(&node.host)).collect();
+        Aimed { fault, cluster, nodes, on, to, chance }
+    }
+
+    /// Tells the story of the fault, and counts it as played.
+    pub(super) fn announce(&self, detail: &str) {
+        report::count_fault(self.fault.kind);
+        trace::tell(format_args!("FAULT {}{detail}", self.name()));
+    }
+
+    pub(super) fn name(&self) -> String {
+        let names = |hosts: &[Host]| Vec::from_iter(hosts.iter().map(Host::to_string)).join(", ");
+        let sides = [(" on ", &self.on), (" to ", &self.to)].into_iter().filter(|(_, hosts)| !hosts.is_empty());
+        let sides = String::from_iter(sides.map(|(word, hosts)| format!("{word}{}", names(hosts))));
+        let amount = if self.fault.amount == 0 { String::new() } else { format!(" ({})", self.fault.amount) };
+        format!("{}{amount}{sides}", self.fault.kind)
+    }
+}

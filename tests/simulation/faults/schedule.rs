@@ -1,0 +1,65 @@
+//! Starts each fault at its time, and ends it.
+
+use super::aim::Aimed;
+use super::inject;
+use crate::machine;
+use crate::plan::fault::{Fault, Target};
+use crate::plan::shape::Roles;
+use crate::run::{Phase, Run};
+use futures::future::{Either, select};
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_local};
+
+pub struct Faults(Vec<JoinHandle<()>>);
+
+/// The plan's lasting fault, if it has one.
+pub struct Lasting(oneshot::Sender<()>, Faults);
+
+/// Starts the faults. They end by themselves, and at the latest when the healing begins.
+pub fn start(run: &Rc<Run>) -> (Faults, Lasting) {
+    let faults = run.plan.faults.iter().map(|fault| {
+        let (own, lasts) = (run.clone(), Duration::from_millis(fault.for_ms));
+        spawn_local(play(run.clone(), fault.clone(), async move {
+            select(pin!(machine::sleep(lasts)), pin!(own.reaches(Phase::Healing))).await;
+        }))
+    });
+    let (end, ended) = oneshot::channel();
+    let lasting = run
+        .plan
+        .lasting
+        .clone()
+        .map(|fault| spawn_local(play(run.clone(), fault, async { ended.await.unwrap_or(()) })));
+    (Faults(faults.collect()), Lasting(end, Faults(lasting.into_iter().collect())))
+}
+
+async fn play(run: Rc<Run>, fault: Fault, end: impl Future<Output = ()>) {
+    let due = machine::sleep(Duration::from_millis(fault.at_ms));
+    if let Either::Left(_) = select(pin!(due), pin!(run.reaches(Phase::Healing))).await {
+        inject::play(Aimed::new(&run, fault).await, end).await;
+    }
+}
+
+impl Faults {
+    pub async fn healed(self) {
+        futures::future::join_all(self.0).await;
+    }
+}
+
+impl Lasting {
+    /// Whether the other nodes have a quorum and all acknowledged data, so that clients must get on.
+    pub fn leaves_a_majority(&self, run: &Run) -> bool {
+        let Some(Fault { on, .. }) = &run.plan.lasting else { return false };
+        let [Target::Node(id)] = on[..] else { return false };
+        let is_only_voter = |roles| roles != Roles::Broker && run.cluster.shape.voters() < 3;
+        let is_spare = run.cluster.node(id).is_some_and(|node| !is_only_voter(node.roles));
+        is_spare && run.cluster.node_at_risk().is_none_or(|at_risk| at_risk == id)
+    }
+
+    pub async fn heal(self) {
+        drop(self.0);
+        self.1.healed().await;
+    }
+}

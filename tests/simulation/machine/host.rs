@@ -1,0 +1,104 @@
+//! A machine: a name, an address, two clocks and a power switch. Its disks are in `disk`.
+
+use super::{native, queue};
+use std::cell::RefCell;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+/// The wall clock at the beginning of every run: 2027-01-01.
+const FIRST_WALL_MS: i64 = 1_798_761_600_000;
+/// A host has been up for this long, so that code may subtract from its monotonic clock.
+const UPTIME: Duration = Duration::from_secs(30 * 86_400);
+const MILLION: i64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Host(pub(super) usize);
+
+struct State {
+    name: String,
+    is_powered: bool,
+    /// The monotonic clock showed `shown` at the true time `since`.
+    shown: Duration,
+    since: Duration,
+    drift_ppm: i64,
+    wall_offset_ms: i64,
+}
+
+thread_local! {
+    static HOSTS: RefCell<Vec<State>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Host {
+    pub fn add(name: &str) -> Host {
+        let (name, since) = (name.to_string(), Duration::ZERO);
+        HOSTS.with_borrow_mut(|hosts| {
+            hosts.push(State { name, is_powered: true, shown: since, since, drift_ppm: 0, wall_offset_ms: 0 });
+            Host(hosts.len() - 1)
+        })
+    }
+
+    pub fn all() -> impl Iterator<Item = Host> + Clone {
+        (0..HOSTS.with_borrow(Vec::len)).map(Host)
+    }
+
+    pub(super) fn with_address(address: IpAddr) -> Option<Host> {
+        Host::all().find(|host| host.address() == address)
+    }
+
+    pub fn address(self) -> IpAddr {
+        Ipv4Addr::new(10, 0, 0, u8::try_from(self.0).expect("a run has fewer than 256 hosts")).into()
+    }
+
+    pub(super) fn is_powered(self) -> bool {
+        self.with(|state| state.is_powered)
+    }
+
+    pub(super) fn set_powered(self, is_powered: bool) {
+        self.with(|state| state.is_powered = is_powered);
+    }
+
+    /// Moves the wall clock, forward or back. The monotonic clock stays.
+    pub fn jump_wall_clock(self, by_ms: i64) {
+        self.with(|state| state.wall_offset_ms += by_ms);
+    }
+
+    /// Lets both clocks run faster or slower than true time, by parts in a million.
+    pub fn set_drift(self, drift_ppm: i64) {
+        assert!(drift_ppm > -MILLION, "a monotonic clock goes forward");
+        self.with(|state| (state.shown, state.since, state.drift_ppm) = (state.elapsed(), queue::now(), drift_ppm));
+    }
+
+    /// Converts a span on this host's clock to true time, rounded up.
+    pub(super) fn true_span(self, span: Duration) -> Duration {
+        let rate = self.with(|state| MILLION + state.drift_ppm) as u128;
+        Duration::from_nanos((span.as_nanos() * MILLION as u128).div_ceil(rate) as u64)
+    }
+
+    /// Lets the C library show this host's clocks.
+    pub(super) fn show_clocks(self) {
+        let (elapsed, offset_ms) = self.with(|state| (state.elapsed(), state.wall_offset_ms));
+        native::set_clocks(UPTIME + elapsed, Duration::from_millis((FIRST_WALL_MS + offset_ms) as u64) + elapsed);
+    }
+
+    fn with<T>(self, work: impl FnOnce(&mut State) -> T) -> T {
+        HOSTS.with_borrow_mut(|hosts| work(&mut hosts[self.0]))
+    }
+}
+
+impl State {
+    fn elapsed(&self) -> Duration {
+        let span = queue::now() - self.since;
+        if self.drift_ppm == 0 {
+            return self.shown + span;
+        }
+        self.shown
+            + Duration::from_nanos((span.as_nanos() * (MILLION + self.drift_ppm) as u128 / MILLION as u128) as u64)
+    }
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.with(|state| state.name.clone()))
+    }
+}

@@ -1,0 +1,146 @@
+//! Connects `platform` and the nodes' log to the simulated machine.
+
+use super::queue;
+use super::{bucket, disk, socket, thread, trace};
+use futures::future::BoxFuture;
+use highwater_platform::disk::system::FileSystem;
+use highwater_platform::simulated::seam::{self, Listener, Simulator, Socket};
+use object_store::ObjectStore;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Instant;
+use tokio::runtime::Handle;
+use tracing::field::{Field, Visit};
+use tracing::{Level, Metadata, Subscriber};
+use tracing_subscriber::filter::{Targets, filter_fn};
+use tracing_subscriber::layer::{self, Layer, SubscriberExt};
+
+/// The ways in which the nodes of a run differ from real ones.
+pub struct Variation {
+    pub bug: Option<&'static str>,
+    pub limits: BTreeMap<String, u64>,
+}
+
+/// The names of rare branches, each with a part of its log line.
+type Branches = &'static [(&'static str, &'static str)];
+
+thread_local! {
+    static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Makes this process a simulation. Lines of the log that pass `shown` are printed, and change nothing.
+pub fn install(variation: Variation, branches: Branches, shown: Targets) {
+    seam::install(Box::leak(Box::new(variation)));
+    let filter =
+        filter_fn(move |line| line.is_event() && (is_told(line) || shown.would_enable(line.target(), line.level())));
+    let subscriber = tracing_subscriber::registry().with(Log(branches)).with(filter);
+    tracing::subscriber::set_global_default(subscriber).expect("a process runs one simulation");
+}
+
+/// Returns how often the run has reached each rare branch.
+pub fn reached() -> BTreeMap<&'static str, u64> {
+    REACHED.with_borrow(Clone::clone)
+}
+
+impl Simulator for Variation {
+    fn file_system(&self) -> &'static dyn FileSystem {
+        &disk::calls::Calls
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        socket::listen(address)
+    }
+
+    fn dial(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Socket>>> {
+        Box::pin(socket::dial(address))
+    }
+
+    fn bucket(&self, url: &str) -> Arc<dyn ObjectStore> {
+        bucket::open(url)
+    }
+
+    fn spawn_thread(&self, name: &str, body: Box<dyn FnOnce() + Send>) -> usize {
+        thread::spawn(name, body)
+    }
+
+    fn thread_number(&self) -> Option<usize> {
+        thread::current()
+    }
+
+    fn block(&self, deadline: Option<Instant>, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>) {
+        thread::block(deadline, poll);
+    }
+
+    fn let_others_run(&self) {
+        thread::let_others_run();
+    }
+
+    fn start_runtime(&self, life: BoxFuture<'static, ()>) -> Handle {
+        queue::running().start_side_runtime(life)
+    }
+
+    fn process_number(&self) -> usize {
+        queue::running().0
+    }
+
+    fn request_stop(&self) {
+        queue::running().request_stop();
+    }
+
+    fn bug(&self) -> Option<&'static str> {
+        self.bug
+    }
+
+    fn limit(&self, name: &'static str) -> Option<u64> {
+        self.limits.get(name).copied()
+    }
+
+    fn reached(&self, branch: &'static str) {
+        count(branch);
+    }
+}
+
+fn count(branch: &'static str) {
+    if queue::running().is_alive() {
+        REACHED.with_borrow_mut(|reached| *reached.entry(branch).or_default() += 1);
+    }
+}
+
+/// Whether a line belongs to the story: it would be in a real node's log.
+fn is_told(line: &Metadata<'_>) -> bool {
+    line.target().starts_with("highwater") && *line.level() <= Level::INFO
+}
+
+struct Log(Branches);
+
+impl<S: Subscriber> Layer<S> for Log {
+    fn on_event(&self, event: &tracing::Event<'_>, _: layer::Context<'_, S>) {
+        let line = event.metadata();
+        let mut text = Text(format!("{} {}:", line.level(), line.target().trim_start_matches("highwater::")));
+        event.record(&mut text);
+        if !is_told(line) {
+            return trace::show(text.0);
+        }
+        self.0
+            .iter()
+            .filter(|(_, sign)| !sign.is_empty() && text.0.contains(sign))
+            .for_each(|(branch, _)| count(branch));
+        trace::tell(text.0);
+    }
+}
+
+struct Text(String);
+
+impl Visit for Text {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let _ = match field.name() {
+            "message" => write!(self.0, " {value:?}"),
+            name => write!(self.0, " {name}={value:?}"),
+        };
+    }
+}

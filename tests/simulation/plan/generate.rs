@@ -1,0 +1,104 @@
+//! A whole plan, and how a seed makes it. Each seed switches other kinds of faults and workloads on, so that one kind
+//! does not hide what another would find.
+
+use super::fault::{self, Fault, Kind};
+use super::shape::Shape;
+use anyhow::ensure;
+use chaos_checker::chance::Random;
+use clap::{Args, ValueEnum};
+use highwater_platform::bugs;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    /// Decides all that the plan leaves open: each delay, each torn write, each choice of a client.
+    pub seed: u64,
+    /// The simulated time during which faults come.
+    pub seconds: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bug: Option<String>,
+    pub workloads: Vec<String>,
+    pub shape: Shape,
+    /// A fault of one node that stays while the others are healed. Clients must make progress beside it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lasting: Option<Fault>,
+    #[serde(default)]
+    pub faults: Vec<Fault>,
+}
+
+/// The parts of a plan that the command line may choose in the seed's place.
+#[derive(Args, Clone, Debug, Default)]
+pub struct Choices {
+    /// Simulated seconds of faults
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    pub seconds: Option<u64>,
+    /// Run these workloads, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    pub workloads: Option<Vec<String>>,
+    /// Make only these kinds of faults, separated by commas; without a value, none
+    #[arg(long, value_delimiter = ',', value_name = "KINDS", num_args = 0..=1, hide_possible_values = true)]
+    pub faults: Option<Vec<Kind>>,
+    /// Give all nodes this deliberate bug
+    #[arg(long, value_parser = bugs::NAMES.map(|(name, _)| name))]
+    pub bug: Option<String>,
+}
+
+impl Plan {
+    /// Makes the plan of a seed. `workloads` are the names among which it chooses.
+    pub fn generate(seed: u64, choices: &Choices, workloads: &[&str]) -> Plan {
+        let mut chance = Random::new(seed);
+        let (shape, seconds) = (Shape::generate(&mut chance), *chance.choose(&[10, 20, 30, 60]));
+        let count = *chance.choose(&[1, 1, 2, 2, 3, 4]);
+        let workloads = Vec::from_iter(chance.some(workloads, count).into_iter().map(String::from));
+        let workloads = choices.workloads.clone().unwrap_or(workloads);
+        let (seconds, has) = (choices.seconds.unwrap_or(seconds), |name: &str| workloads.iter().any(|one| one == name));
+
+        let (of_bucket, others): (Vec<Kind>, Vec<Kind>) =
+            Kind::value_variants().iter().partition(|kind| kind.is_of_bucket());
+        let count = *chance.choose(&[2, 3, 5, 8, others.len()]);
+        let mut kinds = chance.some(&others, count);
+        kinds.extend(chance.some(&of_bucket, if has("tier") { count.div_ceil(3) } else { 0 }));
+        let kinds = choices.faults.clone().unwrap_or(kinds);
+        let faults = fault::generate(&mut chance, &kinds, &shape, seconds, has("link"));
+        let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
+        Plan { seed, seconds, bug: choices.bug.clone(), workloads, shape, lasting, faults }
+    }
+
+    /// Replaces the parts of a written plan that the command line has chosen.
+    pub fn choose(&mut self, choices: &Choices) {
+        self.seconds = choices.seconds.unwrap_or(self.seconds);
+        self.bug = choices.bug.clone().or(self.bug.take());
+        choices.workloads.iter().for_each(|workloads| self.workloads.clone_from(workloads));
+        let is_chosen = |fault: &Fault| choices.faults.as_ref().is_none_or(|kinds| kinds.contains(&fault.kind));
+        self.faults.retain(is_chosen);
+        self.lasting.take_if(|fault| !is_chosen(fault));
+    }
+
+    /// Refuses a plan that cannot be played.
+    pub fn check(&self, workloads: &[&str]) -> anyhow::Result<()> {
+        for (place, name) in self.workloads.iter().enumerate() {
+            ensure!(workloads.contains(&name.as_str()), "{name:?} is no workload; use {}", workloads.join(", "));
+            ensure!(!self.workloads[..place].contains(name), "the workload {name} is named twice");
+        }
+        ensure!(!self.workloads.is_empty(), "a plan needs a workload, or it would check nothing");
+        ensure!(self.seed < 1 << 62, "a seed is a number from 0 to 2^62 - 1");
+        ensure!((1..=3_600).contains(&self.seconds), "a plan lasts from 1 to 3600 seconds");
+        let is_known = |bug: &String| bugs::NAMES.iter().any(|(name, _)| name == bug);
+        ensure!(self.bug.iter().all(is_known), "the plan names an unknown bug; --help lists them");
+        self.shape.check()?;
+        self.faults.iter().chain(&self.lasting).try_for_each(Fault::check)
+    }
+
+    pub fn has_workload(&self, name: &str) -> bool {
+        self.workloads.iter().any(|workload| workload == name)
+    }
+
+    pub fn has_fault(&self, kind: Kind) -> bool {
+        self.faults.iter().chain(&self.lasting).any(|fault| fault.kind == kind)
+    }
+
+    pub fn to_toml(&self) -> String {
+        toml::to_string(self).expect("a plan has only tables, lists, texts and numbers")
+    }
+}

@@ -1,0 +1,126 @@
+//! The nodes of a cluster, their machines and their configs.
+
+use anyhow::ensure;
+use chaos_checker::chance::Random;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub type Configs = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Shape {
+    /// The nodes with the ids 1, 2, 3 and so on. The controllers come first.
+    pub nodes: Vec<Roles>,
+    /// The nodes are spread over so many racks. 0 means that they name none.
+    pub racks: usize,
+    /// The log directories of each node, each on its own disk. 0 means that the logs lie in the data directory.
+    pub log_disks: usize,
+    pub latency_us: u64,
+    pub sync_us: u64,
+    /// Broker configs.
+    pub configs: Configs,
+    /// The values of `simulated::limit`.
+    pub limits: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Roles {
+    Both,
+    Broker,
+    Controller,
+}
+
+/// The values among which a seed chooses. The first of each is the most likely.
+const CONFIGS: &[(&str, &[&str])] = &[
+    ("auto.create.topics.enable", &["false"]),
+    ("broker.heartbeat.interval.ms", &["100", "200"]),
+    ("broker.session.timeout.ms", &["1500", "800", "3000"]),
+    ("group.initial.rebalance.delay.ms", &["0", "300"]),
+    ("highwater.balance.enable", &["false"]),
+    ("highwater.durability", &["sync", "sync", "page-cache"]),
+    ("highwater.flush.threads", &["1", "4"]),
+    ("highwater.isolated.close.ms", &["2000", "0", "10000"]),
+    ("highwater.scrub.interval.ms", &["10000", "2000"]),
+    ("log.index.interval.bytes", &["4096", "100"]),
+    ("log.preallocate", &["false", "false", "true"]),
+    ("log.retention.check.interval.ms", &["1000", "300"]),
+    ("log.segment.bytes", &["8192", "1024", "65536", "4194304"]),
+    ("offsets.topic.num.partitions", &["2", "1", "5"]),
+    ("offsets.topic.segment.bytes", &["8192", "1024", "1048576"]),
+    ("replica.fetch.max.bytes", &["1048576", "1024"]),
+    ("replica.lag.time.max.ms", &["2000", "600", "5000"]),
+    ("transaction.state.log.num.partitions", &["2", "1", "5"]),
+];
+
+const LIMITS: &[(&str, &[u64])] = &[
+    ("hashed entries", &[10]),
+    ("honours syncfs", &[1, 0]),
+    ("journal bytes", &[256 << 10, 128 << 10, 1 << 20]),
+    ("kept entries", &[5, 0, 100]),
+    ("logs that share syncs", &[256, 2]),
+    ("open files", &[1 << 20, 64]),
+    ("snapshot entries", &[30, 10, 10_000]),
+];
+
+impl Shape {
+    pub(super) fn generate(chance: &mut Random) -> Shape {
+        use Roles::{Both, Broker, Controller};
+        let layouts: [&[(Roles, usize)]; 7] = [
+            &[(Both, 3)],
+            &[(Both, 3), (Broker, 1)],
+            &[(Both, 3), (Broker, 2)],
+            &[(Both, 5)],
+            &[(Controller, 1), (Broker, 3)],
+            &[(Controller, 3), (Broker, 3)],
+            &[(Controller, 3), (Broker, 4)],
+        ];
+        let nodes = mostly_first(chance, &layouts).iter().flat_map(|(roles, count)| vec![*roles; *count]).collect();
+        let mut configs: Configs =
+            CONFIGS.iter().map(|(name, values)| (name.to_string(), mostly_first(chance, values).to_string())).collect();
+        let racks = mostly_first(chance, &[0, 2, 3]);
+        if racks > 0 {
+            let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+            configs.insert("replica.selector.class".into(), selector.into());
+        }
+        Shape {
+            nodes,
+            racks,
+            log_disks: mostly_first(chance, &[0, 1, 2, 3]),
+            latency_us: mostly_first(chance, &[200, 30, 2_000]),
+            sync_us: mostly_first(chance, &[500, 50, 8_000]),
+            configs,
+            limits: LIMITS.iter().map(|(name, values)| (name.to_string(), mostly_first(chance, values))).collect(),
+        }
+    }
+
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        let brokers = self.nodes.iter().filter(|roles| **roles != Roles::Controller).count();
+        ensure!(
+            brokers >= 3 && self.voters() >= 1 && self.nodes.len() <= 20,
+            "a cluster has 3 to 20 nodes, with three brokers and a controller at least"
+        );
+        ensure!(self.log_disks <= 8, "a node has 8 log_disks at most");
+        ensure!(self.latency_us.max(self.sync_us) <= 100_000, "latency_us and sync_us are 100000 at most");
+        for name in self.limits.keys() {
+            ensure!(LIMITS.iter().any(|(known, _)| known == name), "{name:?} is no limit that a plan can set");
+        }
+        Ok(())
+    }
+
+    /// Whether records count as held before they are synced. A power cut then takes data from a node.
+    pub fn is_page_cache(&self) -> bool {
+        self.configs.get("highwater.durability").is_some_and(|durability| durability == "page-cache")
+    }
+
+    /// Returns the number of the first voters.
+    pub fn voters(&self) -> usize {
+        self.nodes.iter().filter(|roles| **roles != Roles::Broker).count()
+    }
+}
+
+/// Returns the first value one time in three, and any value otherwise.
+pub fn mostly_first<T: Copy>(chance: &mut Random, values: &[T]) -> T {
+    if chance.one_in(3) { values[0] } else { *chance.choose(values) }
+}

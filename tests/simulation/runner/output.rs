@@ -1,0 +1,93 @@
+//! Prints the report of one run, and the sum of many.
+
+use crate::branches;
+use crate::plan::Plan;
+use crate::plan::shape::Roles;
+use crate::report::{Failure, Report};
+use std::collections::BTreeMap;
+
+pub(super) fn plan(plan: &Plan) {
+    let brokers = plan.shape.nodes.iter().filter(|roles| **roles != Roles::Controller).count();
+    let (nodes, voters, faults) = (plan.shape.nodes.len(), plan.shape.voters(), plan.faults.len());
+    println!(
+        "seed {}: {nodes} nodes (brokers: {brokers}, voters: {voters}), {faults} faults in {} s",
+        plan.seed, plan.seconds
+    );
+    println!("workloads: {}", plan.workloads.join(", "));
+}
+
+/// Prints only what is the same each time, so that two runs of a seed print the same bytes.
+pub(super) fn report(plan: &Plan, report: &Report, has_told_story: bool) {
+    if let Some(failure) = report.failure.as_ref().filter(|failure| !has_told_story && !failure.story.is_empty()) {
+        println!("the last events:\n{}", failure.story.join("\n"));
+    }
+    println!("faults: {}", list(&report.faults));
+    println!("checked: {}", list(&report.work));
+    println!("rare branches: {}", list(&report.branches));
+    match &report.failure {
+        None => println!("passed, after {:.1} simulated seconds", report.simulated_ms as f64 / 1_000.0),
+        Some(Failure { invariant, evidence, .. }) => {
+            println!(
+                "FAILED at {:.3} s with seed {}: {invariant}\n  {evidence}",
+                report.simulated_ms as f64 / 1_000.0,
+                plan.seed
+            );
+        }
+    }
+    println!("hash {:016x}", report.hash);
+}
+
+/// Returns the invariant and the beginning of the evidence.
+pub(super) fn one_line(failure: &Failure) -> String {
+    let evidence = failure.evidence.lines().take(2).collect::<Vec<_>>().join(" ");
+    format!("{}: {}", failure.invariant, String::from_iter(evidence.chars().take(300)))
+}
+
+fn list(counts: &BTreeMap<String, u64>) -> String {
+    let items = Vec::from_iter(counts.iter().map(|(name, count)| format!("{name} {count}")));
+    if items.is_empty() { "none".to_string() } else { items.join(", ") }
+}
+
+#[derive(Default)]
+pub(super) struct Totals {
+    pub runs: usize,
+    pub failed: usize,
+    /// Its `branches` count the runs that reached each branch.
+    sum: Report,
+}
+
+impl Totals {
+    pub(super) fn add(&mut self, report: &Report) {
+        self.runs += 1;
+        self.failed += usize::from(report.failure.is_some());
+        self.sum.simulated_ms += report.simulated_ms;
+        self.sum.cpu_ms += report.cpu_ms;
+        for (sum, counts) in [(&mut self.sum.faults, &report.faults), (&mut self.sum.work, &report.work)] {
+            counts.iter().for_each(|(name, count)| *sum.entry(name.clone()).or_default() += count);
+        }
+        report.branches.keys().for_each(|name| *self.sum.branches.entry(name.clone()).or_default() += 1);
+    }
+
+    pub(super) fn print(&self) {
+        let Report { faults, work, branches: reached, .. } = &self.sum;
+        println!(
+            "faults: {}\nchecked: {}\nruns that reached each rare branch: {}",
+            list(faults),
+            list(work),
+            list(reached)
+        );
+        let missed =
+            Vec::from_iter(branches::ALL.iter().map(|(name, _)| *name).filter(|name| !reached.contains_key(*name)));
+        println!("branches that no run reached: {}", if missed.is_empty() { "none".into() } else { missed.join(", ") });
+        let (simulated, cpu) = (self.sum.simulated_ms as f64 / 1_000.0, self.sum.cpu_ms.max(1) as f64 / 1_000.0);
+        let faults = faults.values().sum::<u64>();
+        println!(
+            "{} runs, {} failed: {faults} faults and {simulated:.0} simulated seconds in {cpu:.0} s of CPU time \
+             ({:.1} faults and {:.0} simulated seconds for each)",
+            self.runs,
+            self.failed,
+            faults as f64 / cpu,
+            simulated / cpu
+        );
+    }
+}

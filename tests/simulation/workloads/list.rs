@@ -1,0 +1,25 @@
+//! The workloads by name.
+
+use crate::plan::Plan;
+use crate::plan::shape::Configs;
+use crate::run::Run;
+use futures::future::LocalBoxFuture;
+use std::rc::Rc;
+
+pub struct Workload {
+    name: &'static str,
+    /// Sets the broker configs of the first cluster that the workload needs.
+    pub configure: fn(&mut Configs),
+    pub play: fn(Rc<Run>) -> LocalBoxFuture<'static, ()>,
+}
+
+const ALL: &[Workload] =
+    &[Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) }];
+
+pub fn names() -> Vec<&'static str> {
+    ALL.iter().map(|workload| workload.name).collect()
+}
+
+pub fn of(plan: &Plan) -> impl Iterator<Item = &'static Workload> {
+    plan.workloads.iter().filter_map(|name| ALL.iter().find(|workload| workload.name == name))
+}
