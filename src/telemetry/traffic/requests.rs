@@ -106,7 +106,9 @@ static TIMES: [Padded<Shard>; SHARDS] = [const {
         stages: [const { [const { Histogram::new() }; Stage::ALL.len()] }; Api::STAGED.len() + 1],
     })
 }; SHARDS];
-static ERRORS: [[AtomicU64; CODES]; 2 * KEYS] = [const { [const { AtomicU64::new(0) }; CODES] }; 2 * KEYS];
+highwater_platform::per_process! {
+    static ERRORS: [[AtomicU64; CODES]; 2 * KEYS] = [const { [const { AtomicU64::new(0) }; CODES] }; 2 * KEYS];
+}
 static SLOW: [AtomicU64; Stage::ALL.len()] = [const { AtomicU64::new(0) }; _];
 static FAILED_FOR_CLIENTS: AtomicU64 = AtomicU64::new(0);
 

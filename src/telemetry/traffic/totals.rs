@@ -64,8 +64,10 @@ pub fn add_replication_out(bytes: u64) {
     shards::own(&COUNTERS).replication_bytes_out.fetch_add(bytes, Relaxed);
 }
 
-/// Bound: the listeners of the node's config.
-static LISTENERS: Mutex<Vec<Arc<ListenerConnections>>> = Mutex::new(Vec::new());
+// Bound: the listeners of the node's config.
+highwater_platform::per_process! {
+    static LISTENERS: Mutex<Vec<Arc<ListenerConnections>>> = Mutex::new(Vec::new());
+}
 
 pub fn listeners() -> Vec<Arc<ListenerConnections>> {
     LISTENERS.lock().clone()
