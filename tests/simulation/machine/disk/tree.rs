@@ -99,6 +99,11 @@ impl Disk {
         }
     }
 
+    /// Returns the length of a file, or 0 if there is none.
+    pub fn length(&mut self, path: &Path) -> usize {
+        self.find(path).and_then(|inode| self.file(inode)).map_or(0, |file| file.length())
+    }
+
     pub fn flip_bit(&mut self, path: &Path, position: usize, bit: u8) -> Result<()> {
         self.file(self.find(path)?).map(|file| file.flip(position, bit))
     }
