@@ -150,7 +150,8 @@ impl Node {
             }
             let Ending::Exited(Err(why)) = self.start().ended().await else { continue };
             trace::tell(format_args!("{} has ended: {why}", self.host));
-            if !self.may_fail.get() && !self.is_new_on_a_full_disk() {
+            let is_full = why.contains("No space left") || why.contains("the disk is full");
+            if !(self.may_fail.get() || (is_full && self.has_no_reserve())) {
                 report::fail("node ended", format_args!("{}: {why}", self.host));
             }
             if why.contains(WIPE_ADVICE) {
@@ -161,10 +162,9 @@ impl Node {
         }
     }
 
-    /// A node that has run keeps a reserve for its metadata. A new one says that it finds no space, and ends.
-    fn is_new_on_a_full_disk(&self) -> bool {
-        let store = Path::new("/data/highwater/metadata/db");
-        disk::of(self.host, |disk| disk.mounts[0].foreign_bytes > 0 && disk.content(store, false).is_empty())
+    /// A node may end on a full disk if it is new there, or if others have taken all that its reserve gave back.
+    fn has_no_reserve(&self) -> bool {
+        disk::of(self.host, |disk| disk.length(Path::new("/data/highwater/metadata/reserve")) == 0)
     }
 
     fn start(&self) -> ProcessId {

@@ -134,6 +134,13 @@ pub(super) fn generate(
     faults
 }
 
+/// Keeps a few of the faults, and lets each last for up to a minute.
+pub(super) fn few_and_long(chance: &mut Random, mut faults: Vec<Fault>) -> Vec<Fault> {
+    let every = faults.len().div_ceil(chance.between(1, 6) as usize).max(1);
+    faults.iter_mut().for_each(|fault| fault.for_ms = chance.between(15_000, 60_000));
+    faults.into_iter().step_by(every).collect()
+}
+
 /// Chooses a fault of one node that outlasts all others.
 pub(super) fn generate_lasting(chance: &mut Random, kinds: &[Kind], shape: &Shape, seconds: u64) -> Option<Fault> {
     let fitting = [Kind::Kill, Kind::PowerCut, Kind::Pause, Kind::Cut].into_iter().filter(|kind| kinds.contains(kind));

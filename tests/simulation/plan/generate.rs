@@ -60,7 +60,11 @@ impl Plan {
         let mut kinds = chance.some(&others, count);
         kinds.extend(chance.some(&of_bucket, if has("tier") { count.div_ceil(3) } else { 0 }));
         let kinds = choices.faults.clone().unwrap_or(kinds);
-        let faults = fault::generate(&mut chance, &kinds, &shape, seconds, has("link"));
+        let mut faults = fault::generate(&mut chance, &kinds, &shape, seconds, has("link"));
+        // A verdict on health needs time to form. A few long faults also reach the timeouts that short ones miss.
+        if chance.one_in(if has("health") { 2 } else { 12 }) {
+            faults = fault::few_and_long(&mut chance, faults);
+        }
         let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
         Plan { seed, seconds, bug: choices.bug.clone(), workloads, shape, lasting, faults }
     }

@@ -13,8 +13,10 @@ pub struct Workload {
     pub play: fn(Rc<Run>) -> LocalBoxFuture<'static, ()>,
 }
 
-const ALL: &[Workload] =
-    &[Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) }];
+const ALL: &[Workload] = &[
+    Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) },
+    Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
+];
 
 pub fn names() -> Vec<&'static str> {
     ALL.iter().map(|workload| workload.name).collect()
