@@ -26,6 +26,14 @@ pub const ALL: &[(&str, &str)] = &[
     ("damage cut off", "this log was truncated where the damage begins"),
     ("leadership given up", "fitter replicas lead where there are any"),
     ("listeners closed", "closing the client listeners"),
+    // Links.
+    ("link loses its source", "a link cannot read its source"),
+    ("mirror partition stopped", "a mirror partition stopped"),
+    ("mirror skips deleted records", "a mirror skips records that its source has deleted"),
+    ("mirror missed tombstones", "a mirror has other keys than its source"),
+    ("promotion left unfinished", "cannot end a promotion that failed"),
+    ("write after a promotion", "the source took writes after the promotion"),
+    ("reversal cuts a tail", "cut off records that were never mirrored"),
     // The control plane.
     ("snapshot installed", ""),
     ("metadata lives on its reserve", "the metadata store lives on its reserve"),

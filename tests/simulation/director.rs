@@ -48,7 +48,8 @@ async fn start_clusters(plan: Plan) -> Rc<Run> {
     network::set_latency(Duration::from_micros(plan.shape.latency_us));
     let mut shape = plan.shape.clone();
     workloads::of(&plan).for_each(|workload| (workload.configure)(&mut shape.configs));
-    let of_mirror = Shape { nodes: vec![Roles::Both; 3], ..plan.shape.clone() };
+    let mut of_mirror = Shape { nodes: vec![Roles::Both; 3], ..plan.shape.clone() };
+    workloads::link::configure(&mut of_mirror.configs);
     let cluster = Cluster::start("node", shape);
     let mirror = plan.has_workload("link").then(|| Cluster::start("mirror", of_mirror));
     let run = Run::new(plan, cluster, mirror);

@@ -16,6 +16,7 @@ pub struct Workload {
 const ALL: &[Workload] = &[
     Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) },
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
+    Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

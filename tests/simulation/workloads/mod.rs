@@ -2,6 +2,7 @@
 //! they saw. Each has its own topics, so any of them can run side by side.
 
 mod health;
+pub mod link;
 mod list;
 pub mod plain;
 
