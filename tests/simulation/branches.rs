@@ -37,6 +37,18 @@ pub const ALL: &[(&str, &str)] = &[
     // The control plane.
     ("snapshot installed", ""),
     ("metadata lives on its reserve", "the metadata store lives on its reserve"),
+    ("voters changed", "the voters of the quorum changed"),
+    ("voters not changed", "the voters of the quorum were not changed"),
+    ("controller loses its vote", "asked another voter to lead, because this controller has lost its vote"),
+    ("learner forgotten", "removed a learner from the quorum"),
+    ("empty broker stopped", "an operator removes this broker"),
+    ("replica left its broker", "removed the folder: the partition left this broker"),
+    ("replica moved between directories", "the replica has moved to this log folder"),
+    ("move between directories cancelled", "the move to another log folder was cancelled"),
+    ("replica in two directories", "two log folders hold this replica"),
+    ("balancer moves", "the balancer moves a partition"),
+    ("balancer's change not committed", "a change of the balancer was not committed"),
+    ("balancer cancels", "the balancer cancels its moves"),
     ("lost vote replaced", "this data folder votes now, in place of the lost one"),
 ];
 

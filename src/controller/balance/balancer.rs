@@ -1,6 +1,6 @@
 //! Runs the driver while this node is the controller, and answers the requests of operators.
 
-use super::driver::Driver;
+use super::driver::{Driver, paced};
 use super::health::{self, Health};
 use super::notes;
 use super::proposal::Proposal;
@@ -76,7 +76,7 @@ impl Balancer {
     async fn drive(&self) {
         let mut driver = Driver::new(&self.quorum, &self.config, &*self.replicas);
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(paced(TICK)).await;
             let activity = driver.tick().await;
             *self.activity.lock() = activity;
         }

@@ -14,7 +14,7 @@ use highwater_metadata::balance::{Activity, BalanceMove};
 use highwater_metadata::command::{Answer, Command, ReassignmentChange};
 use highwater_metadata::image::Image;
 use highwater_metadata::quorum::Quorum;
-use highwater_platform::clock;
+use highwater_platform::{clock, simulated};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -140,7 +140,7 @@ impl<'a> Driver<'a> {
             self.last_plan = None;
             return Some(format!("{others} moves of an operator or an earlier controller are under way"));
         }
-        let is_settled = now.saturating_duration_since(self.calm_since) >= SETTLE;
+        let is_settled = now.saturating_duration_since(self.calm_since) >= paced(SETTLE);
         (!is_settled).then(|| "the cluster has just changed".to_string())
     }
 
@@ -152,7 +152,7 @@ impl<'a> Driver<'a> {
             let state = format!("waiting: {gap}");
             // An empty image differs from every later one, so the next attempt comes after the least pause.
             let (image, at) = (Arc::default(), clock::now());
-            self.last_plan = Some(LastPlan { image, at, pause: PLAN_PAUSE_MIN, state: state.clone() });
+            self.last_plan = Some(LastPlan { image, at, pause: paced(PLAN_PAUSE_MIN), state: state.clone() });
             return state;
         }
         let (mut history, planned) = (std::mem::take(&mut self.history), image.clone());
@@ -174,7 +174,7 @@ impl<'a> Driver<'a> {
             }
         };
         let at = clock::now();
-        let pause = (at.saturating_duration_since(began) * PLAN_PAUSE_FACTOR).max(PLAN_PAUSE_MIN);
+        let pause = (at.saturating_duration_since(began) * PLAN_PAUSE_FACTOR).max(paced(PLAN_PAUSE_MIN));
         // After a plan with moves, the next one comes as soon as they have ended.
         self.last_plan = moves.is_empty().then(|| LastPlan { image, at, pause, state: state.clone() });
         self.history = history;
@@ -235,13 +235,18 @@ impl<'a> Driver<'a> {
     }
 }
 
+/// Returns a pause of the balancer. A simulation shortens it, so that moves begin between its faults.
+pub(super) fn paced(pause: Duration) -> Duration {
+    pause * simulated::limit("balancer pause percent", 100) as u32 / 100
+}
+
 impl LastPlan {
     fn is_outdated(&self, image: &Image, initiative: Initiative) -> bool {
         let age = clock::now().saturating_duration_since(self.at);
         match initiative {
-            Initiative::Operator => age >= PLAN_PAUSE_MIN,
+            Initiative::Operator => age >= paced(PLAN_PAUSE_MIN),
             Initiative::Balancer => {
-                age >= self.pause && (age >= PLAN_EVERY || !health::is_unchanged(&self.image, image))
+                age >= self.pause && (age >= paced(PLAN_EVERY) || !health::is_unchanged(&self.image, image))
             }
         }
     }

@@ -5,6 +5,7 @@ use crate::machine::{self, trace};
 use crate::plan::shape::{Roles, Shape};
 use highwater_proto::admin::{DescribeClusterResponse, Liveness};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,8 +22,10 @@ pub struct Cluster {
     nodes: RefCell<Vec<Rc<Node>>>,
     retired: RefCell<Vec<Hold>>,
     next_id: Cell<i32>,
-    /// The cluster ports of the first voters, as the config has them.
+    /// The cluster ports of the voters, as the config of a new node has them.
     controllers: RefCell<Vec<String>>,
+    /// The nodes that may vote, while fewer than three are sure to. The quorum cannot spare any of them.
+    needed_voters: RefCell<BTreeSet<i32>>,
     /// The node that may lack data which it has acknowledged, and the number of the faults that took it.
     at_risk: Cell<Option<(i32, usize)>>,
 }
@@ -35,7 +38,8 @@ impl Cluster {
     pub fn start(name: &str, shape: Shape) -> Rc<Cluster> {
         let nodes = Vec::from_iter((1..).zip(&shape.nodes).map(|(id, roles)| Node::new(name, id, *roles, &shape)));
         let voters = nodes.iter().filter(|node| node.roles != Roles::Broker);
-        let controllers = voters.map(|node| format!("{}@{}", node.id, node.address(Port::Cluster))).collect();
+        let needed_voters = voters.clone().map(|node| node.id).filter(|_| shape.voters() < 3).collect();
+        let controllers = voters.map(as_controller).collect();
         let cluster = Cluster {
             name: name.to_string(),
             next_id: Cell::new(nodes.len() as i32 + 1),
@@ -44,6 +48,7 @@ impl Cluster {
             nodes: RefCell::default(),
             retired: RefCell::default(),
             controllers: RefCell::new(controllers),
+            needed_voters: RefCell::new(needed_voters),
             at_risk: Cell::new(None),
         };
         nodes.into_iter().for_each(|node| drop(cluster.adopt(node)));
@@ -67,6 +72,24 @@ impl Cluster {
     pub fn retire(&self, node: &Rc<Node>) {
         self.retired.borrow_mut().push(node.hold_down());
         self.nodes.borrow_mut().retain(|other| other.id != node.id);
+    }
+
+    /// Follows a change of the voters. `certain` are sure to vote, and `possible` may, now or by a command under way.
+    /// As the manual advises, each node's config lists the other voters from then on.
+    pub fn set_voters(&self, certain: BTreeSet<i32>, possible: BTreeSet<i32>) {
+        let listed = |except: i32| {
+            let others = self.nodes().into_iter().filter(|node| possible.contains(&node.id) && node.id != except);
+            Vec::from_iter(others.map(|node| as_controller(&node)))
+        };
+        if self.controllers.replace(listed(0)) != listed(0) && possible.len() > 1 {
+            self.nodes().iter().for_each(|node| node.write_config(&listed(node.id), &self.shape));
+        }
+        self.needed_voters.replace(if certain.len() < 3 { possible } else { BTreeSet::new() });
+    }
+
+    /// Whether the quorum may lose its majority with this node.
+    pub fn needs_vote_of(&self, node: i32) -> bool {
+        self.needed_voters.borrow().contains(&node)
     }
 
     pub fn nodes(&self) -> Vec<Rc<Node>> {
@@ -94,11 +117,10 @@ impl Cluster {
     }
 
     /// Asks to take data from a node. Each record and each vote is on two disks at least, so one node at a time may lose
-    /// data, at any moment. The only voter of a cluster may not lose its metadata.
+    /// data, at any moment. A voter that the quorum cannot spare may not lose its metadata.
     pub fn risk(self: &Rc<Self>, node: &Rc<Node>, may_lose_metadata: bool) -> Option<Risk> {
         let (at_risk, faults) = self.at_risk.get().unwrap_or((node.id, 0));
-        let is_only_voter = self.shape.voters() < 3 && node.roles != Roles::Broker;
-        (at_risk == node.id && !(may_lose_metadata && is_only_voter)).then(|| {
+        (at_risk == node.id && !(may_lose_metadata && self.needs_vote_of(node.id))).then(|| {
             self.at_risk.set(Some((node.id, faults + 1)));
             Risk(self.clone(), node.clone())
         })
@@ -120,6 +142,10 @@ impl Risk {
         }
         cluster.at_risk.set(left);
     }
+}
+
+fn as_controller(node: &Node) -> String {
+    format!("{}@{}", node.id, node.address(Port::Cluster))
 }
 
 /// A ready node has registered since its loss, so its own view shows which replicas have caught up.

@@ -4,4 +4,4 @@ mod admin;
 mod members;
 pub mod node;
 
-pub use self::members::Cluster;
+pub use self::members::{Cluster, Risk};

@@ -22,10 +22,16 @@ pub(super) struct Aimed {
 }
 
 impl Aimed {
-    pub(super) async fn new(run: &Run, fault: Fault) -> Aimed {
+    pub(super) async fn new(run: &Run, mut fault: Fault) -> Aimed {
         let mut clusters = Vec::from_iter(run.clusters().cloned());
         let cluster = clusters.remove(usize::from(fault.mirror).min(clusters.len() - 1));
         let mut chance = machine::stream(&format!("{} at {}", fault.kind, fault.at_ms));
+        // A plan knows only the first nodes. Those that joined later get a share of its faults, except the lasting one.
+        let joined =
+            Vec::from_iter(cluster.nodes().into_iter().filter(|node| node.id as usize > cluster.shape.nodes.len()));
+        if matches!(fault.on[..], [Target::Node(_)]) && fault.for_ms > 0 && !joined.is_empty() && chance.one_in(4) {
+            fault.on = vec![Target::Node(chance.choose(&joined).id)];
+        }
         let targets = || fault.on.iter().chain(&fault.to);
         let mut controller = chance.choose(&cluster.nodes()).id;
         if targets().any(|target| *target == Target::Controller) {

@@ -4,7 +4,6 @@ use super::aim::Aimed;
 use super::inject;
 use crate::machine;
 use crate::plan::fault::{Fault, Target};
-use crate::plan::shape::Roles;
 use crate::run::{Phase, Run};
 use futures::future::{Either, select};
 use std::pin::pin;
@@ -53,8 +52,7 @@ impl Lasting {
     pub fn leaves_a_majority(&self, run: &Run) -> bool {
         let Some(Fault { on, .. }) = &run.plan.lasting else { return false };
         let [Target::Node(id)] = on[..] else { return false };
-        let is_only_voter = |roles| roles != Roles::Broker && run.cluster.shape.voters() < 3;
-        let is_spare = run.cluster.node(id).is_some_and(|node| !is_only_voter(node.roles));
+        let is_spare = run.cluster.node(id).is_some() && !run.cluster.needs_vote_of(id);
         is_spare && run.cluster.node_at_risk().is_none_or(|at_risk| at_risk == id)
     }
 

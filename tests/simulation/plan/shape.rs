@@ -55,6 +55,7 @@ const CONFIGS: &[(&str, &[&str])] = &[
 ];
 
 const LIMITS: &[(&str, &[u64])] = &[
+    ("balancer pause percent", &[10, 30, 100]),
     ("hashed entries", &[10]),
     ("honours syncfs", &[1, 0]),
     ("journal bytes", &[256 << 10, 128 << 10, 1 << 20]),

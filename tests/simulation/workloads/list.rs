@@ -15,6 +15,13 @@ pub struct Workload {
 
 const ALL: &[Workload] = &[
     Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) },
+    Workload { name: "topics", configure: |_| {}, play: |run| Box::pin(super::topics::play(run)) },
+    Workload { name: "operator", configure: |_| {}, play: |run| Box::pin(super::operator::play(run)) },
+    Workload {
+        name: "balancer",
+        configure: super::balancer::configure,
+        play: |run| Box::pin(super::balancer::play(run)),
+    },
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
 ];

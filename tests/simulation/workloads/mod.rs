@@ -1,9 +1,13 @@
 //! The workloads. Each is one function that prepares its topics, runs its clients through the faults, and checks what
 //! they saw. Each has its own topics, so any of them can run side by side.
 
+mod balancer;
+mod commands;
 mod health;
 pub mod link;
 mod list;
+mod operator;
 pub mod plain;
+mod topics;
 
 pub use self::list::{names, of};
