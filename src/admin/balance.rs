@@ -61,6 +61,7 @@ impl Balance for BalanceService {
         let set = [(PINNED.to_string(), pinned.then(|| "true".to_string()))].into();
         let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.clone()), set }];
         let intent = Intent::SetConfigs { changes, validate_only: false };
+        self.parts.proven_image().await?;
         let results = self.parts.submit_items(intent).await?;
         match results.into_iter().find_map(Result::err) {
             None => Ok(Response::new(SetTopicPinnedResponse {})),

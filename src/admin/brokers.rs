@@ -93,6 +93,7 @@ impl Brokers for BrokersService {
 impl BrokersService {
     /// Submits an intent and returns the refusals.
     async fn submit(&self, intent: Intent) -> Result<Vec<IntentError>, Status> {
+        self.parts.proven_image().await?;
         match self.parts.submit(intent).await? {
             IntentAnswer::Done => Ok(Vec::new()),
             IntentAnswer::Results(results) => Ok(results.into_iter().filter_map(Result::err).collect()),

@@ -58,7 +58,7 @@ impl Configs for ConfigsService {
         if let Some(edit) = edits.iter().find(|edit| change_of(edit.name) == Change::PerBroker) {
             role.require(Role::Admin, &format!("changing {}", edit.name))?;
         }
-        let image = self.parts.image();
+        let image = self.parts.proven_image().await?;
         let resource = resource(&image, topic.clone(), group, broker)?;
         let change = config_edit::change(&image, &self.parts.config.kafka, self.parts.me(), resource, &edits)
             .map_err(|error| errors::of_intent(&error))?;

@@ -32,7 +32,7 @@ impl Reassignments for ReassignmentsService {
         if changes.len() > CHANGES_MAX {
             return Err(Status::invalid_argument(format!("at most {CHANGES_MAX} changes may be asked for at a time")));
         }
-        let image = self.parts.image();
+        let image = self.parts.proven_image().await?;
         let mut wishes = Vec::with_capacity(changes.len());
         for change in &changes {
             let topic = errors::find_topic(&image, &change.topic)?;

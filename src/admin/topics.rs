@@ -69,6 +69,7 @@ impl Topics for TopicsService {
             }],
             validate_only: request.validate_only,
         };
+        self.parts.proven_image().await?;
         let outcome = self.outcome(intent).await?.ok_or_else(errors::of_mismatch)?;
         Ok(Response::new(CreateTopicResponse {
             id: outcome.id.to_string(),
@@ -79,7 +80,7 @@ impl Topics for TopicsService {
 
     async fn delete(&self, request: Request<DeleteTopicRequest>) -> Reply<DeleteTopicResponse> {
         let name = request.into_inner().name;
-        let id = errors::find_topic(&self.parts.image(), &name)?.id;
+        let id = errors::find_topic(&*self.parts.proven_image().await?, &name)?.id;
         self.outcome(Intent::DeleteTopics { topics: vec![id] }).await?;
         Ok(Response::new(DeleteTopicResponse { id: id.to_string() }))
     }
@@ -90,6 +91,7 @@ impl Topics for TopicsService {
             topics: vec![PartitionsIntent { topic, count, assignments: None }],
             validate_only,
         };
+        self.parts.proven_image().await?;
         self.outcome(intent).await?;
         Ok(Response::new(CreatePartitionsResponse {}))
     }

@@ -9,7 +9,7 @@ use highwater_controller::replica_states::ReplicaStates;
 use highwater_group::coordinator::Coordinator;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::Image;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, SubmitError};
 use highwater_metadata::quorum::Quorum;
 use highwater_mirror::sync::copier::Copier;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -82,6 +82,23 @@ impl AdminParts {
         match self.quorum.await_applied(report.committed, INTENT_TIMEOUT).await {
             true => Ok(self.image()),
             false => Err(Status::unavailable("this node's metadata is behind the controller's; retry")),
+        }
+    }
+
+    /// Returns an image with all that was committed before this call, and proves that with a Raft entry. A command that
+    /// changes something calls this first. Otherwise a node that is behind, or a deposed controller, would refuse it or
+    /// find nothing to do, from old metadata.
+    pub async fn proven_image(&self) -> Result<Arc<Image>, Status> {
+        match self.controller.submit(Intent::Barrier, INTENT_TIMEOUT).await {
+            Ok(IntentAnswer::Barrier(index)) if self.image().index >= index => Ok(self.image()),
+            Ok(_) => Err(Status::unavailable("this node's metadata is behind the controller's; retry")),
+            // A controller of release 0.2 knows no barrier. Until it is upgraded, this node's image has to do.
+            Err(SubmitError::Refused(_)) => Ok(self.image()),
+            // The barrier may be committed, but the caller has not changed anything yet.
+            Err(SubmitError::Timeout(_) | SubmitError::Unreachable(_)) => {
+                Err(errors::of_submit(&SubmitError::NoController))
+            }
+            Err(error) => Err(errors::of_submit(&error)),
         }
     }
 

@@ -48,7 +48,7 @@ impl Moves for MovesService {
         if topic.is_some() == broker.is_some() {
             return Err(Status::invalid_argument("name either a topic or a broker"));
         }
-        let image = self.parts.current_image().await?;
+        let image = self.parts.proven_image().await?;
         if let Some(name) = &topic {
             errors::find_topic(&image, name)?;
         }
@@ -103,6 +103,7 @@ impl MovesService {
         request: MoveTopicRequest,
         progress: Progress<MoveTopicResponse>,
     ) -> Result<MoveTopicResponse, Status> {
+        self.parts.proven_image().await?;
         let (plan, wishes) = self.plan(&request).await?;
         if self.parts.image().configs.is_tiered(&request.topic) {
             leaving::check(&self.tier, &request.topic, &plan.moves, &progress).await?;

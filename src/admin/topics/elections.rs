@@ -14,7 +14,7 @@ use tonic::Status;
 const PARTITIONS_MAX: usize = 50_000;
 
 pub(crate) async fn elect(parts: &AdminParts, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Status> {
-    let image = parts.image();
+    let image = parts.proven_image().await?;
     let topic = errors::find_topic(&image, &request.topic)?;
     let asked = asked(topic, request.partitions)?;
     if asked.is_empty() {

@@ -21,7 +21,7 @@ pub(crate) async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Res
     if request.before_offset.is_some_and(|offset| offset < 0) {
         return Err(Status::invalid_argument("the offset is negative; leave it out to delete all records"));
     }
-    let (image, name) = (parts.image(), &request.name);
+    let (image, name) = (parts.proven_image().await?, &request.name);
     let topic = deletion::deletable_topic(&image, &parts.config, name).map_err(|why| errors::of_purge(name, why))?;
     let numbers: BTreeSet<i32> = match request.partitions.is_empty() {
         true => (0..).take(topic.partitions.len()).collect(),
