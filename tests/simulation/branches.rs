@@ -16,6 +16,13 @@ pub const ALL: &[(&str, &str)] = &[
     ("directory offline", "goes offline; replace the disk"),
     ("directory lost", "a log folder has failed, is missing or was emptied"),
     ("log not opened", "because its log cannot be opened now"),
+    // Groups and queues.
+    ("offsets partition loaded", "loaded an offsets partition"),
+    ("group write without a response", "the metadata will show which groups' states are committed"),
+    ("group write refused", "the controller refused to commit a group's state"),
+    ("tombstones of offsets retried", "cannot delete the offsets of a deleted topic"),
+    ("share state retried", "a share group cannot "),
+    ("reset refused for dead letters", "refused to reset or delete a share group whose dead letters wait"),
     // Replication.
     ("truncation", "truncated this log to where it agrees"),
     ("election from the ELR", ""),

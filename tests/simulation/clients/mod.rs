@@ -10,6 +10,7 @@
 //! other error fails the run, because a well-behaved client must never get one.
 
 pub mod client;
+pub mod group_coordinator;
 pub mod producer;
 pub mod reader;
 mod topics;

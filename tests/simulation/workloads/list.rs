@@ -22,6 +22,8 @@ const ALL: &[Workload] = &[
         configure: super::balancer::configure,
         play: |run| Box::pin(super::balancer::play(run)),
     },
+    Workload { name: "groups", configure: super::groups::configure, play: |run| Box::pin(super::groups::play(run)) },
+    Workload { name: "queue", configure: super::queue::configure, play: |run| Box::pin(super::queue::play(run)) },
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
 ];

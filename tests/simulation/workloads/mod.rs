@@ -3,11 +3,13 @@
 
 mod balancer;
 mod commands;
+mod groups;
 mod health;
 pub mod link;
 mod list;
 mod operator;
 pub mod plain;
+mod queue;
 mod topics;
 
 pub use self::list::{names, of};
