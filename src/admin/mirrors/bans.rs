@@ -47,11 +47,11 @@ async fn lift_unneeded(
     if banned.is_empty() {
         return Ok(Vec::new());
     }
-    let image = links.parts.current_image().await.map_err(|status| status.message().to_string())?;
+    let image = links.parts.proven_image().await.map_err(|status| status.message().to_string())?;
     let mut lifted = Vec::from_iter(banned.iter().filter(|topic| !needs_ban(&image, topic)).cloned());
     bans.lift(&lifted).await.map_err(|error| error.to_string())?;
     // Another promotion may have begun meanwhile, and may have found the ban still there.
-    let image = links.parts.current_image().await.map_err(|status| status.message().to_string())?;
+    let image = links.parts.proven_image().await.map_err(|status| status.message().to_string())?;
     let needed_again = Vec::from_iter(lifted.extract_if(.., |topic| needs_ban(&image, topic)));
     if !needed_again.is_empty() {
         impose(links, link, &needed_again).await?;

@@ -114,7 +114,7 @@ fn is_mirror(topic: &MirrorTopic) -> bool {
 
 impl Chosen {
     async fn find(links: &Links, link: &str, names: &[String]) -> Result<Chosen, Status> {
-        let image = links.parts.current_image().await?;
+        let image = links.parts.proven_image().await?;
         let topics = links::topics(&image, link, names)?;
         Ok(Chosen { link: links::find(&image, link)?, topics, is_whole_link: names.is_empty() })
     }

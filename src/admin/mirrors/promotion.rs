@@ -121,7 +121,7 @@ impl Promotion<'_> {
         let failed =
             |error: CallError| format!("broker {} cannot copy group offsets: {}", error.node, error.reason().message());
         let copied: Vec<_> = copies.into_iter().map(|(_, copy)| copy.map_err(failed)).collect::<Result<_, _>>()?;
-        let image = self.links.parts.current_image().await.map_err(|status| status.message().to_string())?;
+        let image = self.links.parts.proven_image().await.map_err(|status| status.message().to_string())?;
         if leaders(&image) == Some(before) { Ok(copied) } else { Err(no_coordinator()) }
     }
 }

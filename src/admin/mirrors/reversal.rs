@@ -190,7 +190,7 @@ impl Reversal<'_> {
 
     /// Asks the leaders of all partitions. Fails if one of them does not lead in its newest epoch.
     async fn losses(&self) -> Result<Losses, Status> {
-        let (image, mut losses) = (self.links.parts.current_image().await?, Losses::default());
+        let (image, mut losses) = (self.links.parts.proven_image().await?, Losses::default());
         let mut by_leader = BTreeMap::<BrokerId, Vec<(&str, TopicPartition, Offset)>>::new();
         for (name, topic) in &self.plan.topics {
             for (index, common_end) in (0..).zip(&topic.common_ends) {

@@ -26,7 +26,7 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
     if settings.topics.is_empty() {
         return Err(Status::invalid_argument("choose topics with --topics PATTERN; '.*' stands for all"));
     }
-    let exists = links.parts.current_image().await?.mirrors.links.contains_key(&name);
+    let exists = links.parts.proven_image().await?.mirrors.links.contains_key(&name);
     if creates && exists && !replace {
         return Err(Status::already_exists(format!("link '{name}' exists already; --replace changes its settings")));
     }
@@ -59,7 +59,7 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
 
 pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<MirrorReport, Status> {
     let ReverseMirrorRequest { name, topics, settings, cut_tail: cuts_tail, cut_head: cuts_head } = request;
-    let (engine, image) = (&links.copier.engine, links.parts.current_image().await?);
+    let (engine, image) = (&links.copier.engine, links.parts.proven_image().await?);
     let given = settings.unwrap_or_default();
     let merged =
         image.mirrors.links.get(&name).map_or(given.clone(), |it| settings::merge(given.clone(), &it.settings));

@@ -19,7 +19,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn promote(links: Links, request: PromoteMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
-    let image = links.parts.current_image().await?;
+    let image = links.parts.proven_image().await?;
     let link = links::find(&image, &request.name)?;
     let was_interrupted = image.mirrors.topics_of(&link.name).any(|(_, topic)| topic.state == MirrorState::Promoting);
     let failure = match try_to_promote(&links, &link, &request).await {
@@ -104,7 +104,7 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
 /// Looks at the topics after a failure, because another run or a lost response may have promoted them. Returns a
 /// warning if all are promoted.
 async fn promoted_anyway(links: &Links, topics: &LinkTopics, error: CutoverError) -> Result<String, Status> {
-    let image = links.parts.current_image().await.unwrap_or_else(|_| links.image());
+    let image = links.parts.proven_image().await.unwrap_or_else(|_| links.image());
     let complete = MirrorState::Promoted { by_failover: false };
     let promoted =
         topics.iter().filter(|(_, (id, _))| image.mirrors.topics.get(id).is_some_and(|it| it.state == complete));
@@ -123,7 +123,7 @@ async fn promoted_anyway(links: &Links, topics: &LinkTopics, error: CutoverError
 }
 
 pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Result<ChangeMirrorResponse, Status> {
-    let image = links.parts.current_image().await?;
+    let image = links.parts.proven_image().await?;
     let (link, topics) = (links::find(&image, &request.name)?, unpromoted(&image, &request.name, &request.topics)?);
     if topics.is_empty() {
         return Ok(ChangeMirrorResponse::default());

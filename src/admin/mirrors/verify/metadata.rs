@@ -40,7 +40,7 @@ pub(crate) async fn compare(
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
     let (mut first_seen, mut first_ends) = (FirstSeen::new(), Vec::<MirrorSourceEnd>::new());
     loop {
-        let image = links.parts.current_image().await?;
+        let image = links.parts.proven_image().await?;
         let (link, mut topics) =
             (links::find(&image, &request.name)?, links::topics(&image, &request.name, &request.topics)?);
         let selection = Selection::of(&link.settings).map_err(|error| Status::internal(error.to_string()))?;
