@@ -183,7 +183,7 @@ impl Engine {
             }
         }
         match missing.first() {
-            None => Ok(sealed),
+            None => Ok(source.confirm_leaders(&metadata, &names).await.map(|()| sealed)?),
             Some(first) => Err(CutoverError::Incomplete(format!(
                 "{} of {} partitions are not complete; {first}",
                 missing.len(),

@@ -83,6 +83,7 @@ impl Verification<'_> {
             offset = reached;
         }
         if offset >= common_end && source_end < end && tally.difference.is_none() {
+            self.source.confirm_leaders(self.metadata, &[self.topic.to_string()]).await?;
             tally.difference = Some((source_end, format!("the source's log ends here, and the copy at {end}")));
         }
         let next = (offset < common_end && tally.difference.is_none()).then_some(offset);

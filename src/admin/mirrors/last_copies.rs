@@ -36,7 +36,8 @@ pub(crate) async fn losses(links: &Links, turns: &Semaphore, link: &Link, copies
         return Vec::new();
     }
     let source = links.copier.engine.source(link);
-    let metadata = match source.metadata(Some(&Vec::from_iter(copies.keys().cloned()))).await {
+    let names = Vec::from_iter(copies.keys().cloned());
+    let metadata = match source.metadata(Some(&names)).await {
         Ok(metadata) => metadata,
         Err(error) => return vec![format!("the source cannot be asked for them ({error})")],
     };
@@ -62,6 +63,11 @@ pub(crate) async fn losses(links: &Links, turns: &Semaphore, link: &Link, copies
                 losses.entry(name).or_insert(loss);
             }
         }
+    }
+    if losses.is_empty()
+        && let Err(error) = source.confirm_leaders(&metadata, &names).await
+    {
+        return vec![format!("the source cannot be asked for them ({error})")];
     }
     losses.into_values().collect()
 }

@@ -23,6 +23,8 @@ pub enum SourceError {
     Malformed(String),
     #[error("the cluster at {address} has the id {found}, but the link was created for cluster {expected}")]
     Replaced { address: String, found: String, expected: String },
+    #[error("the source's brokers do not agree on the leaders of {0} right now")]
+    Unsettled(String),
     /// The source responded with one of Kafka's error codes. `subject` names the topic, partition or request.
     #[error("the source responded to {subject} with {}", describe(*.code))]
     Code { code: i16, subject: String },

@@ -31,11 +31,12 @@ pub struct SourceTopic {
     pub partitions: Vec<SourcePartition>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePartition {
     leader: Option<BrokerId>,
     epoch: LeaderEpoch,
     replicas: usize,
+    in_sync: Vec<BrokerId>,
 }
 
 impl SourceMetadata {
@@ -70,6 +71,26 @@ impl SourceMetadata {
         let found = usize::try_from(partition).ok().and_then(|at| found.partitions.get(at)).ok_or_else(unknown)?;
         found.leader.map(|leader| (leader, found.epoch)).ok_or_else(|| failed(ErrorCode::LeaderNotAvailable.code()))
     }
+
+    /// Returns the live in-sync replicas of all partitions of a topic, with repeats.
+    pub(super) fn in_sync_replicas(&self, topic: &str) -> Vec<BrokerId> {
+        self.partitions(topic).iter().flat_map(|partition| partition.in_sync.iter().copied()).collect()
+    }
+
+    /// Whether the metadata of `broker` has no newer leader of the topic, and shows that broker the leaderships that it
+    /// has here.
+    pub(super) fn is_confirmed_by(&self, topic: &str, broker: BrokerId, theirs: &SourceMetadata) -> bool {
+        let (ours, theirs) = (self.partitions(topic), theirs.partitions(topic));
+        let agrees = |(number, ours): (usize, &SourcePartition)| {
+            let epoch = theirs.get(number).map(|theirs| theirs.epoch);
+            if ours.leader == Some(broker) { epoch == Some(ours.epoch) } else { epoch <= Some(ours.epoch) }
+        };
+        theirs.len() <= ours.len() && ours.iter().enumerate().all(agrees)
+    }
+
+    fn partitions(&self, topic: &str) -> &[SourcePartition] {
+        self.topics.get(topic).map_or(&[], |topic| &topic.partitions)
+    }
 }
 
 impl SourceTopic {
@@ -86,6 +107,12 @@ impl SourceTopic {
             leader: Some(BrokerId(partition.leader_id.0)).filter(|leader| brokers.contains_key(leader)),
             epoch: LeaderEpoch(partition.leader_epoch.max(-1)),
             replicas: partition.replica_nodes.len(),
+            in_sync: partition
+                .isr_nodes
+                .iter()
+                .map(|id| BrokerId(id.0))
+                .filter(|id| brokers.contains_key(id))
+                .collect(),
         });
         let (id, error, is_internal) = (TopicId(topic.topic_id), topic.error_code, topic.is_internal);
         Ok(SourceTopic { id, error, is_internal, partitions: partitions.collect() })

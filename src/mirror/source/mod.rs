@@ -3,6 +3,7 @@
 //! ```text
 //! client: Source ─→ connection: TLS, versions, login, cluster id ─→ client::connection ─→ wire::guard
 //!   ├─ metadata: brokers, topics and leaders      └─ credentials: a file on this node
+//!   ├─ leaders: whether those leaders are deposed
 //!   ├─ producers: which partitions have transactions
 //!   └─ offsets: ListOffsets, and single fetches
 //! ```
@@ -11,6 +12,7 @@ pub mod client;
 pub(crate) mod connection;
 pub(crate) mod credentials;
 pub mod error;
+mod leaders;
 pub mod metadata;
 pub mod offsets;
 mod producers;

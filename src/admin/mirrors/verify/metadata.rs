@@ -52,6 +52,11 @@ pub(crate) async fn compare(
 
         comparison.topics(&mut topics, request.topics.is_empty(), &mut outcome);
         let mut ends = comparison.ends(&topics).await;
+        let names = Vec::from_iter(topics.keys().cloned());
+        if let Err(error) = comparison.source.confirm_leaders(&comparison.metadata, &names).await {
+            outcome.unchecked("the source's ends", error);
+            ends.iter_mut().for_each(|end| end.offset = None);
+        }
         if let Err(error) = comparison.configs(&topics, &mut outcome).await {
             outcome.unchecked("configs", error);
         }
