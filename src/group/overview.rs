@@ -47,7 +47,7 @@ pub struct Overview {
 impl Coordinator {
     /// Lists the groups of either protocol.
     pub fn list(&self) -> Listing {
-        let mut listing = Listing::default();
+        let mut listing = Listing { is_loading: self.runtime.awaits_partition(), ..Listing::default() };
         for partition in self.runtime.partitions() {
             let Some(handles) = partition.groups() else {
                 listing.is_loading = true;

@@ -114,6 +114,15 @@ impl GroupRuntime {
         Err(if leads { GroupError::Loading } else { GroupError::NotCoordinator })
     }
 
+    /// Whether the image gives this broker an offsets partition whose leadership its replica has not taken yet.
+    pub(crate) fn awaits_partition(&self) -> bool {
+        let (image, partitions) = (self.image(), self.partitions.read());
+        let Some(topic) = image.topic_by_name(OFFSETS_TOPIC) else { return false };
+        (0..)
+            .zip(&topic.partitions)
+            .any(|(index, it)| it.leader == Some(self.broker) && !partitions.contains_key(&index))
+    }
+
     pub(crate) fn partitions(&self) -> Vec<Arc<OffsetsPartition>> {
         self.partitions.read().values().cloned().collect()
     }

@@ -92,15 +92,23 @@ impl OffsetCopier {
         selection: &Selection,
         sealed_topics: Option<&[String]>,
     ) -> Result<(), SyncError> {
-        let (brokers, is_final) = (source.metadata(Some(&[])).await?.brokers, sealed_topics.is_some());
+        let is_final = sealed_topics.is_some();
+        let metadata = source.metadata(if is_final { None } else { Some(&[]) }).await?;
+        if is_final {
+            source_groups::confirm_coordinators(source, &metadata).await?;
+        }
         let is_wanted = |name: &str| selection.has_group(name) && context.groups.is_coordinated_here(name);
-        let asked = Vec::from_iter(brokers.keys().map(|broker| self.fetch(source, *broker, &is_wanted, is_final)));
+        let asked =
+            Vec::from_iter(metadata.brokers.keys().map(|broker| self.fetch(source, *broker, &is_wanted, is_final)));
         let (mut fetched, mut failure) = (Vec::new(), None);
         for result in join_all(asked).await.into_iter().flat_map(|all| all.unwrap_or_else(|error| vec![Err(error)])) {
             match result {
                 Ok(group) => fetched.push(group),
                 Err(error) => failure = failure.or(Some(error)),
             }
+        }
+        if is_final {
+            source_groups::confirm_coordinators(source, &metadata).await?;
         }
 
         let image = context.quorum.image();

@@ -7,6 +7,7 @@ use crate::source::metadata::SourceMetadata;
 use crate::source::offsets::OffsetQuery;
 use futures::future::join_all;
 use highwater_ids::{BrokerId, Offset};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -37,6 +38,17 @@ pub struct SourceOffsets {
     pub offsets: Vec<GroupOffset>,
     /// Topics with an offset that the source withheld, usually because an open transaction changes it.
     pub withheld_topics: Vec<String>,
+}
+
+/// Fails unless each partition of the source's offsets has a leader that leads in the epoch of `metadata`. No broker lists
+/// the groups of any other partition, or a deposed one does. So a listing is complete only if this holds before and
+/// after it. `metadata` must have all topics. A source that hides its offsets topic from the link's user passes.
+pub async fn confirm_coordinators(source: &Source, metadata: &SourceMetadata) -> Result<(), SyncError> {
+    let Some(topic) = metadata.topics.get(OFFSETS_TOPIC) else { return Ok(()) };
+    for number in (0..).take(topic.partitions.len()) {
+        metadata.leader(OFFSETS_TOPIC, number).inspect_err(|_| source.turn_to_next_broker())?;
+    }
+    Ok(source.confirm_leaders(metadata, &[OFFSETS_TOPIC.to_string()]).await?)
 }
 
 /// Returns the groups that one broker of the source coordinates.

@@ -32,11 +32,18 @@ impl OffsetComparison<'_> {
         if !self.selection.copies_groups() {
             return outcome.note("group offsets", "not compared, because the link copies none");
         }
+        let confirm = || source_groups::confirm_coordinators(self.source, self.metadata);
+        if let Err(error) = confirm().await {
+            return outcome.unchecked("group offsets", error);
+        }
         let mut unselected = Vec::new();
         for broker in self.metadata.brokers.keys() {
             if let Err(error) = self.of_broker(*broker, first_seen, &mut unselected, outcome).await {
                 outcome.unchecked(format!("groups of the source's broker {broker}"), error);
             }
+        }
+        if let Err(error) = confirm().await {
+            outcome.unchecked("group offsets", error);
         }
         if !unselected.is_empty() {
             outcome.note(named("group", &unselected), "not selected by the link, and not compared");
