@@ -266,6 +266,31 @@ impl Reversal<'_> {
     }
 }
 
+/// Dates the reversal after all that the selected groups have done here. A group that has run since that date keeps its
+/// own offsets. The coordinators' clocks stamped those commits and rebalances, and this node's clock may be behind them.
+pub(crate) async fn date_after_groups(
+    links: &Links,
+    selection: &Selection,
+    plan: &mut ReversePlan,
+) -> Result<(), Status> {
+    if !selection.copies_groups() {
+        return Ok(());
+    }
+    let stamps = || async {
+        let (mut names, mut stamps) = (local_groups::names(&links.groups).await?, Vec::new());
+        names.retain(|name| selection.has_group(name));
+        for group in local_groups::describe(&links.groups, &names).await {
+            let group = group?;
+            stamps.extend(group.partitions.iter().filter(|row| row.leader_epoch >= 0).map(|row| row.committed_at_ms));
+            stamps.extend(group.rebalances.iter().map(|rebalance| rebalance.at_ms));
+        }
+        Ok(stamps)
+    };
+    let after_ms = retried(stamps).await?.into_iter().max().unwrap_or(0).saturating_add(1);
+    plan.topics.iter_mut().for_each(|(_, topic)| topic.at_ms = topic.at_ms.max(after_ms));
+    Ok(())
+}
+
 impl Overrun {
     fn report_obstacles(&self, report: &mut Report) {
         if self.has_members {

@@ -1,7 +1,7 @@
 //! Checks a source, creates a link, and reverses one.
 
 use super::links::{self, Links};
-use super::reversal::Reversal;
+use super::reversal::{self, Reversal};
 use super::settings;
 use highwater_admin_context::errors;
 use highwater_metadata::access::acl::Acl;
@@ -69,7 +69,8 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
     if image.mirrors.links.get(&name).is_some_and(|it| !it.settings.options.contains_key(UNDERSCORED_TOPICS)) {
         settings.options.remove(UNDERSCORED_TOPICS);
     }
-    let plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
+    let mut plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
+    reversal::date_after_groups(links, &selection, &mut plan).await?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
     for (topic, reason) in &plan.left_out {
