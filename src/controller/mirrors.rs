@@ -8,7 +8,7 @@ use highwater_metadata::group_partition::has_fixed_partitions;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_metadata::intent::{IntentError, TopicIntent, TopicOutcome};
-use highwater_metadata::mirror_change::{MirrorChange, TopicOrigin};
+use highwater_metadata::mirror_change::{MirrorChange, ReversedTopic, TopicOrigin};
 use highwater_metadata::raft::types::encoded_size;
 use std::collections::BTreeMap;
 
@@ -23,6 +23,7 @@ pub(crate) fn plan(image: &Image, changes: Vec<MirrorChange>) -> Plan<()> {
     let mut trial = (image.mirrors.is_unused() || !has_own_ids).then(|| image.clone());
     let mut plan_one = |mut change: MirrorChange| {
         check(&change)?;
+        check_not_outdated(image, &change)?;
         if let Some(trial) = &mut trial {
             let command = Command::ChangeMirrors { changes: vec![change.clone()] };
             let answer = trial.apply(RaftIndex(image.index.0 + 1), &command).answer;
@@ -96,6 +97,16 @@ fn check(change: &MirrorChange) -> Result<(), IntentError> {
     checked.map_err(IntentError::InvalidRequest)
 }
 
+/// Refuses a reversal that was planned before this cluster's last promotion, as by a call that was held up. It would make
+/// the topic read-only again, and cut off all that it has taken since the earlier cut-over.
+fn check_not_outdated(image: &Image, change: &MirrorChange) -> Result<(), IntentError> {
+    let MirrorChange::Reverse { topic: ReversedTopic { topic, origin, .. }, .. } = change else { return Ok(()) };
+    match image.mirrors.was_promoted_after(*topic, origin.source_topic_id, origin.source_epoch) {
+        true => Err(IntentError::InvalidRequest("a topic was promoted here while this command ran".into())),
+        false => Ok(()),
+    }
+}
+
 fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
     if name.len() > NAME_BYTES_MAX || !name.starts_with(char::is_alphanumeric) || !name.chars().all(is_allowed) {
@@ -121,10 +132,35 @@ fn check_settings(settings: &LinkSettings) -> Result<(), String> {
 mod tests {
     use super::*;
     use crate::testing::image_with;
+    use highwater_ids::{LeaderEpoch, TopicId};
+    use highwater_metadata::image::mirrors::{MirrorState, MirrorTopic};
 
     fn create(name: &str, source: String) -> MirrorChange {
         let settings = LinkSettings { bootstrap: vec!["a:1".into()], ..LinkSettings::default() };
         MirrorChange::CreateLink { name: name.into(), settings, source_cluster_id: source, created_ms: 1 }
+    }
+
+    #[test]
+    fn a_reversal_from_before_the_last_promotion_is_refused() {
+        let (mut image, id) = (image_with(&[1]), TopicId::default());
+        let promoted = MirrorTopic {
+            link: None,
+            source_topic_id: id,
+            state: MirrorState::Promoted { by_failover: false },
+            epoch_floor: LeaderEpoch(200_000),
+            needs_new_copy: false,
+            since_ms: 0,
+            revision: 1,
+            partitions: Default::default(),
+        };
+        image.mirrors.topics.insert(id, promoted.into());
+        let reverse = |epoch| {
+            let origin = TopicOrigin { source_topic_id: id, source_epoch: LeaderEpoch(epoch) };
+            let topic = ReversedTopic { topic: id, origin, common_ends: Vec::new(), at_ms: 0 };
+            MirrorChange::Reverse { link: "back".into(), topic, cuts_tail: true }
+        };
+        assert!(check_not_outdated(&image, &reverse(100_001)).is_err());
+        assert!(check_not_outdated(&image, &reverse(300_001)).is_ok());
     }
 
     #[test]

@@ -171,11 +171,7 @@ fn reversed(
         return Err("is a mirror of another link");
     }
     let origin = theirs.origin();
-    // Each reversal raises the floor above the other side's epochs, so the higher floor belongs to the newer cut-over.
-    let is_newer = image.mirrors.topics.get(&ours.id).is_some_and(|mirror| {
-        mirror.is_promoted() && mirror.source_topic_id == theirs.id && mirror.epoch_floor > origin.source_epoch
-    });
-    if is_newer {
+    if image.mirrors.was_promoted_after(ours.id, theirs.id, origin.source_epoch) {
         return Err("was promoted here last; send the command to the other cluster");
     }
     if ours.partitions.len() > theirs.partitions.len() {

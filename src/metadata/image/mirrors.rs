@@ -195,6 +195,14 @@ impl Mirrors {
         self.topics.get(&id.topic)?.partitions.get(usize::try_from(id.partition).ok()?)
     }
 
+    /// Whether this cluster took the topic over from the other one after that had reached `source_epoch`. Each reversal
+    /// raises the floor above the other side's epochs, so the higher floor belongs to the newer cut-over.
+    pub fn was_promoted_after(&self, topic: TopicId, source_topic_id: TopicId, source_epoch: LeaderEpoch) -> bool {
+        self.topics.get(&topic).is_some_and(|mirror| {
+            mirror.is_promoted() && mirror.source_topic_id == source_topic_id && mirror.epoch_floor > source_epoch
+        })
+    }
+
     /// Whether the topic is a mirror that has not been promoted.
     pub fn is_read_only(&self, topic: TopicId) -> bool {
         self.topics.get(&topic).is_some_and(|topic| !topic.is_promoted())
