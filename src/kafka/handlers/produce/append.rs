@@ -7,7 +7,7 @@ use crate::context::RequestContext;
 use crate::reply::HandlerTiming;
 use highwater_ids::LeaderEpoch;
 use highwater_records::validate::ValidBatches;
-use highwater_replica::error::PartitionError;
+use highwater_replica::error::{MirrorRefusal, PartitionError};
 use highwater_replica::partition::Partition;
 use highwater_replica::request::{AppendOutcome, TransactionGuard};
 use highwater_telemetry::traffic::flow::Flow;
@@ -32,6 +32,10 @@ pub(crate) fn append(
                     context.traffic.add_records(partition.id, flow);
                 }
                 Err(Failure::Partition(PartitionError::Append(error))) if error.rests_on_producer_state() => {
+                    unproven.push((place, partition.id, partition.status().leader_epoch));
+                }
+                // A promotion begins a new leader epoch, which this broker may not know yet.
+                Err(Failure::Partition(PartitionError::Mirror(MirrorRefusal::ReadOnly))) => {
                     unproven.push((place, partition.id, partition.status().leader_epoch));
                 }
                 _ => {}
