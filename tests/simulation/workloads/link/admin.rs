@@ -1,11 +1,13 @@
 //! Calls the admin API of one cluster as an impatient operator does: on any node, with short timeouts, and sometimes
 //! twice at once.
 
+use super::ledger::Ledger;
 use crate::cluster::Cluster;
 use crate::machine::{self, trace};
 use crate::report;
 use crate::run::{Phase, Run};
 use chaos_checker::chance::Random;
+use highwater_proto::admin::groups_client::GroupsClient;
 use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::topics_client::TopicsClient;
 use highwater_proto::admin::*;
@@ -78,6 +80,14 @@ impl Admin {
     pub async fn topic(&self, name: &str) -> Option<DescribeTopicResponse> {
         let request = DescribeTopicRequest { name: name.into(), local_only: true };
         self.read(async |channel| TopicsClient::new(channel).describe(request.clone()).await).await
+    }
+
+    /// Returns the offset of a group, as its newest coordinator has it. An OffsetFetch may reach a deposed one.
+    pub async fn group_offset(&self, group: &str, ledger: &Ledger) -> Option<i64> {
+        let request = DescribeGroupRequest { name: group.into(), local_only: false };
+        let rows =
+            self.read(async |channel| GroupsClient::new(channel).describe(request.clone()).await).await?.partitions;
+        rows.iter().find(|row| row.topic == ledger.topic && row.partition == ledger.partition)?.committed
     }
 
     /// Opens a channel to some node, with a timeout that depends on the phase.

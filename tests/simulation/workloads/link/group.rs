@@ -1,5 +1,6 @@
 //! A group without members, whose offsets the link copies.
 
+use super::admin::Admin;
 use super::cursor::Cursor;
 use super::ledger::Ledger;
 use crate::checks::replicas;
@@ -50,15 +51,12 @@ async fn commit_once(client: &Client, ledger: &Ledger, has_epochs: bool) -> Resu
     Ok(())
 }
 
-/// Asks for the group's stable offset, for as long as that takes.
-pub async fn committed(client: &Client, ledger: &Ledger) -> Option<i64> {
+/// Asks for the group's offset, for as long as that takes.
+async fn committed(client: &Client, ledger: &Ledger) -> Option<i64> {
     let topic = OffsetFetchRequestTopic::default()
         .with_name(topic_name(ledger.topic))
         .with_partition_indexes(vec![ledger.partition]);
-    let request = OffsetFetchRequest::default()
-        .with_group_id(GroupId(text(GROUP)))
-        .with_topics(Some(vec![topic]))
-        .with_require_stable(true);
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(text(GROUP))).with_topics(Some(vec![topic]));
     let attempt = async || {
         let coordinator = client.find_coordinator(CoordinatorKind::Group, GROUP).await?;
         let response = client.call(coordinator, 7, &request, REQUEST_TIMEOUT).await?;
@@ -75,7 +73,7 @@ pub async fn committed(client: &Client, ledger: &Ledger) -> Option<i64> {
 }
 
 /// Fails the run if the group's offset on a mirror ever lies beyond that mirror's log.
-pub async fn watch(cursor: Cursor) {
+pub async fn watch(cursor: Cursor, site: Rc<Admin>) {
     let (client, ledger) = (&cursor.reader.client, &cursor.ledger);
     loop {
         client.pause(300, 1_500).await;
@@ -85,6 +83,7 @@ pub async fn watch(cursor: Cursor) {
         if offset <= ledger.mirrored_end.get().max(ledger.purged_end.get())
             || ledger.doubtful_commits.borrow().contains(&(client.cluster.name.clone(), offset))
             || cursor.reader.attempt_offset_at(LATEST).await.is_ok_and(|end| offset <= end)
+            || site.group_offset(GROUP, ledger).await < Some(offset)
         {
             continue;
         }

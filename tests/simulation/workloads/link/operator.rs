@@ -9,7 +9,7 @@ use crate::clients::client::Client;
 use crate::cluster::node::Port;
 use crate::machine;
 use crate::report;
-use crate::run::Run;
+use crate::run::{Progress, Run};
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::chance::Random;
 use futures::future::{AbortHandle, abortable};
@@ -21,6 +21,9 @@ use std::time::Duration;
 
 /// The topic that grows, is purged, and has the group's offsets.
 pub const PLAIN: &str = "link-plain";
+/// The time after a healing in which the operator ends a switch-over, and the mirror catches up. A link waits up to 30
+/// seconds for a silent broker of its source.
+pub const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 
 pub struct Operator {
     pub run: Rc<Run>,
@@ -35,6 +38,8 @@ pub struct Operator {
     pub writers: Vec<Rc<Writer>>,
     pub source_clients: Vec<Running>,
     pub mirror_clients: Vec<Running>,
+    /// Moves whenever the mirror has served all that was acknowledged at an earlier time.
+    pub caught_up: Rc<Progress>,
     commits_with_epochs: bool,
     names: Cell<usize>,
 }
@@ -54,6 +59,7 @@ impl Operator {
             writers: ledgers.into_iter().map(|ledger| Rc::new(Writer::new(Rc::new(ledger)))).collect(),
             source_clients: Vec::new(),
             mirror_clients: Vec::new(),
+            caught_up: run.progress("the link's mirror catches up", CATCH_UP_MAX),
             commits_with_epochs: !chance.one_in(3),
             chance,
             names: Cell::new(0),
@@ -121,7 +127,7 @@ impl Operator {
             let cursor = self.cursor(&self.mirror, &ledger).await;
             if ledger.kind == Kind::Plain {
                 let own = Cursor::new(&self.client(&self.mirror, "group"), &ledger, cursor.topic.clone());
-                let watching = self.start(group::watch(own));
+                let watching = self.start(group::watch(own, self.mirror.clone()));
                 self.mirror_clients.push(watching);
             }
             let stray = self.client(&self.mirror, "writer");

@@ -1,9 +1,9 @@
 //! Chooses the topics and the operator's commands, and makes the last checks.
 
 use super::cursor::compare_tables;
-use super::group;
+use super::group::GROUP;
 use super::ledger::{Kind, Ledger};
-use super::operator::{Operator, PLAIN};
+use super::operator::{CATCH_UP_MAX, Operator, PLAIN};
 use super::routine::Condition;
 use super::verify::Verdict;
 use crate::clients::client::Client;
@@ -12,13 +12,9 @@ use crate::machine;
 use crate::plan::shape::Configs;
 use crate::run::{Phase, Run, within};
 use std::rc::Rc;
-use std::time::Duration;
 
 const COMPACTED: &str = "link-compacted";
 const PARTITIONS_MAX: i32 = 3;
-/// The time after a healing in which the operator ends a switch-over, and the mirror catches up. A link waits up to 30
-/// seconds for a silent broker of its source.
-const CATCH_UP_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
 enum Command {
@@ -61,7 +57,6 @@ impl Operator {
         let all = [Pause, Verify, Verify, Grow, Purge, CopyAgain, Promote, Promote, Promote, FailOver, FailOver];
         let count = *self.chance.choose(&[1, 3, 5, all.len()]);
         let (commands, begins_early) = (self.chance.some(&all, count), !self.chance.one_in(4));
-        let caught_up = self.run.progress("the link's mirror catches up", CATCH_UP_MAX);
         self.start_source_clients(&self.ledgers()).await;
         if begins_early {
             self.create_link().await;
@@ -87,7 +82,7 @@ impl Operator {
             let acked_ends = || Vec::from_iter(self.ledgers().into_iter().map(|it| (it.acked_end.get(), it)));
             let (since, ends) = goal.get_or_insert_with(|| (machine::now(), acked_ends()));
             if ends.iter().all(|(end, ledger)| *end <= ledger.mirrored_end.get().max(ledger.purged_end.get())) {
-                caught_up.last_made.set(*since);
+                self.caught_up.last_made.set(*since);
                 goal = None;
             }
         }
@@ -139,7 +134,7 @@ impl Operator {
         for ledger in self.ledgers().iter().filter(|ledger| ledger.kind == Kind::Plain) {
             let theirs = self.cursor(&self.source, ledger).await.reader.offset_at(EARLIEST).await;
             let ours = self.cursor(&self.mirror, ledger).await.reader.offset_at(EARLIEST).await;
-            let offset = group::committed(&self.client(&self.mirror, "group"), ledger).await;
+            let offset = self.mirror.group_offset(GROUP, ledger).await;
             if ours < theirs || !ledger.may_be_last_commit(offset) {
                 let group = format!("the group is at {offset:?}, and at {:?} at the source", ledger.committed.get());
                 return Err(format!("{ledger} starts at {ours}, and at {theirs} at the source; {group}"));

@@ -23,7 +23,12 @@ impl Operator {
         let settings = self.name_next_link();
         let mut request = ReverseMirrorRequest { name: self.link.clone(), settings, ..Default::default() };
         loop {
-            let Ok(report) = self.mirror.reverse(&request).await else { continue };
+            let outcome = self.mirror.reverse(&request).await;
+            // The first link of a cluster waits for all of its controllers, also for one that stays broken.
+            if outcome.as_ref().is_err_and(|status| status.message().contains("may still lack mirror links")) {
+                self.caught_up.made();
+            }
+            let Ok(report) = outcome else { continue };
             for one in parted {
                 self.check_named(&report, one, request.cut_tail);
             }

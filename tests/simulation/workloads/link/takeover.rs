@@ -1,7 +1,7 @@
 //! Moves the writes to the mirror by a promotion or a failover, and checks the claims of these commands.
 
 use super::cursor::compare_tables;
-use super::group;
+use super::group::GROUP;
 use super::ledger::{Kind, Ledger};
 use super::operator::Operator;
 use super::reversal::Parted;
@@ -99,7 +99,7 @@ impl Operator {
 
     /// After a promotion the group goes on exactly where it was. After a failover it skips no record.
     async fn check_group(&self, ledger: &Ledger, seal: i64, is_promotion: bool) {
-        let offset = group::committed(&self.client(&self.mirror, "group"), ledger).await;
+        let offset = self.mirror.group_offset(GROUP, ledger).await;
         let at_source = ledger.committed.get();
         let evidence = format!("the group is at {offset:?} in {ledger}, and was at {at_source:?} at the source");
         if is_promotion && !ledger.may_be_last_commit(offset) {

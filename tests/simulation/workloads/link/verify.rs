@@ -1,6 +1,6 @@
 //! Verifies a link with the calls of `highwater mirror verify`, and checks that "no difference" is true.
 
-use super::group;
+use super::group::GROUP;
 use super::ledger::{Kind, Ledger};
 use super::operator::Operator;
 use crate::machine::trace;
@@ -41,7 +41,7 @@ impl Operator {
                 self.fail("false claim", format_args!("verify found no difference, but {evidence}"));
             }
             let Some(committed) = committed else { continue };
-            let here = group::committed(&self.client(&self.mirror, "group"), ledger).await;
+            let here = self.mirror.group_offset(GROUP, ledger).await;
             if here < Some(committed) && !here.is_some_and(|offset| ledger.is_doubtful_commit(offset)) {
                 let evidence = format!("the group was at {committed} in {ledger}, and is at {here:?} on the mirror");
                 self.fail("group offset lost", format_args!("verify found no difference, but {evidence}"));
