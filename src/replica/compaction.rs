@@ -14,7 +14,7 @@ use highwater_ids::*;
 use highwater_log::partition::compaction::error::CompactionError;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_platform::{clock, threads};
+use highwater_platform::{clock, simulated, threads};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -80,6 +80,7 @@ impl Limit {
     /// Takes the bytes that a pass has just read or written, and sleeps if there were too many. Returns false once the
     /// pass must end.
     fn take(&self, bytes: u64) -> bool {
+        simulated::let_others_run();
         self.bucket.lock().take(usize::try_from(bytes).unwrap_or(usize::MAX));
         while !self.is_stopped.load(Ordering::Relaxed) {
             let until = self.bucket.lock().wait(self.bytes_per_second.load(Ordering::Relaxed), clock::now());
@@ -138,11 +139,11 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
                 let (limit, node) = (limit.0.clone(), registry.node.clone());
                 let map_bytes_max = settings.map_bytes_max;
                 threads::spawn_blocking_in(&mut passes, move || {
-                    let mut unpaid = 0;
+                    let (mut unpaid, unpaid_max) = (0, simulated::limit("compaction pace bytes", PACE_BYTES));
                     let mut pace = |bytes| {
                         node.gauges.compacted(bytes);
                         unpaid += bytes;
-                        unpaid < PACE_BYTES || limit.take(std::mem::take(&mut unpaid))
+                        unpaid < unpaid_max || limit.take(std::mem::take(&mut unpaid))
                     };
                     let outcome = partition.compact(clock::wall_ms(), map_bytes_max, &mut pace);
                     // Without this, passes over small logs would never be throttled.
@@ -204,9 +205,16 @@ async fn due(
 fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Option<Duration> {
     match outcome {
         Ok(()) => None,
-        Err(CompactionError::Stopped | CompactionError::Outdated) => Some(REST_AFTER_CHANGE),
+        Err(CompactionError::Stopped) => Some(REST_AFTER_CHANGE),
+        Err(CompactionError::Outdated) => {
+            simulated::reached("compaction outdated");
+            Some(REST_AFTER_CHANGE)
+        }
         // The check that follows logs the damage. From then on the log is not due until it is repaired.
-        Err(CompactionError::Damaged(_)) => Some(REST_AFTER_DAMAGE),
+        Err(CompactionError::Damaged(_)) => {
+            simulated::reached("compaction meets damage");
+            Some(REST_AFTER_DAMAGE)
+        }
         Err(CompactionError::NoRoom) => {
             logging::warn!(
                 ?partition,

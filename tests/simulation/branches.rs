@@ -23,6 +23,14 @@ pub const ALL: &[(&str, &str)] = &[
     ("tombstones of offsets retried", "cannot delete the offsets of a deleted topic"),
     ("share state retried", "a share group cannot "),
     ("reset refused for dead letters", "refused to reset or delete a share group whose dead letters wait"),
+    // Transactions and compaction.
+    ("transactional ids loaded", "loaded transactional ids"),
+    ("transaction timed out", "aborting a transaction that timed out"),
+    ("marker held up", "a transaction cannot complete until this partition takes its marker"),
+    ("compaction outdated", ""),
+    ("compaction meets damage", ""),
+    ("compaction without room", "because the disk has no room for their copies"),
+    ("compaction fails on the disk", "this log could not be compacted"),
     // Replication.
     ("truncation", "truncated this log to where it agrees"),
     ("election from the ELR", ""),

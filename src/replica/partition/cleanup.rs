@@ -13,6 +13,7 @@ use highwater_log::partition::compaction::error::CompactionError;
 use highwater_log::partition::compaction::plan::Dirtiness;
 use highwater_log::partition::log::PartitionLog;
 use highwater_platform::bugs::{self, Bug};
+use highwater_platform::simulated;
 use std::io;
 
 impl Partition {
@@ -147,15 +148,19 @@ impl Partition {
             let Some(compactable) = log.compactable(state.watermarks.high()) else { return Ok(()) };
             (compactable, tombstones_needed_from(&state, log), log.compaction().clean_end)
         };
+        simulated::let_others_run();
         let pass = compactable.begin_pass(now_ms, map_bytes_max, tombstones_needed_from, pace)?;
         let Some(mut pass) = pass else { return Ok(()) };
         while let Some(rewritten) = pass.rewrite_next(pace)? {
+            simulated::let_others_run();
             let is_swapped =
                 self.update(|state, _| state.log.as_mut().map_or(Ok(false), |log| log.swap_compacted(rewritten)))?;
             if !is_swapped {
                 return Err(CompactionError::Outdated);
             }
+            simulated::let_others_run();
         }
+        simulated::let_others_run();
         self.update(|state, actions| {
             // The index lags one pass behind, because a read under way may hold records that this pass removed.
             if let Some(log) = state.log.as_mut() {

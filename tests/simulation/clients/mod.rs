@@ -3,6 +3,7 @@
 //! ```text
 //! producer: sequences, retries ─┐
 //! reader: fetches, checked ─────┼→ client: metadata, coordinators, connections ─→ the simulated network
+//! transactional ────────────────┤
 //! topics ───────────────────────┘
 //! ```
 //!
@@ -14,3 +15,4 @@ pub mod group_coordinator;
 pub mod producer;
 pub mod reader;
 mod topics;
+pub mod transactional;

@@ -56,6 +56,7 @@ const CONFIGS: &[(&str, &[&str])] = &[
 
 const LIMITS: &[(&str, &[u64])] = &[
     ("balancer pause percent", &[10, 30, 100]),
+    ("compaction pace bytes", &[4_000, 1_000, 256 << 10]),
     ("hashed entries", &[10]),
     ("honours syncfs", &[1, 0]),
     ("journal bytes", &[256 << 10, 128 << 10, 1 << 20]),

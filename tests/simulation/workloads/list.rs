@@ -24,6 +24,12 @@ const ALL: &[Workload] = &[
     },
     Workload { name: "groups", configure: super::groups::configure, play: |run| Box::pin(super::groups::play(run)) },
     Workload { name: "queue", configure: super::queue::configure, play: |run| Box::pin(super::queue::play(run)) },
+    Workload {
+        name: "transactions",
+        configure: super::transactions::configure,
+        play: |run| Box::pin(super::transactions::play(run)),
+    },
+    Workload { name: "table", configure: super::table::configure, play: |run| Box::pin(super::table::play(run)) },
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
 ];

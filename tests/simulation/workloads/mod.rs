@@ -11,5 +11,7 @@ mod operator;
 pub mod plain;
 mod queue;
 mod topics;
+mod table;
+mod transactions;
 
 pub use self::list::{names, of};

@@ -1,0 +1,14 @@
+//! Writers set and delete the keys of a compacted topic, whose cleaner runs all the time.
+//!
+//! ```text
+//! writer: plain or in transactions ─→ the writes, with their offsets ─┬→ restorer: skips only replaced records
+//!                                                                     └→ copies: each replica's disk, and a consumer
+//! ```
+
+mod copies;
+mod play;
+mod restorer;
+mod shared;
+mod writer;
+
+pub use self::play::{configure, play};
