@@ -27,6 +27,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -85,7 +86,8 @@ impl LeadershipListener for LedPartitions {
         let loaded = Arc::new(OnceLock::new());
         partitions.insert(partition.id, LedPartition { epoch, loaded: loaded.clone(), _task: task });
         let term = Term { epoch, image_index: self.shared.quorum.image().index };
-        let leader = Arc::new(Leader { shared: self.shared.clone(), log: partition.clone(), term });
+        let leader =
+            Arc::new(Leader { shared: self.shared.clone(), log: partition.clone(), term, since: clock::now() });
         self.tokio.spawn(async move {
             let watcher = Watcher::of_consumer();
             leader.log.watch(&watcher, 0);
@@ -112,6 +114,7 @@ struct Leader {
     shared: Arc<SharedParts>,
     log: Arc<Partition>,
     term: Term,
+    since: Instant,
 }
 
 impl Leader {
@@ -171,6 +174,10 @@ impl Leader {
 impl Environment for Leader {
     fn now_ms(&self) -> i64 {
         clock::wall_ms()
+    }
+
+    fn monotonic_ms(&self) -> i64 {
+        i64::try_from(clock::now().duration_since(self.since).as_millis()).unwrap_or(i64::MAX)
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {

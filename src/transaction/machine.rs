@@ -179,9 +179,9 @@ impl Transaction {
         Ok(Step::Write(if is_open { next } else { next.completed(given.now_ms) }))
     }
 
-    /// Returns the record that aborts this transaction, if it has been open for too long.
-    pub(crate) fn timed_out(&self, now_ms: i64) -> Option<Transaction> {
-        let is_due = self.state == State::Ongoing && now_ms.saturating_sub(self.start_ms) > i64::from(self.timeout_ms);
+    /// Returns the record that aborts this transaction, if `open_ms` is too long for it.
+    pub(crate) fn timed_out(&self, open_ms: i64, now_ms: i64) -> Option<Transaction> {
+        let is_due = self.state == State::Ongoing && open_ms > i64::from(self.timeout_ms);
         is_due.then(|| self.aborted(Some(self.producer), now_ms))
     }
 

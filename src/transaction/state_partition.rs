@@ -9,7 +9,7 @@ use super::machine::{self, Decision, Given, Step, Transaction};
 use super::records;
 use super::settings::{BACKOFF, COMMIT_WAIT, EXPIRED_AT_ONCE};
 use super::table::{Entry, Table};
-use super::types::{ConnectionNumber, End, PartitionName, Producer};
+use super::types::{ConnectionNumber, End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
 use highwater_ids::{Offset, ProducerId};
 use highwater_records::validate::ValidBatches;
@@ -22,7 +22,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// The clock, the log and the network. Golden scripts have their own.
 pub(crate) trait Environment: Send + Sync + 'static {
+    /// Returns the time of the wall clock, which records store.
     fn now_ms(&self) -> i64;
+    /// Returns the time of a clock that never jumps, which measures timeouts.
+    fn monotonic_ms(&self) -> i64;
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
@@ -51,7 +54,8 @@ pub(crate) struct StatePartition {
 
 impl StatePartition {
     /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
-    pub(crate) fn start(environment: Arc<dyn Environment>, table: Table, bounds: Bounds) -> Arc<StatePartition> {
+    pub(crate) fn start(environment: Arc<dyn Environment>, mut table: Table, bounds: Bounds) -> Arc<StatePartition> {
+        table.date_loaded(environment.now_ms(), environment.monotonic_ms());
         let partition = Arc::new(StatePartition {
             environment,
             high_watermark: watch::Sender::new(table.end),
@@ -162,7 +166,10 @@ impl StatePartition {
     pub(crate) fn abort_timed_out(self: &Arc<Self>) -> u64 {
         let (mut table, now_ms) = (self.table.lock(), self.environment.now_ms());
         limits::TRANSACTIONAL_IDS.note_usage(table.bytes, self.bounds.table_bytes);
-        let due = table.unfinished().filter_map(|(id, entry)| Some((id.clone(), entry.transaction.timed_out(now_ms)?)));
+        let monotonic_ms = self.environment.monotonic_ms();
+        let due = table.unfinished().filter_map(|(id, entry)| {
+            Some((id.clone(), entry.transaction.timed_out(monotonic_ms.saturating_sub(entry.opened_ms), now_ms)?))
+        });
         let due: Vec<_> = due.collect();
         let mut count = 0;
         for (id, aborted) in due {
@@ -280,7 +287,12 @@ impl StatePartition {
     fn write(self: &Arc<Self>, table: &mut Table, id: &str, next: Transaction) -> Result<(), TransactionError> {
         let offset = self.append(&[(id, Some(&next))])?;
         self.complete_if_decided(id, &next, offset);
+        let was_open = table.get(id).is_some_and(|entry| entry.transaction.state == State::Ongoing);
+        let opens = next.state == State::Ongoing && !was_open;
         table.apply(offset, id, Some(next));
+        if opens {
+            table.note_opened(id, self.environment.monotonic_ms());
+        }
         Ok(())
     }
 

@@ -19,6 +19,8 @@ pub(crate) struct Entry {
     pub offset: Offset,
     /// The newest connection on which the producer itself added partitions; 0 if none is known.
     pub connection: ConnectionNumber,
+    /// When the latest transaction began, on this coordinator's monotonic clock.
+    pub opened_ms: i64,
 }
 
 #[derive(Default)]
@@ -46,6 +48,7 @@ impl Table {
         }
         let Some(transaction) = transaction else { return };
         self.bytes += bytes_of(id, &transaction);
+        let opened_ms = old.as_ref().map_or(0, |(_, entry)| entry.opened_ms);
         let (id, connection) = match old {
             Some((id, entry)) if entry.transaction.producer == transaction.producer => (id, entry.connection),
             Some((id, _)) => (id, 0),
@@ -56,12 +59,26 @@ impl Table {
         } else {
             self.finished.insert(offset, id.clone());
         }
-        self.entries.insert(id, Entry { transaction, offset, connection });
+        self.entries.insert(id, Entry { transaction, offset, connection, opened_ms });
     }
 
     pub(crate) fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.connection = entry.connection.max(connection);
+        }
+    }
+
+    pub(crate) fn note_opened(&mut self, id: &str, opened_ms: i64) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            entry.opened_ms = opened_ms;
+        }
+    }
+
+    /// Dates the loaded transactions. Only the wall clock tells how long they were open under earlier coordinators. A
+    /// start in the future counts as now, so a clock that was ahead cannot keep a transaction open.
+    pub(crate) fn date_loaded(&mut self, now_ms: i64, monotonic_ms: i64) {
+        for entry in self.entries.values_mut() {
+            entry.opened_ms = monotonic_ms.saturating_sub(now_ms.saturating_sub(entry.transaction.start_ms).max(0));
         }
     }
 

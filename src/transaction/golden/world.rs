@@ -8,6 +8,7 @@
 //! | `hold X`, `release X` | stops or resumes `replication`, `markers`, `appends` or producer `ids` |
 //! | `die`, `die keeping` | another coordinator takes over, without or with the records that were not committed |
 //! | `wait MS` | advances the clock; idle ids expire after 10000 ms |
+//! | `jump MS` | moves only the wall clock, forward or back |
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
 //! | `given P` | begins with this producer |
 
@@ -34,6 +35,8 @@ const WAIT: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Outside {
     now_ms: i64,
+    /// The lead of the wall clock.
+    jumped_ms: i64,
     last_id: i64,
     held: BTreeSet<String>,
     /// Each batch, with the offset after it.
@@ -64,6 +67,11 @@ impl Outside {
 
 impl Environment for Mutex<Outside> {
     fn now_ms(&self) -> i64 {
+        let outside = self.lock();
+        outside.now_ms + outside.jumped_ms
+    }
+
+    fn monotonic_ms(&self) -> i64 {
         self.lock().now_ms
     }
 
@@ -134,6 +142,7 @@ impl World {
                 self.outside.lock().last_id = producer.id.0;
                 self.take_over(true).await;
             }
+            ["jump", milliseconds] => self.outside.lock().jumped_ms += milliseconds.parse::<i64>().unwrap(),
             ["wait", milliseconds] => {
                 self.outside.lock().now_ms += milliseconds.parse::<i64>().unwrap();
                 let state = self.state.clone();
