@@ -137,7 +137,7 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
             for partition in waiting.drain(..count).filter_map(|partition| partition.upgrade()) {
                 busy.insert(partition.id, None);
                 let (limit, node) = (limit.0.clone(), registry.node.clone());
-                let map_bytes_max = settings.map_bytes_max;
+                let map_bytes_max = simulated::limit("key map bytes", settings.map_bytes_max as u64) as usize;
                 threads::spawn_blocking_in(&mut passes, move || {
                     let (mut unpaid, unpaid_max) = (0, simulated::limit("compaction pace bytes", PACE_BYTES));
                     let mut pace = |bytes| {

@@ -4,6 +4,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_config::storage;
 use highwater_config::topic::TopicConfig;
 use highwater_log::config::LogConfig;
+use highwater_platform::simulated;
 use highwater_platform::tls::connector::Connector;
 use highwater_tier::bucket::Bucket;
 use std::time::Duration;
@@ -91,6 +92,6 @@ pub(super) fn untiered_log_config(config: &TopicConfig) -> LogConfig {
         log_append_time: config.log_append_time,
         producer_id_expiration_ms: config.producer_id_expiration_ms,
         producers_max: config.producers_max,
-        aborted_block_rows: 2_048,
+        aborted_block_rows: simulated::limit("aborted rows", 2_048) as usize,
     }
 }

@@ -9,6 +9,7 @@
 use super::error::TransactionError;
 use super::types::{End, PartitionName, Producer, State, by_topic};
 use highwater_ids::{ProducerEpoch, ProducerId};
+use highwater_platform::simulated;
 
 /// No producer gets this epoch. So a marker can always have a higher epoch than the records that it ends.
 const MARKERS_ONLY: ProducerEpoch = ProducerEpoch(i16::MAX);
@@ -251,5 +252,5 @@ fn raised(producer: Producer) -> Producer {
 }
 
 fn first_epoch(id: ProducerId) -> Producer {
-    Producer { id, epoch: ProducerEpoch(0) }
+    Producer { id, epoch: ProducerEpoch(simulated::limit("first producer epoch", 0) as i16) }
 }

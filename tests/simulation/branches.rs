@@ -27,6 +27,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("transactional ids loaded", "loaded transactional ids"),
     ("transaction timed out", "aborting a transaction that timed out"),
     ("marker held up", "a transaction cannot complete until this partition takes its marker"),
+    ("aborted file made again", "a file of aborted transactions was missing or damaged"),
+    ("replica missed deletions", "this copy missed deletions of a compacted topic"),
     ("compaction outdated", ""),
     ("compaction meets damage", ""),
     ("compaction without room", "because the disk has no room for their copies"),

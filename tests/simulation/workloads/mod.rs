@@ -10,8 +10,8 @@ mod list;
 mod operator;
 pub mod plain;
 mod queue;
-mod topics;
 mod table;
+mod topics;
 mod transactions;
 
 pub use self::list::{names, of};

@@ -196,6 +196,9 @@ impl TransactionalProducer {
     }
 
     fn go_on_as(&self, identity: Identity) {
+        if self.identity.get().0 != identity.0 {
+            report::count("producer ids used up", 1);
+        }
         if self.identity.replace(identity) != identity {
             self.sequences.take();
             self.has_stray_add.set(false);
@@ -209,15 +212,20 @@ impl TransactionalProducer {
 
     /// Fails the run unless the error is one by which a producer learns of its timeout or of its successor.
     fn refusal(&self, error: ResponseError, request: &str, retries: u32) -> Refusal {
-        use ResponseError::{InvalidProducerEpoch, InvalidTxnState, ProducerFenced, TransactionAbortable};
-        if !matches!(error, ProducerFenced | InvalidProducerEpoch | InvalidTxnState | TransactionAbortable) {
-            fail_fatally(&self.client, error, request);
-        }
+        use ResponseError::*;
+        let may_be_timeout = match error {
+            ProducerFenced | InvalidProducerEpoch | InvalidTxnState | TransactionAbortable => {
+                self.id.may_have_timed_out(self.beginning.get())
+            }
+            // The successors have used up the epochs of two producer ids.
+            InvalidProducerIdMapping if self.has_successor() => false,
+            _ => fail_fatally(&self.client, error, request),
+        };
         let (age, identity) = (machine::now() - self.beginning.get().at, self.identity.get());
         let (error, timeout) = (Failure::Refused(error), self.id.timeout);
         let text = format!("{error} for {request} as {identity:?}, after {age:.3?} of {timeout:?}");
         self.client.tell(&text);
-        Refusal { text, may_be_timeout: self.id.may_have_timed_out(self.beginning.get()), is_after_retry: retries > 0 }
+        Refusal { text, may_be_timeout, is_after_retry: retries > 0 }
     }
 
     fn fail_as_zombie(&self, invariant: &str, request: &str) -> ! {

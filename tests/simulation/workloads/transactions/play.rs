@@ -10,12 +10,15 @@ use crate::{machine, report};
 use chaos_checker::checker;
 use chaos_checker::history::{History, Place, PlaceName};
 use futures::future::join_all;
+use highwater_proto::admin::FindHangingRequest;
+use highwater_proto::admin::transactions_client::TransactionsClient;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How often the history is judged while the faults go on, so that the story of a failure shows its cause.
 const JUDGEMENT_INTERVAL: Duration = Duration::from_secs(1);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn configure(configs: &mut Configs) {
     for (name, value) in [
@@ -48,6 +51,7 @@ pub async fn play(run: Rc<Run>) {
         join_all((0..workers).map(|number| worker::work(&shared, number))),
         join_all([true, false].map(|is_read_committed| readers::follow(&shared, is_read_committed))),
         judge_until_stopped(&shared),
+        search_until_stopped(&run, &client),
     );
 
     readers::read_back(&shared, &client).await;
@@ -68,5 +72,19 @@ async fn judge_until_stopped(shared: &Shared) {
         if let Some(anomaly) = checker::check_so_far(shared.history.borrow().clone()).anomalies.first() {
             report::fail(anomaly.kind.name(), &anomaly.evidence);
         }
+    }
+}
+
+/// Runs `highwater txn find-hanging` again and again. Clients cannot make a transaction hang, so any finding is wrong.
+async fn search_until_stopped(run: &Run, client: &Client) {
+    while !run.is_stopping() {
+        client.pause(500, 4_000).await;
+        let node = client.chance().choose(&run.cluster.brokers()).clone();
+        let mut admin = TransactionsClient::new(node.admin(SEARCH_TIMEOUT));
+        let Ok(found) = admin.find_hanging(FindHangingRequest::default()).await else { continue };
+        if let Some(hanging) = found.into_inner().transactions.iter().find(|hanging| hanging.topic == TOPIC) {
+            report::fail("hanging transaction", format_args!("{} reports {hanging:?}", node.host));
+        }
+        report::count("searches for hanging transactions", 1);
     }
 }
