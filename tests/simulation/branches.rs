@@ -5,10 +5,8 @@ pub const ALL: &[(&str, &str)] = &[
     // The log and its disk.
     ("journal replayed", "restored records from the journal"),
     ("journal damaged", "the journal is damaged: its intact entries"),
-    ("journal stale", "the journal is older than the last run"),
     ("recovery cuts a log", "recovery cuts the log at offset"),
     ("recovery removes segments", "do not follow the log's end and are removed"),
-    ("recovery makes an index", "an index of the segment was missing"),
     ("recovery finds old damage", "the log is damaged below its recovery point"),
     ("producer snapshot unusable", "a producer snapshot cannot be used"),
     ("retry of a written batch", ""),

@@ -43,6 +43,13 @@ pub(super) async fn take_data(aimed: &mut Aimed, end: impl Future<Output = ()>) 
         aimed.announce(&format!(": bit {bit} of byte {position} in {}", path.display()));
         disk::of(node.host, |disk| disk.flip_bit(&path, position, bit)).expect("the file was just seen");
         aimed.cluster.has_flipped_bits.set(true);
+        // Only a start reads most files.
+        match aimed.chance.between(0, 4) {
+            0 => node.die(Death::Kill),
+            1 => node.die(Death::PowerCut),
+            2 => node.process().into_iter().for_each(|process| process.request_stop()),
+            _ => {}
+        }
         // The damage may stay hidden for long, so the node stays at risk.
         return true;
     }
@@ -74,11 +81,16 @@ fn change(node: &Node, mount: usize, work: impl FnOnce(&mut Mount)) {
     disk::of(node.host, |disk| work(&mut disk.mounts[mount]));
 }
 
-/// Chooses a bit among the bytes that were written to the node's segments and journals.
+/// Chooses a bit among the bytes that were written to the node's segments, to its journals, or to the other files of its
+/// partitions.
 fn choose_bit(aimed: &mut Aimed, node: &Node) -> Option<(PathBuf, usize, u8)> {
-    let wanted = if aimed.chance.one_in(5) { ".journal-" } else { ".log" };
+    let wanted = *aimed.chance.choose(&[".log", ".log", ".journal-", ""]);
     disk::of(node.host, |disk| {
-        let is_wanted = |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().contains(wanted));
+        let is_wanted = |path: &PathBuf| {
+            let is_of_partition = path.ancestors().nth(2).is_some_and(|above| above.ends_with("partitions"));
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if wanted.is_empty() { is_of_partition && !name.ends_with(".log") } else { name.contains(wanted) }
+        };
         let with_length = |path: PathBuf| Some((disk.content(&path, false).iter().rposition(|byte| *byte != 0)?, path));
         let files = Vec::from_iter(disk.files().into_iter().filter(is_wanted).filter_map(with_length));
         let (last, path) = aimed.chance.some(&files, 1).pop()?;

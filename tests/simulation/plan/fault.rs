@@ -61,7 +61,7 @@ pub enum Kind {
     FullDisk,
     /// One disk fails its writes (`amount` 1), its syncs (2), or both (3).
     FailingDisk,
-    /// One bit of a segment or a journal flips.
+    /// One bit of a journal or of a partition's file flips. Mostly the node is restarted after that.
     Flip,
     /// The node is killed, and one or all of its disks are replaced.
     Wipe,
