@@ -6,6 +6,7 @@
 //! A segment is shared between the log that owns it and its readers. Only the owner changes it; readers see bytes below
 //! `size`, which is stored after the bytes were written.
 
+use self::batch_check::{FileWindow, Place, check};
 use self::offset_index::OffsetIndex;
 use self::time_index::{TimeIndex, TimeIndexRow};
 use self::walk::{LocatedBatch, Walk};
@@ -14,6 +15,7 @@ use super::disk::folder::remover::Remover;
 use super::error::ReadError;
 use highwater_ids::*;
 use highwater_platform::disk::{self, Reach};
+use highwater_platform::threads;
 use highwater_records::batch::BatchHeader;
 use parking_lot::Mutex;
 use std::io;
@@ -27,6 +29,7 @@ pub(crate) mod reindex;
 pub(crate) mod scan;
 pub(crate) mod table;
 pub(crate) mod time_index;
+mod torn_write;
 pub(crate) mod walk;
 
 /// Largest size of a segment. Positions in the index have four bytes, and Kafka reads them as signed.
@@ -127,15 +130,10 @@ impl Segment {
         let last = header.last_offset();
         let newest = {
             let mut newest = self.newest.lock();
-            let known = self.known(&mut newest)?;
-            // The time of a batch without records is that of a record that is gone.
-            let has_time = header.max_timestamp_ms >= 0 && header.record_count > 0;
-            if has_time && known.is_none_or(|(ms, _)| header.max_timestamp_ms > ms) {
-                *newest = Newest::Known(Some((header.max_timestamp_ms, last)));
-                Some((header.max_timestamp_ms, last))
-            } else {
-                known
-            }
+            let mut known = self.known(&mut newest)?;
+            note_newest(&mut known, header);
+            *newest = Newest::Known(known);
+            known
         };
         if *since_index > u64::from(interval) {
             self.offsets.add(self.relative(last), u32::try_from(position).unwrap_or(u32::MAX))?;
@@ -180,11 +178,59 @@ impl Segment {
         Ok(match *newest {
             Newest::Known(known) => known,
             Newest::Unread => {
-                let known = self.times.last()?.map(|row| (row.timestamp_ms, self.absolute(row.relative)));
+                let known = threads::blocking(|| self.read_newest())?;
                 *newest = Newest::Known(known);
                 known
             }
         })
+    }
+
+    /// Reads the largest timestamp from the time index. The index has no checksum, and retention deletes by this time.
+    /// So the batches count if they contradict the index, unless they are damaged themselves.
+    fn read_newest(&self) -> io::Result<Option<(i64, Offset)>> {
+        let Some(row) = self.times.last()? else { return Ok(None) };
+        let indexed = Some((row.timestamp_ms, self.absolute(row.relative)));
+        let found = self.is_confirmed(row).and_then(|is_confirmed| match is_confirmed {
+            true => Ok(indexed),
+            false => self.newest_of_good_batches(),
+        });
+        match found {
+            Ok(found) if found != indexed => {
+                logging::warn!(
+                    path = %self.log.path().display(),
+                    "the time index of this segment is damaged, so its times are read from its batches; check the disk"
+                );
+                Ok(found)
+            }
+            Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => Err(error),
+            _ => Ok(indexed),
+        }
+    }
+
+    /// Whether the batch that a row of the time index names has that row's timestamp.
+    fn is_confirmed(&self, row: TimeIndexRow) -> Result<bool, ReadError> {
+        let offset = self.absolute(row.relative);
+        let found = self.locate(offset)?.map(|step| (step.header.max_timestamp_ms, step.header.last_offset()));
+        Ok(found == Some((row.timestamp_ms, offset)))
+    }
+
+    /// Returns the timestamp and the offset of a row, unless the row is damaged.
+    fn confirmed(&self, row: Option<TimeIndexRow>) -> Result<Option<(i64, Offset)>, ReadError> {
+        let Some(row) = row else { return Ok(None) };
+        Ok(self.is_confirmed(row)?.then(|| (row.timestamp_ms, self.absolute(row.relative))))
+    }
+
+    /// Returns the largest timestamp of all batches. Fails if one has a wrong CRC.
+    fn newest_of_good_batches(&self) -> Result<Option<(i64, Offset)>, ReadError> {
+        let file = self.log.get()?;
+        let (mut window, mut position, mut newest) = (FileWindow::new(&file, self.size()), 0, None);
+        let anywhere = Place { gaps_end: Offset(i64::MAX), ..Place::at(self.base) };
+        while position < window.length() {
+            let header = check(&mut window, position, anywhere, LeaderEpoch::NONE)?.map_err(ReadError::Damaged)?;
+            note_newest(&mut newest, &header);
+            position += header.size() as u64;
+        }
+        Ok(newest)
     }
 
     /// Returns where the batch that holds `offset` begins, or a position a little before it. No batch is read: the
@@ -246,17 +292,15 @@ impl Segment {
 
     /// Returns a position from which a walk meets the first batch whose largest timestamp is ≥ `timestamp_ms`.
     pub(crate) fn position_for_time(&self, timestamp_ms: i64, from: Offset) -> Result<u64, ReadError> {
-        let start = match self.times.at_or_before(timestamp_ms)? {
-            Some(row) => self.absolute(row.relative).max(from),
-            None => from,
-        };
+        let indexed = self.confirmed(self.times.at_or_before(timestamp_ms)?)?;
+        let start = indexed.map_or(from, |(_, offset)| offset.max(from));
         Ok(self.locate(start)?.map_or(self.size(), |step| step.position))
     }
 
     /// Returns the largest timestamp that the time index knows of batches below `upper`, and the last offset of the
     /// batch that has it. The caller must still look at the batches at and after that offset.
-    pub(crate) fn newest_indexed_below(&self, upper: Offset) -> io::Result<Option<(i64, Offset)>> {
-        Ok(self.times.below_offset(self.relative(upper))?.map(|row| (row.timestamp_ms, self.absolute(row.relative))))
+    pub(crate) fn newest_indexed_below(&self, upper: Offset) -> Result<Option<(i64, Offset)>, ReadError> {
+        self.confirmed(self.times.below_offset(self.relative(upper))?)
     }
 
     /// Returns the largest timestamp below `position`, and the last offset of the batch that has it. `position` is
@@ -272,10 +316,7 @@ impl Segment {
             let file = self.log.get()?;
             let mut walk = Walk::for_pass(&file, from, position);
             while let Some(step) = walk.step()? {
-                let ms = step.header.max_timestamp_ms;
-                if ms >= 0 && step.header.record_count > 0 && newest.is_none_or(|(best, _)| ms > best) {
-                    newest = Some((ms, step.header.last_offset()));
-                }
+                note_newest(&mut newest, &step.header);
             }
         }
         Ok(newest)
@@ -313,6 +354,15 @@ impl Segment {
 
     fn paths(&self, folder: &Path) -> Vec<PathBuf> {
         ["log", "index", "timeindex", "txnindex"].iter().map(|e| folder.join(file_name(self.base, e))).collect()
+    }
+}
+
+/// Raises `newest` to the largest timestamp of a batch, with that batch's last offset.
+fn note_newest(newest: &mut Option<(i64, Offset)>, header: &BatchHeader) {
+    // The time of a batch without records is that of a record that is gone.
+    let has_time = header.max_timestamp_ms >= 0 && header.record_count > 0;
+    if has_time && newest.is_none_or(|(ms, _)| header.max_timestamp_ms > ms) {
+        *newest = Some((header.max_timestamp_ms, header.last_offset()));
     }
 }
 

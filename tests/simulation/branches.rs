@@ -8,6 +8,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("recovery cuts a log", "recovery cuts the log at offset"),
     ("recovery removes segments", "do not follow the log's end and are removed"),
     ("recovery finds old damage", "the log is damaged below its recovery point"),
+    ("time index damaged", "the time index of this segment is damaged"),
     ("producer snapshot unusable", "a producer snapshot cannot be used"),
     ("retry of a written batch", ""),
     ("directory full", "the log folder is full and refuses records"),

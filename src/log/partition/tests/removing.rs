@@ -208,3 +208,28 @@ fn segments_roll_by_time() {
     log.apply_retention(99_999, Offset(0)).unwrap();
     assert_eq!(log.segments.len(), 3, "an empty one does not");
 }
+
+#[test]
+fn a_flipped_bit_in_a_time_index_changes_neither_retention_nor_a_search() {
+    let (data, folder) = new_folder(false);
+    let config = || LogConfig { segment_bytes: 300, index_interval_bytes: 1, retention_ms: 1_000, ..config() };
+    let mut log = open(&folder, config());
+    (0..5).for_each(|i| append(&mut log, Batch::at(0).timestamps(5_000 + i * 100, 0).value(vec![0; 20]), 0));
+    let (path, sealed) = (log.folder().join("00000000000000000000.timeindex"), log.segments[1].base);
+    log.close().unwrap();
+    drop((log, folder));
+    let rows = disk::read_file(&path).unwrap().unwrap();
+    assert_eq!((rows.len(), sealed), (24, Offset(3)), "two rows for the sealed segment");
+    for bit in 0..8 * rows.len() {
+        let mut flipped = rows.clone();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        disk::write_atomic_unsynced(&path, &flipped).unwrap();
+        let folder = LogFolder::open(data.path(), true).unwrap();
+        let log = open(&folder, config());
+        let start_at = |now_ms| log.log_start_after_retention(now_ms, ALL).unwrap().map(|start| start.offset());
+        assert_eq!((start_at(6_200), start_at(6_201)), (None, Some(sealed)), "bit {bit}");
+        for (offset, ms) in (0..5).map(|i| (Offset(i), 5_000 + i * 100)) {
+            assert_eq!(log.reader().offset_for_time(ms, ALL).unwrap(), Some((offset, ms)), "bit {bit}");
+        }
+    }
+}
