@@ -410,7 +410,7 @@ impl Recovery<'_> {
         let was_cut = end.position < length && !keeps_preallocation;
         let at = end.next_offset;
         // Nothing is lost if the next segment begins exactly where the good batches end.
-        let is_lost = next_base != Some(at) && (end.good_batches_follow || next_base.is_some());
+        let is_lost = next_base != Some(at) && (end.was_whole || next_base.is_some());
         let lost = end.damage.filter(|_| is_lost).map(|reason| Damage { from: at, to: at, reason });
         if let Some(lost) = &lost {
             // Store the note before the cut, or a crash in between would forget the damage.

@@ -10,7 +10,7 @@ use std::io;
 /// piece, because its length is only a claim.
 pub(crate) const BLOCK_BYTES: usize = 1024 * 1024;
 /// The CRC covers a batch from its attributes on.
-const CRC_COVERS_FROM: u64 = 21;
+pub(super) const CRC_COVERS_FROM: u64 = 21;
 
 /// Where a batch may begin.
 ///
@@ -164,7 +164,7 @@ impl<'a> FileWindow<'a> {
         }
     }
 
-    fn crc(&mut self, from: u64, to: u64) -> io::Result<u32> {
+    pub(super) fn crc(&mut self, from: u64, to: u64) -> io::Result<u32> {
         let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
         let mut position = from;
         while position < to {

@@ -1,6 +1,7 @@
 //! Reading a segment whose end is not known: checks every batch's header, CRC and offsets, until the first bad one.
 
 use super::batch_check::{FileWindow, Place, check};
+use super::torn_write::may_be_torn;
 use highwater_ids::*;
 use highwater_platform::disk::File;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES};
@@ -20,9 +21,9 @@ pub(crate) struct ScanEnd {
     pub next_offset: Offset,
     /// Why the scan ended before the file did. `None` if only the zeros of a preallocation follow.
     pub damage: Option<String>,
-    /// A good batch of later offsets lies behind the damage. So bytes that were whole once have changed, and this is
-    /// not merely a write that was cut short.
-    pub good_batches_follow: bool,
+    /// Bytes that were whole once have changed, and the damage is not merely a write that was cut short. A good batch
+    /// behind the damage shows that, or the bad batch itself.
+    pub was_whole: bool,
 }
 
 /// Scans a file from its start, where the first batch must lie at `first`, and passes each good batch and its position
@@ -78,8 +79,11 @@ pub(crate) fn scan(
         }
         (None, _) => damage,
     };
-    let good_batches_follow = damage.is_some() && (is_whole || next_good_batch(&mut window, position, next)?.is_some());
-    Ok(ScanEnd { position, next_offset: next, damage, good_batches_follow })
+    let was_whole = damage.is_some()
+        && (is_whole
+            || next_good_batch(&mut window, position, next)?.is_some()
+            || !may_be_torn(&mut window, position, next)?);
+    Ok(ScanEnd { position, next_offset: next, damage, was_whole })
 }
 
 /// Returns the epoch of a file's first batch, if that batch is good and lies at `first`.
@@ -155,6 +159,29 @@ mod tests {
     }
 
     #[test]
+    fn a_changed_last_batch_is_told_from_a_torn_one() {
+        let first = Batch::at(10).epoch(1).bytes();
+        let was_whole = |last: &[u8]| scan_bytes(&[&first, last, &[0; 4096]].concat()).1.was_whole;
+        for value in [vec![7; 40], vec![0; 600]] {
+            let last = Batch::at(11).epoch(1).value(value).bytes();
+            // A raised epoch, in the bytes 12 to 15, is no damage for a scan.
+            for bit in (0..8 * last.len()).filter(|bit| !(12..16).contains(&(bit / 8))) {
+                let mut flipped = last.clone();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                assert!(was_whole(&flipped), "bit {bit}");
+            }
+        }
+        let last = Batch::at(11).epoch(1).value(vec![7; 2_000]).bytes();
+        assert!((0..last.len() - 1).all(|cut| !was_whole(&last[..cut])));
+        let with_sector = |byte: u8| {
+            let mut changed = last.clone();
+            changed[512 - first.len()..][..512].fill(byte);
+            was_whole(&changed)
+        };
+        assert_eq!((with_sector(0), with_sector(9)), (false, true), "a sector that was never written has zeros");
+    }
+
+    #[test]
     fn batches_may_lie_behind_gaps_and_then_keep_their_order() {
         let ends = |bases: [i64; 3], gaps_end: i64| {
             let folder = tempfile::tempdir().unwrap();
@@ -185,7 +212,7 @@ mod tests {
             "the scan passes on exactly the batches that it keeps: {epochs:?}"
         );
         assert_eq!(end.damage.is_some(), end.next_offset.0 < 10 + epochs.len() as i64, "{epochs:?}");
-        (end.next_offset.0, end.good_batches_follow)
+        (end.next_offset.0, end.was_whole)
     }
 
     #[test]
