@@ -32,6 +32,16 @@ pub const ALL: &[(&str, &str)] = &[
     ("compaction meets damage", ""),
     ("compaction without room", "because the disk has no room for their copies"),
     ("compaction fails on the disk", "this log could not be compacted"),
+    // Tiered storage.
+    ("replica begins at the tiered end", "this log begins at the tiered end"),
+    ("log differs from the bucket", "this log differs from the bucket"),
+    ("transaction ended from the bucket", "ended a transaction as the bucket records it"),
+    ("step of tiering failed", "a step of tiered storage failed"),
+    ("checkpoint failed", "cannot write a checkpoint to the bucket"),
+    ("garbage not deleted", "cannot delete the garbage in the bucket"),
+    ("object damaged", "an object in the bucket is missing or damaged"),
+    ("bucket repaired", "repaired the partition in the bucket"),
+    ("cluster restored", "restoring the cluster from the bucket"),
     // Replication.
     ("truncation", "truncated this log to where it agrees"),
     ("election from the ELR", ""),

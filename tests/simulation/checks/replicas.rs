@@ -62,7 +62,9 @@ fn compare_partition(cluster: &Cluster, topic: &DescribeTopicResponse, partition
             if is_tiered { log.keys().next().copied().unwrap_or(offsets.high_watermark) } else { offsets.log_start };
         let end =
             log.iter().fold(start, |end, (base, (header, _))| if *base <= end { header.end_offset().0 } else { end });
-        if end < offsets.high_watermark {
+        // A replica that downloads records from the bucket leaves out those of aborted transactions.
+        let may_have_gaps = is_tiered && log.values().any(|(header, _)| header.is_transactional());
+        if end < offsets.high_watermark && !may_have_gaps {
             return Err(format!("node {id} lacks offset {end}, below the high watermark {}", offsets.high_watermark));
         }
         let (other, reference) = first.get_or_insert_with(|| (*id, log.clone()));

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 /// The wall clock at the beginning of every run: 2027-01-01.
-const FIRST_WALL_MS: i64 = 1_798_761_600_000;
+pub(super) const FIRST_WALL_MS: i64 = 1_798_761_600_000;
 /// A host has been up for this long, so that code may subtract from its monotonic clock.
 const UPTIME: Duration = Duration::from_secs(30 * 86_400);
 const MILLION: i64 = 1_000_000;

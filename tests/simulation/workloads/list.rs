@@ -15,6 +15,7 @@ pub struct Workload {
 
 const ALL: &[Workload] = &[
     Workload { name: "plain", configure: |_| {}, play: |run| Box::pin(super::plain::play(run)) },
+    Workload { name: "tier", configure: super::tier::configure, play: |run| Box::pin(super::tier::play(run)) },
     Workload { name: "topics", configure: |_| {}, play: |run| Box::pin(super::topics::play(run)) },
     Workload { name: "operator", configure: |_| {}, play: |run| Box::pin(super::operator::play(run)) },
     Workload {

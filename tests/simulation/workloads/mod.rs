@@ -11,6 +11,7 @@ mod operator;
 pub mod plain;
 mod queue;
 mod table;
+mod tier;
 mod topics;
 mod transactions;
 

@@ -1,0 +1,30 @@
+//! Tiered topics, the operator of their bucket, and the restore of a lost cluster. `docs/tier.md` says what is checked.
+//!
+//! ```text
+//! play ─→ load ─┬→ writer, transactions ─→ ledger: the records of a partition ←─ readers: follower and sampler
+//!   │           ├→ offsets: a group's commits
+//!   │           ├→ operator, repair ─→ commands: the admin API
+//!   │           └→ watch ─→ backup: checkpoints and their claims ─→ stored: the bucket and the disks
+//!   └→ restore: a new cluster under unrest ─→ load again
+//! ```
+//!
+//! `site` is the state that they share for one cluster.
+
+mod backup;
+mod commands;
+mod ledger;
+mod load;
+mod offsets;
+mod operator;
+mod play;
+mod readers;
+mod repair;
+mod restore;
+mod site;
+mod stored;
+mod transactions;
+mod unrest;
+mod watch;
+mod writer;
+
+pub use self::play::{configure, play};

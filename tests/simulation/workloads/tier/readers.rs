@@ -1,0 +1,145 @@
+//! A reader that follows a partition, a sampler that returns to old offsets and timestamps, and the last reading.
+
+use super::site::{Kind, Partition, Site};
+use super::writer::PROGRESS_MAX;
+use crate::clients::client::{Client, Failure};
+use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
+use crate::machine;
+use crate::report::{self, fail};
+use chaos_checker::history::table::{Content, Row};
+use kafka_protocol::error::ResponseError;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+const READING_MAX: Duration = Duration::from_secs(90);
+/// Compaction may remove a tombstone during a reading, after the reader has got the key's older value.
+const TABLE_READINGS: usize = 3;
+
+/// Reads from the beginning until the site stops.
+pub async fn follow(site: &Site, client: &Rc<Client>, partition: &Partition) {
+    let name = format!("reads of {} from {}", client.name, partition.name());
+    let progress = (partition.kind != Kind::Repaired).then(|| site.run.progress(name, PROGRESS_MAX));
+    let mut reader = new_reader(client, partition, 0);
+    reader.rack = client.chance().choose(&site.cluster.brokers()).rack.clone();
+    while !site.is_stopping.get() {
+        let before = reader.position;
+        poll(&mut reader, partition).await;
+        progress.iter().filter(|_| reader.position > before).for_each(|progress| progress.made());
+        client.pause(0, 600).await;
+    }
+}
+
+/// Reads and searches the old records of all partitions until the site stops.
+pub async fn sample(site: &Site, client: &Rc<Client>) {
+    let progress = site.run.progress(format_args!("old records for {}", client.name), PROGRESS_MAX);
+    while !site.is_stopping.get() {
+        client.pause(50, 500).await;
+        let partition = client.chance().choose(&site.partitions).clone();
+        let end = partition.ledger.borrow().acked_end;
+        let from = client.chance().between(0, end as u64 + 1) as i64;
+        let mut reader = new_reader(client, &partition, from);
+        if client.chance().one_in(3) {
+            if let Err(failure) = search(&reader, &partition).await {
+                client.retry_after(failure, format_args!("ListOffsets of {}", partition.name())).await;
+            }
+            continue;
+        }
+        for _ in 0..3 {
+            let count = if reader.position < end { poll(&mut reader, &partition).await.len() } else { 0 };
+            report::count("old records read", count);
+            if count > 0 {
+                progress.made();
+            }
+        }
+    }
+}
+
+/// Reads the whole partition, whose producers have ended.
+pub async fn read_back(client: &Rc<Client>, partition: &Partition) {
+    let (name, mut reader) = (partition.name(), Reader::new(client, &partition.topic, partition.id.partition, 0));
+    let (start, end) = (reader.offset_at(EARLIEST).await, reader.offset_at(LATEST).await);
+    let ledger = partition.ledger.borrow().clone();
+    if !(ledger.purged..=ledger.purge_asked).contains(&start) {
+        let (asked, purged) = (ledger.purge_asked, ledger.purged);
+        fail("wrong log start", format_args!("{name} starts at {start}; purges asked for {asked}, and got {purged}"));
+    }
+    if end < ledger.acked_end {
+        fail("unseen write", format_args!("{name} ends at {end}, but was acknowledged up to {}", ledger.acked_end));
+    }
+    reader.is_read_committed = true;
+    let deleted = BTreeMap::from_iter(ledger.rows.values().map(|row| (row.key, row.content == Content::Tombstone)));
+    for reading in 1..=TABLE_READINGS {
+        let (began, mut table) = (machine::now(), BTreeMap::new());
+        reader.position = start;
+        while reader.position < end {
+            let records = poll(&mut reader, partition).await;
+            let rows = records.iter().map(|record| Row::of_bytes(record.key.as_deref(), record.value.as_deref()));
+            table.extend(rows.map(|row| (row.key, row.content)));
+            if machine::now() > began + READING_MAX {
+                fail("unreadable", format_args!("{name} is read only up to offset {} of {end}", reader.position));
+            }
+        }
+        match table.iter().find(|(key, content)| **content != Content::Tombstone && deleted.get(key) == Some(&true)) {
+            Some((key, _)) if reading == TABLE_READINGS => fail("deleted key came back", format!("{key} in {name}")),
+            Some(_) => client.pause(500, 600).await,
+            None => break,
+        }
+    }
+}
+
+fn new_reader(client: &Rc<Client>, partition: &Partition, position: i64) -> Reader {
+    let mut reader = Reader::new(client, &partition.topic, partition.id.partition, position);
+    reader.is_read_committed = client.chance().one_in(2);
+    reader.bytes_max = *client.chance().choose(&[1 << 20, 2_000]);
+    reader
+}
+
+/// Fetches once, and checks the records. Only a purge may put a position out of range.
+async fn poll(reader: &mut Reader, partition: &Partition) -> Vec<Record> {
+    let (from, outcome) = (reader.position, reader.attempt().await);
+    let (client, purge_asked) = (reader.client.clone(), partition.ledger.borrow().purge_asked);
+    match outcome {
+        Ok(records) => {
+            let mut ledger = partition.ledger.borrow_mut();
+            ledger.check_read(&client.name, from..reader.position, &records, reader.is_read_committed);
+            return records;
+        }
+        Err(Failure::Refused(ResponseError::OffsetOutOfRange)) if from < purge_asked => reader.position = purge_asked,
+        Err(Failure::Refused(ResponseError::OffsetOutOfRange)) => {
+            let evidence = format!("{} got OFFSET_OUT_OF_RANGE for {}@{from}", client.name, partition.name());
+            fail("position lost", evidence)
+        }
+        Err(failure) => client.retry_after(failure, format_args!("Fetch of {}@{from}", partition.name())).await,
+    }
+    Vec::new()
+}
+
+/// Asks for the log start, and for the timestamp of a record from the reader's position on.
+async fn search(reader: &Reader, partition: &Partition) -> Result<(), Failure> {
+    let (client, name) = (&reader.client, partition.name());
+    let epoch = async || client.leader(&partition.topic, partition.id.partition).await.map(|leader| leader.epoch);
+    let (first_epoch, start) = (epoch().await?, reader.attempt_offset_at(EARLIEST).await?);
+    if start > partition.ledger.borrow().purge_asked {
+        fail("wrong log start", format_args!("{name} starts at {start} for {}", client.name));
+    }
+    let end = reader.attempt_offset_at(LATEST).await?;
+    let known = partition.ledger.borrow().required(reader.position..end).first().copied();
+    let Some(wanted_ms) = known.and_then(|offset| partition.ledger.borrow().timestamp_at(offset)) else {
+        return Ok(());
+    };
+    let found = reader.attempt_offset_at(wanted_ms).await?;
+    // A deposed leader may not have the record yet.
+    if epoch().await? != first_epoch {
+        return Ok(());
+    }
+    let ledger = partition.ledger.borrow();
+    let passed = ledger.required(0..if found < 0 { end } else { found });
+    let missed = passed.into_iter().find(|offset| ledger.timestamp_at(*offset) >= Some(wanted_ms));
+    if missed.is_some() || ledger.timestamp_at(found).is_some_and(|found_ms| found_ms < wanted_ms) {
+        let evidence = format!("{} got offset {found} of {name} for {wanted_ms}, and passed {missed:?}", client.name);
+        fail("wrong offset for a time", evidence);
+    }
+    report::count("searches by time", 1);
+    Ok(())
+}
