@@ -441,7 +441,7 @@ pub(super) fn brokers_in(image: &Image, rack: &str, listener: ListenerRef<'_>) -
 
 /// Returns the failure of a partition that does not exist.
 pub(super) fn missing_partition(code: Code) -> Failure {
-    Failure { code, id: None, hint: None, log_start: Offset(-1) }
+    Failure { code, id: None, hint: None, log_start: Offset(-1), is_beyond_end: false }
 }
 
 pub(super) fn failure(id: TopicPartition, error: &PartitionError) -> Failure {
@@ -449,5 +449,6 @@ pub(super) fn failure(id: TopicPartition, error: &PartitionError) -> Failure {
         PartitionError::OutOfRange { start, .. } | PartitionError::MovedToBucket { local_start: start } => *start,
         _ => Offset(-1),
     };
-    Failure { code: errors::partition(error), id: Some(id), hint: errors::leader_hint(error), log_start }
+    let is_beyond_end = matches!(error, PartitionError::OutOfRange { asked, start, end } if asked > start.max(end));
+    Failure { code: errors::partition(error), id: Some(id), hint: errors::leader_hint(error), log_start, is_beyond_end }
 }

@@ -141,6 +141,10 @@ pub(crate) async fn handle(
     timing.partition = counts::add(context, &round, session);
     let mut answered = round.finish(session, |entry| entry.watched.strong_count() > 0);
     answered.extend(refused);
+    if fetcher == Fetcher::Consumer && answered.iter().any(|one| one.outcome.as_ref().is_err_and(|it| it.is_beyond_end))
+    {
+        Box::pin(withdraw_refusals_if_deposed(context, &mut answered)).await;
+    }
 
     let session_id = match held {
         Held::Kept(kept) => kept.id,
@@ -157,6 +161,19 @@ pub(crate) async fn handle(
     let image = context.services.quorum.image();
     let response = respond(context.version, &image, ListenerRef::of(context), rules.read_committed, answered);
     (response.with_session_id(session_id), lease)
+}
+
+/// Sends a consumer on whose offset lies above the log, unless this broker proves that it still leads. A deposed leader
+/// lacks its successor's records, and OFFSET_OUT_OF_RANGE would make the consumer reset a valid position.
+async fn withdraw_refusals_if_deposed(context: &RequestContext, answered: &mut [PartitionAnswer]) {
+    let (proof, image) = (&context.services.leadership, context.services.quorum.image());
+    let is_current = proof.catch_up().await;
+    let leads = |id| is_current && image.partition(id).is_some_and(|state| proof.is_shown(id, state.leader_epoch));
+    for failure in answered.iter_mut().filter_map(|one| one.outcome.as_mut().err()) {
+        if failure.is_beyond_end && !failure.id.is_some_and(leads) {
+            (failure.code, failure.log_start) = (Code::NotLeaderOrFollower, Offset(-1));
+        }
+    }
 }
 
 /// Returns an answer without records. A kept session has taken the request's changes, and its partitions stay hot. No

@@ -18,6 +18,8 @@ pub(crate) struct Failure {
     pub hint: Option<LeaderHint>,
     /// Sent with OFFSET_OUT_OF_RANGE: the offset at which a follower may start anew, or −1 if it is unknown.
     pub log_start: Offset,
+    /// The offset lies above this broker's log, which lacks the newest records if the broker was deposed.
+    pub is_beyond_end: bool,
 }
 
 /// How much one read may return.

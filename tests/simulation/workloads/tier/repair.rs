@@ -83,7 +83,9 @@ async fn repair(site: &Site, client: &Client, partition: &Partition, skip: &mut 
 fn check_lost(site: &Site, partition: &Partition, skipped: &TierRange) {
     report::count("offsets skipped by a repair", (skipped.end - skipped.start) as usize);
     // A replica gives no records from a damaged range of its log, and a former replica is not asked.
-    if site.run.plan.has_fault(FaultKind::Flip) || ["operator", "balancer"].iter().any(|it| site.run.plan.has_workload(it)) {
+    if site.run.plan.has_fault(FaultKind::Flip)
+        || ["operator", "balancer"].iter().any(|it| site.run.plan.has_workload(it))
+    {
         return;
     }
     let topic = DescribeTopicResponse {

@@ -88,7 +88,7 @@ fn min_bytes_errors_and_divergence_end_the_wait() {
 
     let mut round = FetchRound::new(CONSUMER);
     let code = Code::NotLeaderOrFollower;
-    let failure = Failure { code, id: None, hint: None, log_start: Offset(-1) };
+    let failure = Failure { code, id: None, hint: None, log_start: Offset(-1), is_beyond_end: false };
     round.read(&mut session, &tokens[..1], |_, _, _| Err(failure.clone()));
     assert!(round.is_enough(&session));
 
@@ -209,7 +209,8 @@ fn only_a_partition_proven_empty_rests() {
     round.finish(&mut session, WATCHED);
     assert_eq!(session.hot(), [tokens[1]]);
 
-    let failure = Failure { code: Code::NotLeaderOrFollower, id: None, hint: None, log_start: Offset(-1) };
+    let failure =
+        Failure { code: Code::NotLeaderOrFollower, id: None, hint: None, log_start: Offset(-1), is_beyond_end: false };
     let mut round = FetchRound::new(CONSUMER);
     round.read(&mut session, &tokens[1..2], |_, _, _| Err(failure.clone()));
     assert_eq!(round.finish(&mut session, WATCHED).len(), 1);
