@@ -1,5 +1,8 @@
 //! Makes a backup of the running cluster: uploads every acknowledged record, and then writes a checkpoint.
 
+mod offsets;
+
+use self::offsets::WantedOffsets;
 use super::cluster::{NODE_CALL, TierCluster};
 use super::inspection;
 use super::source::Source;
@@ -39,11 +42,10 @@ pub(crate) async fn run(
     progress: Progress<SyncTierResponse>,
 ) -> Result<SyncTierResponse, Status> {
     let bucket = cluster.local.bucket()?;
-    let (mut not_copied, mut wanted_ms) = (BTreeSet::new(), None);
+    let (mut not_copied, mut wanted) = (BTreeSet::new(), WantedOffsets::default());
     loop {
         let mut report = upload_and_write(&cluster, &mut not_copied, &progress).await?;
         let source = Source::newest(bucket).await?;
-        let Checkpoint { header, supplement, .. } = &*source.checkpoint;
         if report.checkpoint.is_some_and(|written| source.number < written.number) {
             return Err(refused(
                 "the new checkpoint cannot be read back; check the store with `highwater tier verify`",
@@ -51,8 +53,7 @@ pub(crate) async fn run(
         }
         // A checkpoint has only offsets whose output is uploaded. If jobs have gone on during the uploads, the offsets
         // that the first checkpoint read need a second round.
-        let wanted_ms = *wanted_ms.get_or_insert(header.time_ms);
-        if supplement.as_ref().is_none_or(|supplement| supplement.offsets_ms >= Some(wanted_ms)) {
+        if wanted.are_saved_in(&source.checkpoint) {
             report.warnings = warnings(&cluster.parts.image(), &source.checkpoint, not_copied);
             report.warnings.extend(damage_warning(bucket, source).await?);
             return Ok(report);
