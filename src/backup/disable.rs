@@ -26,7 +26,8 @@ pub(crate) async fn run(
 ) -> Result<DisableTierResponse, Status> {
     let (mut report, mut has_asked) = (DisableTierResponse::default(), false);
     loop {
-        let image = cluster.parts.current_image().await?;
+        // An old image could show the topic untiered, although it is tiered again.
+        let image = if has_asked { cluster.parts.current_image().await? } else { cluster.parts.proven_image().await? };
         let topic = errors::find_topic(&image, &name)?;
         let is_downloading = image.configs.is_on(&name, DOWNLOAD);
         if !image.configs.is_tiered(&name) {

@@ -71,7 +71,8 @@ async fn upload_and_write(
     progress: &Progress<SyncTierResponse>,
 ) -> Result<SyncTierResponse, Status> {
     let bucket = cluster.local.bucket()?;
-    let image = cluster.parts.current_image().await?;
+    // An old image would name a deposed leader, whose log lacks acknowledged records.
+    let image = cluster.parts.proven_image().await?;
     let mut targets = Targets::new();
     for topic in tiered_topics(&image, "")? {
         for (number, partition) in (0..).zip(&topic.partitions) {
