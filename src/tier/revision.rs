@@ -6,6 +6,7 @@ use super::name;
 use super::remote::CachedObjects;
 use highwater_ids::Offset;
 use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_platform::simulated;
 
 pub struct NextRevision {
     pub objects: CachedObjects,
@@ -95,9 +96,10 @@ impl NextRevision {
 
     /// Moves the older segments into pages, and uploads the manifest.
     pub async fn finish(mut self) -> Result<TierSummary, TierError> {
-        let paged = self.manifest.segments.len().saturating_sub(1) / PAGE_SEGMENTS * PAGE_SEGMENTS;
+        let page_segments = simulated::limit("segments in a page", PAGE_SEGMENTS as u64) as usize;
+        let paged = self.manifest.segments.len().saturating_sub(1) / page_segments * page_segments;
         let older: Vec<SegmentRef> = self.manifest.segments.drain(..paged).collect();
-        for segments in older.chunks(PAGE_SEGMENTS) {
+        for segments in older.chunks(page_segments) {
             let page = self.put_page(segments.to_vec()).await?;
             self.manifest.pages.push(page);
         }

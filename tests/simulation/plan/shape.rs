@@ -66,6 +66,7 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("key map bytes", &[1 << 20, 300]),
     ("logs that share syncs", &[256, 2]),
     ("open files", &[1 << 20, 64]),
+    ("segments in a page", &[4, 2, 1_024]),
     ("snapshot entries", &[30, 10, 10_000]),
 ];
 
