@@ -41,6 +41,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("garbage not deleted", "cannot delete the garbage in the bucket"),
     ("object damaged", "an object in the bucket is missing or damaged"),
     ("bucket repaired", "repaired the partition in the bucket"),
+    ("coordinator skips damage", "a coordinator skips damaged records"),
     ("cluster restored", "restoring the cluster from the bucket"),
     // Replication.
     ("truncation", "truncated this log to where it agrees"),

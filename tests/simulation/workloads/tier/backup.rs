@@ -3,6 +3,7 @@
 use super::site::{Claim, Kind, Partition, Site};
 use super::stored;
 use crate::machine::bucket::{self, Bucket};
+use crate::machine::seam;
 use crate::report::{self, fail};
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_tier::checkpoint::format::Checkpoint;
@@ -35,6 +36,10 @@ fn check_claim(site: &Site, checkpoint: &Checkpoint, claim: &Claim) -> Result<()
             None if partition.is_switched => {}
             saved => return Err(format!("has {saved:?} of {}, after a sync of {start}..{end}", partition.name())),
         }
+    }
+    // A coordinator gives up damaged commits if no other in-sync replica runs.
+    if seam::reached().contains_key("coordinator skips damage") {
+        return Ok(());
     }
     let saved = stored::commits_in(checkpoint, &site.partitions[0]);
     match claim.commits.iter().find(|(group, offset)| saved.get(*group) < Some(*offset)) {

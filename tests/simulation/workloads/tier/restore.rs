@@ -88,7 +88,7 @@ async fn compare(site: &Site, is_synced: bool) {
             fail("copy differs", format_args!("{} ends at {end}, and its checkpoint at {saved_end}", partition.name()));
         }
         let last_batches = partition.last_batches.take();
-        if is_synced && partition.kind != Kind::Purged {
+        if is_synced && partition.recognises_retries() {
             writer::repeat(&client, partition, &last_batches).await;
         }
     }

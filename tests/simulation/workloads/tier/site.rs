@@ -86,6 +86,12 @@ impl Site {
 }
 
 impl Partition {
+    /// Whether each replica knows a producer's last five batches. A purge deletes them. A topic that is tiered again
+    /// reads its producers from its records, of which compaction has removed some.
+    pub fn recognises_retries(&self) -> bool {
+        self.kind != Kind::Purged && !(self.kind == Kind::Compacted && self.is_switched)
+    }
+
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.id.partition)
     }

@@ -29,8 +29,7 @@ pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition, repe
     while !site.is_stopping.get() {
         let batches = write_round(&mut producer, partition, &mut end).await;
         progress.iter().for_each(|progress| progress.made());
-        // A purge deletes the producer with its last records.
-        if partition.kind != Kind::Purged && client.chance().one_in(repeats_one_in) {
+        if partition.recognises_retries() && client.chance().one_in(repeats_one_in) {
             wait_for_next_leader(site, client, partition).await;
             repeat(client, partition, &batches).await;
         }
