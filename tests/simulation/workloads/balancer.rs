@@ -1,6 +1,6 @@
 //! The balancer evens out topics that lie on three brokers, and fills a broker that joins in the middle of the faults.
 
-use super::commands::sender::Sender;
+use super::commands::sender::{FULL_RATE, Sender};
 use super::commands::view::{View, is_moving, target};
 use super::plain::{IDEMPOTENT, Traffic};
 use crate::clients::client::Client;
@@ -40,6 +40,8 @@ pub async fn play(run: Rc<Run>) {
     checker.create_topic(IDLE, sender.chance.between(2, 8) as i32, &[]).await;
     checker.create_topic(PINNED, 1, &[("highwater.balance.pinned", "true")]).await;
     let mut view = crowd(&run, &mut sender).await;
+    let rate = *sender.chance.choose(&[3_000, 20_000, FULL_RATE]);
+    sender.set_throttle(rate).await;
     run.prepared().await;
 
     let (producer, reader) = (traffic.start_producer(&run.cluster, IDEMPOTENT), traffic.start_reader(&run.cluster));
@@ -57,6 +59,7 @@ pub async fn play(run: Rc<Run>) {
         look(&run, &mut sender, &mut view).await;
     }
     futures::join!(producer, reader);
+    sender.set_throttle(FULL_RATE).await;
     within(REST_MAX, "the balancer did not come to rest", async || rest(&run, &mut sender, &mut view).await).await;
     traffic.read_back_and_judge(&checker).await;
 }

@@ -7,7 +7,8 @@ use crate::run::{Progress, Run};
 use chaos_checker::chance::Random;
 use futures::future::join_all;
 use highwater_client::peers::never_sent;
-use highwater_proto::rpc::Rpc;
+use highwater_proto::admin::AlterConfigsRequest;
+use highwater_proto::rpc::{self, Rpc};
 use prost::Message;
 use std::error::Error;
 use std::fmt::Debug;
@@ -19,6 +20,8 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 const TIMEOUTS_MS: &[u64] = &[10, 300, 1_500, 1_500, 4_000, 4_000, 4_000, 4_000, 4_000, 16_000];
+/// A rate for moves, in bytes a second, that holds none back.
+pub const FULL_RATE: u64 = 50_000_000;
 const ROUNDS_MAX: usize = 3;
 /// The time after a healing within which some command succeeds.
 const SUCCESS_MAX: Duration = Duration::from_secs(90);
@@ -57,6 +60,15 @@ impl Sender {
 
     pub async fn pause(&mut self, longest_ms: u64) {
         machine::sleep(Duration::from_millis(self.chance.between(0, longest_ms))).await;
+    }
+
+    /// Sets the rate of all moves. A low one lets them last, so that faults and cancellations meet them.
+    pub async fn set_throttle(&mut self, rate: u64) {
+        let set = [("follower.replication.throttled.rate".into(), rate.to_string())].into();
+        let request = AlterConfigsRequest { set, ..Default::default() };
+        while !self.send(rpc::configs::ALTER, request.clone()).await.is_done() {
+            self.pause(200).await;
+        }
     }
 
     pub async fn send<Q, R>(&mut self, rpc: &Rpc<Q, R>, request: Q) -> Outcome<R>

@@ -3,9 +3,10 @@
 use super::state::Operator;
 use crate::clients::client::Client;
 use crate::cluster::node::Node;
-use crate::machine::process::ProcessId;
+use crate::machine::process::{Death, ProcessId};
 use crate::plan::fault::Kind;
 use crate::report;
+use crate::run::Phase;
 use crate::workloads::commands::view::{directory_name, is_moving, log_directories};
 use highwater_client::messages::{text, topic_name};
 use kafka_protocol::messages::AlterReplicaLogDirsRequest;
@@ -34,35 +35,42 @@ impl DirectoryMoves {
         DirectoryMoves { client, begun: BTreeMap::new(), open: BTreeSet::new() }
     }
 
+    /// Asks for a move, and sometimes for a second one of the same replica, which replaces the first.
     pub async fn begin(&mut self, operator: &mut Operator) {
         let Some((topic, partition)) = operator.choose_partition(|partition| !is_moving(partition)) else { return };
         let Some(node) = operator.run.cluster.node(*operator.sender.chance.choose(&partition.replicas)) else { return };
+        crash_soon(operator, &node);
+        for _ in 0..operator.sender.chance.between(1, 3) {
+            self.request(operator, &node, &topic, partition.partition).await;
+        }
+        operator.verify().await;
+    }
+
+    async fn request(&mut self, operator: &mut Operator, node: &Rc<Node>, topic: &str, partition: i32) {
         let path = format!("/{}", operator.sender.chance.choose(&node.disks[1..]));
-        let moved = AlterReplicaLogDirTopic::default().with_name(topic_name(&topic));
-        let moved = vec![moved.with_partitions(vec![partition.partition])];
+        let moved = AlterReplicaLogDirTopic::default().with_name(topic_name(topic));
+        let moved = vec![moved.with_partitions(vec![partition])];
         let directory = AlterReplicaLogDir::default().with_path(text(&path)).with_topics(moved);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
-        let (client, broker, process, name) = (self.client.clone(), node.id, node.process(), topic.clone());
-        client.tell(format_args!("moves {topic}-{} to {path} on {}", partition.partition, node.host));
+        let (client, broker, process, name) = (self.client.clone(), node.id, node.process(), topic.to_string());
+        client.tell(format_args!("moves {topic}-{partition} to {path} on {}", node.host));
         let response = operator.run.spawn_client(0, async move {
             // The client learns the brokers' addresses with the leader.
-            client.forget_leader(&name, 0);
             let _ = client.leader(&name, 0).await;
             client.call(broker, 2, &request, REQUEST_TIMEOUT).await
         });
         let code = response.await.ok().and_then(|response| Some(response.results.first()?.partitions[0].error_code));
-        let replica = (broker, directory_name(&operator.view.topics[&topic], partition.partition));
+        let replica = (broker, directory_name(&operator.view.topics[topic], partition));
         self.begun.remove(&replica);
         // A move ends without a word if its disk fills up or fails.
         let has_good_disks = ![Kind::FullDisk, Kind::FailingDisk].iter().any(|kind| operator.run.plan.has_fault(*kind));
         match code {
             None => _ = self.open.insert(replica),
             Some(0) if has_good_disks && !self.open.contains(&replica) => {
-                self.begun.insert(replica, (node, process, path.into()));
+                self.begun.insert(replica, (node.clone(), process, path.into()));
             }
             Some(_) => {}
         }
-        operator.verify().await;
     }
 
     /// Forgets the moves that are complete, and those whose process or replica is gone. Returns a move that is left.
@@ -78,5 +86,17 @@ impl DirectoryMoves {
             !is_complete && !copies.is_empty()
         });
         self.begun.iter().next().map_or(Ok(()), |(replica, (.., to))| Err(format!("{replica:?} is not in {to:?}")))
+    }
+}
+
+/// Lets some nodes die in the middle of the move, if the plan has such deaths. Its own would hardly ever meet a move.
+fn crash_soon(operator: &mut Operator, node: &Node) {
+    let (run, chance) = (&operator.run, &mut operator.sender.chance);
+    let (kind, death) = *chance.choose(&[(Kind::Kill, Death::Kill), (Kind::PowerCut, Death::PowerCut)]);
+    let takes_data = death == Death::PowerCut && run.cluster.shape.is_page_cache();
+    let is_wanted = run.phase() == Phase::Faults && run.plan.has_fault(kind) && !takes_data && chance.one_in(2);
+    if let Some(process) = node.process().filter(|_| is_wanted) {
+        report::count_fault(kind);
+        process.die_after(chance.between(1, 60), death);
     }
 }

@@ -7,15 +7,13 @@ use crate::clients::client::Client;
 use crate::machine::{self, trace};
 use crate::plan::shape::Roles;
 use crate::run::{Run, within};
+use crate::workloads::commands::sender::FULL_RATE;
 use crate::workloads::commands::view::is_moving;
 use crate::workloads::plain::{IDEMPOTENT, Traffic};
-use highwater_proto::admin::AlterConfigsRequest;
-use highwater_proto::rpc;
 use std::rc::Rc;
 use std::time::Duration;
 
 const TOPIC: &str = "operator";
-const THROTTLE: &str = "follower.replication.throttled.rate";
 const JOINING_BROKERS_MAX: usize = 2;
 /// The time in which open commands arrive in a healed cluster.
 const ARRIVAL_MAX: Duration = Duration::from_secs(3);
@@ -40,9 +38,8 @@ pub async fn play(run: Rc<Run>) {
     let checker = Client::new(&run.cluster, "operator-checker");
     checker.create_topic(TOPIC, traffic.partitions, &[]).await;
     let mut operator = Operator::new(&run).await;
-    // A low rate lets moves last, so that faults and cancellations meet them.
-    let rate = *operator.sender.chance.choose(&[10_000, 30_000, 50_000_000]);
-    set_throttle(&mut operator, rate).await;
+    let rate = *operator.sender.chance.choose(&[10_000, 30_000, FULL_RATE]);
+    operator.sender.set_throttle(rate).await;
     run.prepared().await;
 
     let (producer, reader) = (traffic.start_producer(&run.cluster, IDEMPOTENT), traffic.start_reader(&run.cluster));
@@ -100,7 +97,7 @@ async fn toggle_drain(operator: &mut Operator, leaving: Option<i32>) {
 
 async fn come_to_rest(operator: &mut Operator, mut removal: Option<Removal>, directories: &mut DirectoryMoves) {
     machine::sleep(ARRIVAL_MAX).await;
-    set_throttle(operator, 50_000_000).await;
+    operator.sender.set_throttle(FULL_RATE).await;
     within(REST_MAX, "the broker was not removed", async || {
         if let Some(under_way) = removal.take() {
             removal = under_way.go_on(operator).await;
@@ -127,11 +124,4 @@ async fn come_to_rest(operator: &mut Operator, mut removal: Option<Removal>, dir
         operator.view.compare_disks(&operator.run.cluster, "")
     })
     .await;
-}
-
-async fn set_throttle(operator: &mut Operator, rate: u64) {
-    let request = AlterConfigsRequest { set: [(THROTTLE.into(), rate.to_string())].into(), ..Default::default() };
-    while !operator.sender.send(rpc::configs::ALTER, request.clone()).await.is_done() {
-        operator.sender.pause(200).await;
-    }
 }

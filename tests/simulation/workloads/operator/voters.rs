@@ -4,6 +4,7 @@ use super::state::Operator;
 use crate::report;
 use highwater_proto::admin::{AddVoterRequest, RemoveVoterRequest, ReplaceLostRequest, VotersResponse};
 use highwater_proto::rpc;
+use tonic::Code;
 
 pub const VOTERS_MIN: usize = 3;
 
@@ -28,6 +29,9 @@ impl Operator {
         let request = AddVoterRequest { node, timeout_ms: 2_000, ..Default::default() };
         let outcome = self.sender.send(rpc::quorum::ADD, request).await;
         self.votes.note(node, true, outcome.is_done(), outcome.open > 0);
+        if outcome.is_refused_with(Code::AlreadyExists) && !outcome.is_done() && !self.votes.may_be(node, true) {
+            report::fail("false refusal", format_args!("node {node} has no vote: {:?}", outcome.refusals));
+        }
         outcome.responses.iter().for_each(|response| check_response(response, node, true));
         self.verify().await;
     }
@@ -40,6 +44,9 @@ impl Operator {
         self.announce_voters(Some(node).filter(|node| self.votes.may_be(*node, true)));
         let outcome = self.sender.send(rpc::quorum::REMOVE, RemoveVoterRequest { node, ..Default::default() }).await;
         self.votes.note(node, false, outcome.is_done(), outcome.open > 0);
+        if outcome.is_refused_with(Code::NotFound) && !outcome.is_done() && !self.votes.may_be(node, false) {
+            report::fail("false refusal", format_args!("node {node} has a vote: {:?}", outcome.refusals));
+        }
         outcome.responses.iter().for_each(|response| check_response(response, node, false));
         self.verify().await;
         self.restart_forgotten_nodes();
