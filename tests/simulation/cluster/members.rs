@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Follows a change of the voters. `certain` are sure to vote, and `possible` may, now or by a command under way.
-    /// As the manual advises, each node's config lists the other voters from then on.
+    /// As the manual advises, the nodes' configs list the new voters from then on.
     pub fn set_voters(&self, certain: BTreeSet<i32>, possible: BTreeSet<i32>) {
         let listed = |except: i32| {
             let others = self.nodes().into_iter().filter(|node| possible.contains(&node.id) && node.id != except);
