@@ -112,6 +112,7 @@ impl Quorum {
             let log_end_at_start = log.reader().last_log_id()?.map_or(0, |last| last.index);
             let times = Arc::new(AppliedTimes::open(&dir, RaftIndex(log_end_at_start)));
             let machine = StateMachine::open(&dir, reserve, opening, times.clone())?;
+            let log = log.purging_behind(machine.stored_end());
             Ok::<_, StartError>((log, machine, times, Arc::new(ClusterIdentity::load(dir)?)))
         });
         let opened = opened.await.map_err(|e| StartError::Raft(e.to_string()))?;

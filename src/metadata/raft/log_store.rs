@@ -18,6 +18,7 @@ use super::reserve::Reserve;
 use super::simulated_store::SimulatedStore;
 use super::sled_store::SledStore;
 pub use super::sled_store::SyncFile;
+use super::snapshot::StoredEnd;
 use super::types::*;
 use highwater_platform::simulated;
 use highwater_platform::threads::inbox::{self, Sender};
@@ -29,7 +30,7 @@ use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 /// Jobs that may wait for the disk. The Raft core waits for each write before the next, so it has one or two here.
 const WAITING_MAX: usize = 64;
@@ -39,6 +40,8 @@ pub struct LogStore {
     reader: LogReader,
     disk: Sender<Job>,
     committed: Committed,
+    /// `None` in tests of the log alone.
+    snapshot_end: Option<watch::Receiver<StoredEnd>>,
 }
 
 impl LogStore {
@@ -65,10 +68,15 @@ impl LogStore {
         let committed = Committed::default();
         let writer = DiskWriter::new(dir.to_path_buf(), db.clone(), jobs, first.clone(), committed.clone());
         worker::start("raft-log", disk.signal(), writer)?;
-        let store = LogStore { reader: LogReader { db, first, flushes }, disk, committed };
+        let store = LogStore { reader: LogReader { db, first, flushes }, disk, committed, snapshot_end: None };
         // An earlier run may have ended before it had deleted everything.
         store.send(Job::Purge)?;
         Ok(store)
+    }
+
+    /// Lets each purge wait until the snapshot on disk covers its entries.
+    pub(crate) fn purging_behind(self, snapshot_end: watch::Receiver<StoredEnd>) -> LogStore {
+        LogStore { snapshot_end: Some(snapshot_end), ..self }
     }
 
     fn send(&self, job: Job) -> Result<(), LogStoreError> {
@@ -195,7 +203,16 @@ impl RaftLogStorage<Types> for LogStore {
         }
     }
 
+    /// openraft asks for the purge while it still installs a received snapshot. After a crash between the two, neither
+    /// the log nor a snapshot would have these entries, and the node could not start.
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        if let Some(snapshot_end) = &mut self.snapshot_end {
+            let is_decided =
+                |end: &StoredEnd| end.as_ref().map_or(true, |end| end.is_some_and(|end| end.index >= log_id.index));
+            let end = snapshot_end.wait_for(is_decided).await.map(|end| end.clone());
+            let end = end.map_err(|_| write_error(LogStoreError::Stopped))?;
+            end.map_err(|why| write_error(std::io::Error::other(why).into()))?;
+        }
         self.write_meta("purged index", PURGED, &log_id).await.map_err(write_error)?;
         self.reader.first.fetch_max(log_id.index + 1, Ordering::AcqRel);
         self.send(Job::Purge).map_err(write_error)

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 const FILE: &str = "snapshot";
 const MAGIC: &[u8; 8] = b"HWSNAP\0\x01";
@@ -52,12 +53,16 @@ struct Header {
 pub(crate) type StoredSnapshot = (SnapshotMeta, Image);
 
 /// The node's one snapshot file.
+/// The last entry that the snapshot on disk covers, or the reason why a received snapshot was not stored.
+pub(crate) type StoredEnd = Result<Option<LogId>, String>;
+
 pub(crate) struct SnapshotStore {
     folder: PathBuf,
     reserve: Arc<Reserve>,
     /// The metadata of the snapshot in the file. Locked while the file is written, so that there is one writer at a
     /// time.
     current: Mutex<Option<SnapshotMeta>>,
+    pub stored_end: watch::Sender<StoredEnd>,
 }
 
 impl SnapshotStore {
@@ -67,12 +72,14 @@ impl SnapshotStore {
         reserve: Arc<Reserve>,
     ) -> Result<(Arc<SnapshotStore>, Option<StoredSnapshot>), SnapshotError> {
         folder::create(&folder)?;
-        let store = SnapshotStore { folder, reserve, current: Mutex::new(None) };
+        let store =
+            SnapshotStore { folder, reserve, current: Mutex::new(None), stored_end: watch::Sender::new(Ok(None)) };
         let kept = match store.read()? {
             None => None,
             Some((meta, body)) => Some((meta, decode_image(&body)?)),
         };
         *store.current.lock() = kept.as_ref().map(|(meta, _)| meta.clone());
+        store.stored_end.send_modify(|end| *end = Ok(kept.as_ref().and_then(|(meta, _)| meta.last_log_id)));
         Ok((Arc::new(store), kept))
     }
 
@@ -109,6 +116,7 @@ impl SnapshotStore {
             if disk::is_full(&error) { SnapshotError::Full(self.folder.clone()) } else { error.into() }
         })?;
         *current = Some(meta.clone());
+        self.stored_end.send_modify(|end| end.iter_mut().for_each(|end| *end = meta.last_log_id));
         Ok(())
     }
 }

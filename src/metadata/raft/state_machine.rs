@@ -2,7 +2,7 @@
 
 use super::applied_times::AppliedTimes;
 use super::reserve::Reserve;
-use super::snapshot::{SnapshotError, SnapshotStore, decode_image, encode_image};
+use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd, decode_image, encode_image};
 use super::types::*;
 use crate::command::Answer;
 use crate::event::IndexedEvent;
@@ -15,6 +15,7 @@ use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The replicated state. It is in memory, except for the snapshot; entries after that are applied again from the log at
 /// the start.
@@ -46,6 +47,10 @@ impl StateMachine {
             publisher.replace(image.clone());
         }
         Ok(StateMachine { image, last_applied, membership, snapshots, publisher, times })
+    }
+
+    pub(crate) fn stored_end(&self) -> watch::Receiver<StoredEnd> {
+        self.snapshots.stored_end.subscribe()
     }
 
     fn apply_one(&mut self, entry: Entry, events: &mut Vec<IndexedEvent>) -> Answer {
@@ -143,7 +148,10 @@ impl RaftStateMachine<Types> for StateMachine {
             snapshots.save(&kept, &body)?;
             Ok::<_, SnapshotError>(image)
         });
-        let image = installed.await.map_err(|e| snapshot_failed(true, &e))?.map_err(|e| snapshot_failed(true, &e))?;
+        let image = installed.await.map_err(|e| snapshot_failed(true, &e))?.map_err(|error| {
+            self.snapshots.stored_end.send_modify(|end| *end = Err(error.to_string()));
+            snapshot_failed(true, &error)
+        })?;
         self.image = image;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

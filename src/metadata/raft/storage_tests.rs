@@ -256,3 +256,27 @@ fn only_a_large_batch_has_a_sync_before_it() {
         assert_eq!(has_batch_at_sync.try_iter().collect::<Vec<_>>(), expected, "{keys} keys");
     }
 }
+
+#[tokio::test]
+async fn a_purge_waits_until_the_received_snapshot_is_on_disk() {
+    let (of_leader, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut leader = machine(of_leader.path());
+    leader.apply((1..=5).map(|index| entry(index, 10))).await.unwrap();
+    let snapshot = leader.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    let mut follower = machine(folder.path());
+    let mut log = LogStore::open(folder.path()).unwrap().purging_behind(follower.stored_end());
+
+    assert!(futures::poll!(std::pin::pin!(log.purge(log_id(5)))).is_pending());
+    // The writer works in order, so it would have stored the purge before this vote.
+    log.save_vote(&Vote::new(1, RaftNodeId::from(1))).await.unwrap();
+    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, None);
+
+    let (purged, installed) =
+        tokio::join!(log.purge(log_id(5)), follower.install_snapshot(&snapshot.meta, snapshot.snapshot));
+    purged.and(installed).unwrap();
+    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(5)));
+
+    let (purged, installed) =
+        tokio::join!(log.purge(log_id(9)), follower.install_snapshot(&snapshot.meta, Box::default()));
+    assert!(purged.is_err() && installed.is_err(), "an empty snapshot cannot be decoded");
+}
