@@ -85,13 +85,15 @@ fn change(node: &Node, mount: usize, work: impl FnOnce(&mut Mount)) {
 /// partitions.
 fn choose_bit(aimed: &mut Aimed, node: &Node) -> Option<(PathBuf, usize, u8)> {
     let wanted = *aimed.chance.choose(&[".log", ".log", ".journal-", ""]);
+    // The scrub ends at the synced end of a log. Only a page-cache topic has acknowledged records behind that.
+    let is_page_cache = aimed.cluster.shape.is_page_cache();
     disk::of(node.host, |disk| {
         let is_wanted = |path: &PathBuf| {
             let is_of_partition = path.ancestors().nth(2).is_some_and(|above| above.ends_with("partitions"));
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if wanted.is_empty() { is_of_partition && !name.ends_with(".log") } else { name.contains(wanted) }
         };
-        let with_length = |path: PathBuf| Some((disk.content(&path, false).iter().rposition(|byte| *byte != 0)?, path));
+        let with_length = |path: PathBuf| Some((disk.content(&path, is_page_cache).iter().rposition(|byte| *byte != 0)?, path));
         let files = Vec::from_iter(disk.files().into_iter().filter(is_wanted).filter_map(with_length));
         let (last, path) = aimed.chance.some(&files, 1).pop()?;
         Some((path, aimed.chance.between(0, last as u64 + 1) as usize, aimed.chance.between(0, 8) as u8))
