@@ -93,7 +93,8 @@ fn choose_bit(aimed: &mut Aimed, node: &Node) -> Option<(PathBuf, usize, u8)> {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if wanted.is_empty() { is_of_partition && !name.ends_with(".log") } else { name.contains(wanted) }
         };
-        let with_length = |path: PathBuf| Some((disk.content(&path, is_page_cache).iter().rposition(|byte| *byte != 0)?, path));
+        let with_length =
+            |path: PathBuf| Some((disk.content(&path, is_page_cache).iter().rposition(|byte| *byte != 0)?, path));
         let files = Vec::from_iter(disk.files().into_iter().filter(is_wanted).filter_map(with_length));
         let (last, path) = aimed.chance.some(&files, 1).pop()?;
         Some((path, aimed.chance.between(0, last as u64 + 1) as usize, aimed.chance.between(0, 8) as u8))
