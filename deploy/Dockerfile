@@ -14,6 +14,7 @@ COPY benches benches
 COPY tests/main.rs tests/
 # Members of the workspace: cargo wants to see them, and builds nothing of them.
 COPY tests/features tests/features
+COPY tests/simulation tests/simulation
 COPY chaos chaos
 COPY fuzz fuzz
 # jemalloc fixes the largest page size when it is built, and arm64 kernels have pages of up to 64 KiB.
