@@ -25,7 +25,7 @@ const BROKER_CONFIGS: &[(&str, &[&str])] = &[
     ("highwater.tier.request.timeout.ms", &["1500", "400", "6000"]),
     ("highwater.tier.segment.bytes", &["4096", "1024", "65536"]),
     ("highwater.tier.sweep.interval.ms", &["4000", "1000"]),
-    ("highwater.tier.upload.interval.ms", &["500", "50", "3000"]),
+    ("highwater.tier.upload.interval.ms", &["500", "50", "3000", "600000"]),
     (URL_CONFIG, &["s3://records/first"]),
     ("log.cleaner.backoff.ms", &["1000", "300"]),
     ("remote.list.offsets.request.timeout.ms", &["2000"]),
@@ -37,8 +37,6 @@ const TOPIC_CONFIGS: &[(&str, &[&str])] = &[
     ("internal.segment.bytes", &["2048", "1024", "4096"]),
     ("local.retention.ms", &["300", "1", "3000"]),
     ("min.cleanable.dirty.ratio", &["0.1"]),
-    // With a lag, only a sync uploads the newest records.
-    ("remote.copy.lag.ms", &["0", "0", "6000", "20000"]),
     ("remote.storage.enable", &["true"]),
 ];
 
