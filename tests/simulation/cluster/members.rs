@@ -154,7 +154,10 @@ async fn is_whole(node: &Node) -> bool {
     let Some(view) = (if node.is_ready() { node.describe(DESCRIBE_TIMEOUT).await } else { None }) else { return false };
     let is_in_sync =
         |own: &highwater_proto::admin::Node| own.in_sync == own.replicas && own.liveness() == Liveness::Alive;
-    let has_one_identity = view.quorum.iter().filter(|member| member.node == node.id).count() == 1;
+    // A controller without partitions is ready before it has caught up, and its view may still show its lost identity.
+    let members = Vec::from_iter(view.quorum.iter().filter(|member| member.node == node.id));
+    let has_one_identity = view.commit_index == view.last_log_index
+        && matches!(members[..], [member] if node.identity().contains(&member.directory_id));
     let are_replicas_whole = !node.is_broker() || view.nodes.iter().any(|own| own.id == node.id && is_in_sync(own));
     process == node.process() && view.stale_ms.is_none() && has_one_identity && are_replicas_whole
 }

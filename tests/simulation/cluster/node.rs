@@ -94,6 +94,13 @@ impl Node {
         health.map_or_else(|| "down".to_string(), |health| health.borrow().to_string())
     }
 
+    /// Returns the text of the file that has the id of the node's data directory.
+    pub(super) fn identity(&self) -> String {
+        disk::of(self.host, |disk| {
+            String::from_utf8_lossy(disk.content(Path::new("/data/highwater/meta.json"), false)).into()
+        })
+    }
+
     pub fn hold_down(self: &Rc<Self>) -> Hold {
         self.holds.set(self.holds.get() + 1);
         Hold(self.clone())
