@@ -82,8 +82,11 @@ impl Verification<'_> {
             tally.add(found);
             offset = reached;
         }
+        if offset >= common_end {
+            // This node may ask another broker of the source than the one that named the ends at the beginning.
+            self.source.confirm_leader(self.metadata, self.topic, self.index).await?;
+        }
         if offset >= common_end && source_end < end && tally.difference.is_none() {
-            self.source.confirm_leaders(self.metadata, &[self.topic.to_string()]).await?;
             tally.difference = Some((source_end, format!("the source's log ends here, and the copy at {end}")));
         }
         let next = (offset < common_end && tally.difference.is_none()).then_some(offset);

@@ -20,9 +20,31 @@ impl Source {
     /// Fails unless the in-sync replicas of these topics agree with `metadata` on the leader epochs. Call it after a
     /// question to the leaders whose response must not be outdated.
     pub async fn confirm_leaders(&self, metadata: &SourceMetadata, topics: &[String]) -> Result<(), SourceError> {
-        let replicas = BTreeSet::from_iter(topics.iter().flat_map(|topic| metadata.in_sync_replicas(topic)));
-        let confirmations = Vec::from_iter(replicas.into_iter().map(|id| self.confirm_at(id, metadata, topics)));
-        // The broker that sent `metadata` may be the one that is cut off.
+        let partitions = topics.iter().flat_map(|topic| metadata.partitions(topic));
+        let replicas = BTreeSet::from_iter(partitions.flat_map(|partition| partition.in_sync.iter().copied()));
+        self.confirm_at_all(replicas, metadata, topics).await
+    }
+
+    /// Like [`Source::confirm_leaders`], but asks only the replicas of one partition.
+    pub(crate) async fn confirm_leader(
+        &self,
+        metadata: &SourceMetadata,
+        topic: &str,
+        index: i32,
+    ) -> Result<(), SourceError> {
+        let partition = usize::try_from(index).ok().and_then(|index| metadata.partitions(topic).get(index));
+        let replicas = BTreeSet::from_iter(partition.map(|partition| partition.in_sync.clone()).unwrap_or_default());
+        self.confirm_at_all(replicas, metadata, &[topic.to_string()]).await
+    }
+
+    async fn confirm_at_all(
+        &self,
+        brokers: BTreeSet<BrokerId>,
+        known: &SourceMetadata,
+        topics: &[String],
+    ) -> Result<(), SourceError> {
+        let confirmations = Vec::from_iter(brokers.into_iter().map(|id| self.confirm_at(id, known, topics)));
+        // The broker that sent the known metadata may be the one that is cut off.
         try_join_all(confirmations).await.map(drop).inspect_err(|_| self.turn_to_next_broker())
     }
 

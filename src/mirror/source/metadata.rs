@@ -36,7 +36,8 @@ pub struct SourcePartition {
     leader: Option<BrokerId>,
     epoch: LeaderEpoch,
     replicas: usize,
-    in_sync: Vec<BrokerId>,
+    /// The live in-sync replicas.
+    pub(super) in_sync: Vec<BrokerId>,
 }
 
 impl SourceMetadata {
@@ -72,11 +73,6 @@ impl SourceMetadata {
         found.leader.map(|leader| (leader, found.epoch)).ok_or_else(|| failed(ErrorCode::LeaderNotAvailable.code()))
     }
 
-    /// Returns the live in-sync replicas of all partitions of a topic, with repeats.
-    pub(super) fn in_sync_replicas(&self, topic: &str) -> Vec<BrokerId> {
-        self.partitions(topic).iter().flat_map(|partition| partition.in_sync.iter().copied()).collect()
-    }
-
     /// Whether the metadata of `broker` has no newer leader of the topic, and shows that broker the leaderships that it
     /// has here.
     pub(super) fn is_confirmed_by(&self, topic: &str, broker: BrokerId, theirs: &SourceMetadata) -> bool {
@@ -88,7 +84,7 @@ impl SourceMetadata {
         theirs.len() <= ours.len() && ours.iter().enumerate().all(agrees)
     }
 
-    fn partitions(&self, topic: &str) -> &[SourcePartition] {
+    pub(super) fn partitions(&self, topic: &str) -> &[SourcePartition] {
         self.topics.get(topic).map_or(&[], |topic| &topic.partitions)
     }
 }
