@@ -1,6 +1,6 @@
 //! Reads one partition on either cluster, and checks each record against the ledger.
 
-use super::ledger::Ledger;
+use super::ledger::{Kind, Ledger};
 use crate::clients::client::{Client, Failure};
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
 use crate::report;
@@ -21,7 +21,9 @@ pub struct Cursor {
 
 impl Cursor {
     pub fn new(client: &Rc<Client>, ledger: &Rc<Ledger>, topic: DescribeTopicResponse) -> Cursor {
-        Cursor { reader: Reader::new(client, ledger.topic, ledger.partition, 0), ledger: ledger.clone(), topic }
+        let mut reader = Reader::new(client, ledger.topic, ledger.partition, 0);
+        reader.is_read_committed = ledger.kind == Kind::Transactional;
+        Cursor { reader, ledger: ledger.clone(), topic }
     }
 
     /// Gives the cursor a copy of its ledger, so that the records which it reads bind no other client.

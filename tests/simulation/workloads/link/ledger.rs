@@ -11,10 +11,18 @@ use std::ops::Range;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Plain,
+    Transactional,
     /// With `forgets_tombstones`, the source removes tombstones so soon that a link may miss them.
     Compacted {
         forgets_tombstones: bool,
     },
+}
+
+/// The outcome of a record whose producer has asked for a commit. Readers must not see any other of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commit {
+    Unknown,
+    Done,
 }
 
 /// A record's key and value. A tombstone has no value.
@@ -37,6 +45,8 @@ pub struct Ledger {
     pub committed: Cell<Option<i64>>,
     /// Commits that may take effect at any later time, each with the name of its cluster.
     pub doubtful_commits: RefCell<BTreeSet<(String, i64)>>,
+    /// By offset, in a transactional partition.
+    pub commits: RefCell<BTreeMap<i64, Commit>>,
     records: RefCell<BTreeMap<i64, Content>>,
     offsets: RefCell<BTreeMap<Value, i64>>,
 }
@@ -53,6 +63,7 @@ impl Ledger {
             purged_end: Cell::new(0),
             committed: Cell::new(None),
             doubtful_commits: RefCell::default(),
+            commits: RefCell::default(),
             records: RefCell::default(),
             offsets: RefCell::default(),
         }
@@ -78,7 +89,7 @@ impl Ledger {
         }
     }
 
-    /// Notes the records of a fetch that covered `offsets`. Only a compacted partition may have gaps.
+    /// Notes the records of a fetch that covered `offsets`. Readers of transactions are `read_committed`.
     pub fn note_fetch(&self, client: &str, offsets: Range<i64>, records: &[Record]) {
         for record in records {
             let value = record.value.as_deref().map(|bytes| {
@@ -87,11 +98,29 @@ impl Ledger {
                 })
             });
             self.note(client, record.offset, (record.key.clone(), value));
+            if self.kind == Kind::Transactional
+                && self.commits.borrow_mut().insert(record.offset, Commit::Done).is_none()
+            {
+                report::fail(
+                    "aborted read",
+                    format_args!("{client} got {self}@{}, which was not committed", record.offset),
+                );
+            }
         }
+        let is_due =
+            |offset: &i64| self.kind == Kind::Plain || self.commits.borrow().get(offset) == Some(&Commit::Done);
         let is_missing = |offset: &i64| records.binary_search_by_key(offset, |record| record.offset).is_err();
-        if let Some(offset) = offsets.filter(|_| !self.is_compacted()).find(is_missing) {
+        if let Some(offset) = offsets.filter(is_due).find(is_missing) {
             report::fail("lost", format_args!("{client} got the records behind {self}@{offset}, but not that one"));
         }
+    }
+
+    /// Doubts the commits that the mirror has not served, because a failover aborts a transaction without its marker.
+    pub fn doubt_unmirrored_commits(&self) {
+        self.commits
+            .borrow_mut()
+            .range_mut(self.mirrored_end.get()..)
+            .for_each(|(_, commit)| *commit = Commit::Unknown);
     }
 
     /// Forgets the records from `seal` on, because the other cluster gives out these offsets again. Returns the ledger
@@ -100,6 +129,7 @@ impl Ledger {
         let former = self.clone();
         self.records.borrow_mut().retain(|offset, _| *offset < seal);
         self.offsets.borrow_mut().retain(|_, offset| *offset < seal);
+        self.commits.borrow_mut().retain(|offset, _| *offset < seal);
         self.acked_end.set(self.acked_end.get().min(seal));
         self.mirrored_end.set(0);
         former

@@ -5,7 +5,7 @@
 //! play: chooses the next command ─┬→ routine: create, pause, resume, grow, purge, delete ─┐
 //!                                 ├→ takeover: promote or fail over ─→ reversal ──────────┼→ operator ─→ admin
 //!                                 └→ verify ──────────────────────────────────────────────┘      │
-//! writer, cursor, group: the clients of both clusters ─→ ledger: the records that must exist ←───┘
+//! the clients: writer, transactions, cursor, group ─→ ledger: the records that must exist ←──────┘
 //! ```
 
 mod admin;
@@ -17,6 +17,7 @@ mod play;
 mod reversal;
 mod routine;
 mod takeover;
+mod transactions;
 mod verify;
 mod writer;
 

@@ -4,6 +4,7 @@ use super::admin::Admin;
 use super::cursor::Cursor;
 use super::group::{self, GROUP};
 use super::ledger::{Kind, Ledger};
+use super::transactions;
 use super::writer::Writer;
 use crate::clients::client::Client;
 use crate::cluster::node::Port;
@@ -108,7 +109,10 @@ impl Operator {
             let progress = self.run.progress(format_args!("writes of {} to {ledger}", client.name), PROGRESS_MAX);
             // The deadline counts from the healing, so it cannot apply to a producer that starts later.
             progress.made();
-            let writing = self.start(writer.write(client, progress));
+            let writing = match ledger.kind {
+                Kind::Transactional => self.start(transactions::write(writer, client, self.run.clone(), progress)),
+                _ => self.start(writer.write(client, progress)),
+            };
             let cursor = self.cursor(&self.source, &ledger).await;
             let reading = self.start(cursor.follow(false));
             self.source_clients.extend([writing, reading]);
@@ -130,9 +134,10 @@ impl Operator {
                 let watching = self.start(group::watch(own, self.mirror.clone()));
                 self.mirror_clients.push(watching);
             }
-            let stray = self.client(&self.mirror, "writer");
-            let started = [self.start(cursor.follow(true)), self.start(writer.try_mirror(stray))];
-            self.mirror_clients.extend(started);
+            let reading = self.start(cursor.follow(true));
+            let is_tried = ledger.kind != Kind::Transactional;
+            let trying = is_tried.then(|| self.start(writer.try_mirror(self.client(&self.mirror, "writer"))));
+            self.mirror_clients.extend([reading].into_iter().chain(trying));
         }
     }
 

@@ -14,6 +14,7 @@ use crate::run::{Phase, Run, within};
 use std::rc::Rc;
 
 const COMPACTED: &str = "link-compacted";
+const TRANSACTIONAL: &str = "link-transactional";
 const PARTITIONS_MAX: i32 = 3;
 
 #[derive(Clone, Copy)]
@@ -46,6 +47,10 @@ pub async fn play(run: Rc<Run>) {
         ];
         client.create_topic(COMPACTED, 1, &configs).await;
         ledgers.push(Ledger::new(COMPACTED, 0, Kind::Compacted { forgets_tombstones }));
+    }
+    if chance.one_in(3) {
+        client.create_topic(TRANSACTIONAL, 1, &[("highwater.durability", "sync")]).await;
+        ledgers.push(Ledger::new(TRANSACTIONAL, 0, Kind::Transactional));
     }
     let own = run.clone();
     run.spawn_client(0, async move { Operator::new(&own, ledgers).play().await }).await;

@@ -1,6 +1,6 @@
 //! Makes a former source the mirror, and checks that this deletes only the records that the command has named.
 
-use super::ledger::Ledger;
+use super::ledger::{Kind, Ledger};
 use super::operator::{Operator, named_offsets};
 use super::routine::has_errors;
 use crate::report;
@@ -68,7 +68,8 @@ impl Operator {
 
     /// Reads the records that only the former source has. They must be there until the operator consents.
     async fn save_tails(&self, parted: &[Parted]) {
-        for one in parted.iter().filter(|one| !one.acked_tail().is_empty()) {
+        // An open transaction would hold the reader back.
+        for one in parted.iter().filter(|one| !one.acked_tail().is_empty() && one.former.kind != Kind::Transactional) {
             let mut cursor = self.cursor(&self.mirror, &one.former).await;
             cursor.reader.position = one.seal;
             report::count("records saved before a cut", cursor.read_to(one.acked_tail().end).await.len());

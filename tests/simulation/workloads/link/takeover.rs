@@ -76,7 +76,10 @@ impl Operator {
         let request = ChangeMirrorRequest { name: self.link.clone(), topics: Vec::new() };
         while self.mirror.failover(&request).await.is_err() {}
         self.source_clients.clear();
-        self.writers.iter().for_each(|writer| writer.restart());
+        for writer in &self.writers {
+            writer.restart();
+            writer.ledger.doubt_unmirrored_commits();
+        }
     }
 
     /// Returns the end of the mirrored records. A failover keeps all that readers saw, and a promotion all that

@@ -80,7 +80,7 @@ impl Writer {
         (batch, contents)
     }
 
-    fn next_content(&self, client: &Client) -> Content {
+    pub fn next_content(&self, client: &Client) -> Content {
         let (number, mut chance) = (self.values.replace(self.values.get() + 1), client.chance());
         let value = Value::new(self.ledger.partition as u16, number);
         // The keys move on, so that no later record hides a missed tombstone.
