@@ -6,8 +6,9 @@ use super::ledger::{Kind, Ledger};
 use super::operator::{CATCH_UP_MAX, Operator, PLAIN};
 use super::routine::Condition;
 use super::verify::Verdict;
-use crate::clients::client::Client;
+use crate::clients::client::{Client, CoordinatorKind};
 use crate::clients::reader::{EARLIEST, LATEST};
+use crate::cluster::Cluster;
 use crate::machine;
 use crate::plan::shape::Configs;
 use crate::run::{Phase, Run, within};
@@ -52,8 +53,21 @@ pub async fn play(run: Rc<Run>) {
         client.create_topic(TRANSACTIONAL, 1, &[("highwater.durability", "sync")]).await;
         ledgers.push(Ledger::new(TRANSACTIONAL, 0, Kind::Transactional));
     }
+    for cluster in run.clusters() {
+        create_internal_topics(cluster).await;
+    }
     let own = run.clone();
     run.spawn_client(0, async move { Operator::new(&own, ledgers).play().await }).await;
+}
+
+/// A cluster creates these topics at their first use, and needs three live brokers for that.
+async fn create_internal_topics(cluster: &Rc<Cluster>) {
+    let client = Client::new(cluster, format_args!("link-creator at {}", cluster.name));
+    for kind in [CoordinatorKind::Group, CoordinatorKind::Transaction] {
+        while let Err(failure) = client.find_coordinator(kind, GROUP).await {
+            client.retry_after(failure, "FindCoordinator").await;
+        }
+    }
 }
 
 impl Operator {
