@@ -38,7 +38,7 @@ impl LeadershipListener for GroupRuntime {
 impl GroupRuntime {
     fn start_leading(&self, id: TopicPartition, epoch: LeaderEpoch, log: Arc<dyn OffsetsLog>) {
         // This image is no older than the one that the former coordinator used. So the loaded offsets belong to the
-        // topics that have their names in it.
+        // topics that have their names in it, unless a topic was recreated before any of its tombstones was replicated.
         let begun = self.image();
         let partition = Arc::new(OffsetsPartition::loading(id, epoch, log, self.total_bytes.clone()));
         let former = self.partitions.write().insert(id.partition, partition.clone());

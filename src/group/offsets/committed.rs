@@ -202,6 +202,32 @@ impl Offsets {
         Some(entries[index].committed())
     }
 
+    /// Like [`Offsets::get`], but leaves out an offset of a former topic whose name another topic has in `image`. Its
+    /// tombstone may take long, because the log refuses writes while it has too few replicas.
+    pub(crate) fn get_current(&self, image: &Image, topic: &str, partition: i32) -> Option<Committed> {
+        let entries = self.by_topic.get(topic)?;
+        let entry = &entries[entries.binary_search_by_key(&partition, |entry| entry.partition).ok()?];
+        (entry.at >= self.inherited_below(image, topic)).then(|| entry.committed())
+    }
+
+    /// Like [`Offsets::all`], but only the offsets that [`Offsets::get_current`] returns.
+    pub(crate) fn all_current(&self, image: &Image) -> impl Iterator<Item = (&Arc<str>, i32, Committed)> {
+        self.by_topic.iter().flat_map(move |(topic, entries)| {
+            let below = self.inherited_below(image, topic);
+            let current = entries.iter().filter(move |entry| entry.at >= below);
+            current.map(move |entry| (topic, entry.partition, entry.committed()))
+        })
+    }
+
+    /// Returns the place in the log below which the offsets under a name are older than the topic that has it now.
+    fn inherited_below(&self, image: &Image, name: &str) -> Offset {
+        match (self.origins.get(name), image.topic_ids.get(name)) {
+            (Some(origin), Some(id)) if origin.topic == Some(*id) => origin.stale_below,
+            (Some(_), Some(_)) => Offset(i64::MAX),
+            _ => Offset::ZERO,
+        }
+    }
+
     pub(crate) fn is_pending(&self, topic: &str, partition: i32) -> bool {
         self.pending.get(topic).is_some_and(|counts| counts.contains_key(&partition))
     }
@@ -213,7 +239,7 @@ impl Offsets {
             .flat_map(|(topic, entries)| entries.iter().map(move |entry| (topic, entry.partition, entry.committed())))
     }
 
-    /// Like [`Offsets::all`], but a share group's start offsets count as committed.
+    /// Like [`Offsets::all_current`], but a share group's start offsets count as committed.
     pub(crate) fn all_with_starts(&self, image: &Image) -> impl Iterator<Item = (Arc<str>, i32, Committed)> {
         let added = self.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
         let starts = self.shares.starts().chain(added).filter_map(|(id, start, _)| {
@@ -222,7 +248,7 @@ impl Offsets {
         });
         let mut starts: Vec<_> = starts.collect();
         starts.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
-        self.all().map(|(topic, partition, committed)| (topic.clone(), partition, committed)).chain(starts)
+        self.all_current(image).map(|(topic, partition, committed)| (topic.clone(), partition, committed)).chain(starts)
     }
 
     /// Returns the visible offsets without metadata, by topic and partition.

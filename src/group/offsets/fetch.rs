@@ -49,12 +49,12 @@ impl Coordinator {
     ) -> Result<FetchedOffsets, GroupError> {
         let found = self.find(group)?;
         let state = found.as_ref().map(|(_, handle)| handle.lock());
-        let offsets = state.as_ref().map(|state| &state.offsets);
+        let (offsets, image) = (state.as_ref().map(|state| &state.offsets), self.runtime.image());
         let fetch = |topic: &str, partition: i32| {
             if require_stable && offsets.is_some_and(|offsets| offsets.is_pending(topic, partition)) {
                 return (partition, Err(GroupError::UnstableOffset));
             }
-            (partition, Ok(offsets.and_then(|offsets| offsets.get(topic, partition))))
+            (partition, Ok(offsets.and_then(|offsets| offsets.get_current(&image, topic, partition))))
         };
         Ok(match wanted {
             Some(wanted) => wanted
@@ -63,7 +63,7 @@ impl Coordinator {
                 .collect(),
             None => {
                 let mut all: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-                for (topic, partition, _) in offsets.into_iter().flat_map(|offsets| offsets.all()) {
+                for (topic, partition, _) in offsets.into_iter().flat_map(|offsets| offsets.all_current(&image)) {
                     all.entry(topic).or_default().push(fetch(topic, partition));
                 }
                 all.into_iter().map(|(topic, partitions)| (topic.to_string(), partitions)).collect()

@@ -37,7 +37,7 @@ impl Coordinator {
                 || image.groups.groups.get(&commit.group).is_some_and(|stored| stored.has_run_since(since_ms));
             records.retain(|record| {
                 let (key, Some(copy)) = (&record.key, &record.value) else { return false };
-                let Some(present) = state.offsets.get(&key.topic, key.partition) else { return true };
+                let Some(present) = state.offsets.get_current(&image, &key.topic, key.partition) else { return true };
                 // Copies have no leader epoch, so an offset with one is a consumer's.
                 has_run |= present.leader_epoch >= 0 && present.commit_ms >= since_ms;
                 let is_same = (present.offset, present.leader_epoch, &present.metadata)

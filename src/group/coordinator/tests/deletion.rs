@@ -149,7 +149,8 @@ async fn a_new_topic_does_not_inherit_offsets_of_a_deleted_one() {
     *stage.log.refuses.lock() = true;
     runtime.delete_stale_offsets(&runtime.partitions());
     stage.cluster.name_topic("t", Some(9));
-    assert_eq!(committed(&stage), [(0, 7), (1, 7)], "the tombstones were refused");
+    assert_eq!(stage.log.records.lock().len(), 2, "the tombstones were refused");
+    assert_eq!((committed(&stage), stage.fetched(true)), (Vec::new(), Ok(None)), "no consumer may begin at 7");
     *stage.log.refuses.lock() = false;
     stage.groups.commit_offsets(of_partition(1, 3)).await.expect("committed");
     until(|| committed(&stage) == [(1, 3)]).await;
@@ -167,7 +168,7 @@ async fn tombstones_that_were_refused_are_written_again() {
     *stage.log.refuses.lock() = true;
     runtime.delete_stale_offsets(&runtime.partitions());
     *stage.log.refuses.lock() = false;
-    until(|| committed(&stage).is_empty()).await;
+    until(|| stage.log.records.lock().len() == 2).await;
 }
 
 #[tokio::test]
@@ -191,8 +192,7 @@ async fn offsets_of_a_topic_that_is_replaced_during_loading_are_deleted() {
     stage.cluster.name_topic("t", Some(9));
     stage.log.loads.send_replace(true);
     until(|| !stage.groups.list().is_loading).await;
-    until(|| stage.fetched(true) == Ok(None)).await;
-    assert_eq!(stage.log.records.lock().len(), 2);
+    until(|| stage.log.records.lock().len() == 2 && stage.fetched(true) == Ok(None)).await;
 }
 
 #[tokio::test]
