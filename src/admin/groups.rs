@@ -160,7 +160,7 @@ impl Groups for GroupsService {
             }
             CoordinatorLocation::Here(groups) => {
                 let deleted = groups.delete_with(&request.name, queues::consent(request.give_up_dead_letters)).await;
-                deleted.map_err(|error| errors::of_group(&request.name, &error))?;
+                deleted.map_err(|error| errors::of_group_change(&request.name, &error))?;
                 Ok(Response::new(DeleteGroupResponse {}))
             }
         }

@@ -106,6 +106,16 @@ pub fn of_group(group: &str, error: &GroupError) -> Status {
     Status::new(code, message)
 }
 
+/// Like [`of_group`], for a call that writes to the offsets partition. A write that failed may still be replicated.
+pub fn of_group_change(group: &str, error: &GroupError) -> Status {
+    match error {
+        GroupError::NotCoordinator | GroupError::NotAvailable => Status::deadline_exceeded(
+            "the group's coordinator could not confirm the change; check whether it was made before you retry",
+        ),
+        _ => of_group(group, error),
+    }
+}
+
 /// Translates the failure of a change of voters.
 pub fn of_voter(error: &VoterError) -> Status {
     let code = match error {

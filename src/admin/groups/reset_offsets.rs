@@ -121,7 +121,7 @@ pub(crate) async fn reset(
         };
         written.map_err(|error| match error {
             GroupError::UnknownMember => errors::of_group(&name, &GroupError::NonEmptyGroup),
-            error => errors::of_group(&name, &error),
+            error => errors::of_group_change(&name, &error),
         })?;
     }
     Ok(ResetOffsetsResponse {
