@@ -85,6 +85,7 @@ impl Coordinator {
         } else {
             partition.group(&join.group)?.ok_or(GroupError::UnknownMember)?
         };
+        handle.lock().unheard_statics.check(&join.member, join.instance.as_deref())?;
         let fresh_id = fresh_member_id(join.instance.as_ref().unwrap_or(&join.client_id));
         let (sender, receiver) = oneshot::channel();
         self.runtime.with_group(&partition, &handle, |state, now| {
@@ -98,6 +99,7 @@ impl Coordinator {
     pub async fn sync(&self, sync: SyncGroup) -> Result<Synced, GroupError> {
         self.check_group_id(&sync.group)?;
         let (partition, handle) = self.find(&sync.group)?.ok_or(GroupError::UnknownMember)?;
+        handle.lock().unheard_statics.check(&sync.member, sync.instance.as_deref())?;
         let (sender, receiver) = oneshot::channel();
         self.runtime.with_group(&partition, &handle, |state, now| {
             let ticket = state.park(AnswerSender::Sync(sender));
@@ -121,7 +123,8 @@ impl Coordinator {
             found => found?.ok_or(GroupError::UnknownMember)?,
         };
         self.runtime.with_group(&partition, &handle, |state, now| {
-            (state.machine.heartbeat(member, instance, generation, now), Vec::new())
+            let checked = state.unheard_statics.check(member, instance);
+            (checked.and_then(|()| state.machine.heartbeat(member, instance, generation, now)), Vec::new())
         })
     }
 
@@ -143,6 +146,7 @@ impl Coordinator {
             // Read the image under the lock, so that it is no older than the one from which the group last learned of
             // topics.
             let image = self.runtime.image();
+            state.unheard_statics.note_heard(beat.instance.as_deref());
             let ticket = state.park(AnswerSender::Heartbeat(sender));
             ((), state.machine.consumer_heartbeat(ticket, &handle.group, beat, &image, now))
         });

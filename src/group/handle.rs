@@ -9,6 +9,7 @@ use super::offsets::committed::Offsets;
 use super::revisions::Revisions;
 use super::streams::requests::HeartbeatResponse;
 use super::timers::Millis;
+use super::unheard_statics::UnheardStatics;
 use highwater_metadata::group_change::GroupWrite;
 use highwater_platform::clock;
 use parking_lot::{Mutex, MutexGuard};
@@ -78,6 +79,7 @@ pub(crate) struct GroupHandle {
 pub(crate) struct GroupState {
     pub machine: Machine,
     pub offsets: Offsets,
+    pub unheard_statics: UnheardStatics,
     parked: BTreeMap<Ticket, AnswerSender>,
     tickets: u64,
     /// The newest change that the committer has not taken yet. Raft gets a group's writes one after the other.
@@ -109,6 +111,7 @@ impl GroupHandle {
         let state = GroupState {
             machine,
             offsets,
+            unheard_statics: UnheardStatics::default(),
             parked: BTreeMap::new(),
             tickets: 0,
             proposed: None,

@@ -78,3 +78,4 @@ mod supporters;
 mod timers;
 pub mod topic;
 mod topic_changes;
+mod unheard_statics;

@@ -10,6 +10,7 @@ use super::offsets::log::OffsetsLog;
 use super::revisions::Revisions;
 use super::settings::Rules;
 use super::timers::Millis;
+use super::unheard_statics::UnheardStatics;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::groups::Group;
@@ -101,6 +102,7 @@ impl OffsetsPartition {
                 self.total_bytes.clone(),
             );
             handle.lock().revisions = Revisions::at(state.revision);
+            handle.lock().unheard_statics = UnheardStatics::of(state);
             handles.insert(name.clone(), Arc::new(handle));
         }
         for (name, offsets) in offsets {

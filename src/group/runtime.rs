@@ -13,6 +13,7 @@ use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
 use super::timers::{DueGroup, Millis, Timers};
+use super::unheard_statics::UnheardStatics;
 use futures::future::BoxFuture;
 use highwater_ids::*;
 use highwater_metadata::command::GroupChange;
@@ -208,6 +209,7 @@ impl GroupRuntime {
                 None => Machine::of_offsets(&handle.group, rules, &state.offsets, &image, now),
             };
             state.restart(machine, revision);
+            state.unheard_statics = stored.map(|stored| UnheardStatics::of(stored)).unwrap_or_default();
             effects.extend(state.machine.topics_changed(now));
             ((), effects)
         });

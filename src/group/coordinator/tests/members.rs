@@ -33,6 +33,22 @@ async fn members_learn_the_assignment_only_after_it_is_committed() {
 }
 
 #[tokio::test]
+async fn a_new_coordinator_does_not_fence_a_static_member_whose_id_was_not_committed() {
+    let stage = Stage::new().await;
+    let join_as = |member: &str| stage.groups.join(Join { instance: Some("i".into()), ..join("a", member) });
+    let first = join_as("").await.expect("joined").member;
+    stage.groups.sync(sync(&first, 1, &[(&first, "all")])).await.expect("synced");
+    // The process is started again during a rebalance, and the coordinator moves before the next assignment.
+    join_as(&first).await.expect("the leader begins a rebalance");
+    let second = join_as("").await.expect("joined").member;
+    stage.lead(LeaderEpoch(6)).await;
+    assert_eq!(join_as(&second).await.err(), Some(GroupError::UnknownMember));
+    let third = join_as("").await.expect("joined");
+    let heartbeat = |member| stage.groups.heartbeat("g", member, Some("i"), third.generation);
+    assert_eq!((heartbeat(&first), heartbeat(&third.member)), (Err(GroupError::FencedInstance), Ok(())));
+}
+
+#[tokio::test]
 async fn a_new_coordinator_keeps_the_members_and_the_old_one_refuses_them() {
     let stage = Stage::new().await;
     let joined = stage.join("a", "").await.expect("joined");
