@@ -64,7 +64,7 @@ impl Node {
                 let free_space = FreeSpace::of(&dir);
                 let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
                 let (quorum, service) = Quorum::start_with(config, sync, silence).await.unwrap();
-                let listener = highwater_platform::network::listen(&address.to_string()).await.unwrap();
+                let listener = tokio::net::TcpListener::bind(address).await.unwrap();
                 let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
                 tokio::spawn(Server::builder().add_service(service.server()).serve_with_incoming(incoming));
                 started.send(quorum).unwrap();

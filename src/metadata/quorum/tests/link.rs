@@ -65,7 +65,7 @@ async fn carry(
 ) {
     let Ok(far) = network::dial_address(node, Duration::from_secs(1)).await else { return };
     near.set_nodelay(true).unwrap();
-    let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+    let ((near_in, near_out), (far_in, far_out)) = (tokio::io::split(near), tokio::io::split(far));
     let [there, back] = directions;
     // Both ends of a connection end together, as a killed process's do.
     tokio::select! {

@@ -122,7 +122,9 @@ async fn check_last_offsets(group: &Group, checker: &Rc<Client>) {
         fetched.ok_or_else(|| "OffsetFetch fails".to_string())
     })
     .await;
-    error.into_iter().for_each(|error| coordinator.fail(error, "OffsetFetch"));
+    if let Some(error) = error {
+        coordinator.fail(error, "OffsetFetch");
+    }
     for row in &response.groups[0].topics[0].partitions {
         let found = (row.committed_offset, row.metadata.as_deref().unwrap_or_default());
         group.ledger.borrow().check_offset(row.partition_index, found, asked_ms, None);

@@ -117,7 +117,9 @@ impl Operator {
         request.delete_copies = true;
         let only_copy = self.find_only_copy().await;
         if self.mirror.delete(&request).await.is_ok() {
-            only_copy.into_iter().for_each(|records| self.fail("unnamed loss", records));
+            if let Some(records) = only_copy {
+                self.fail("unnamed loss", records);
+            }
         } else {
             request.accept_loss = true;
         }

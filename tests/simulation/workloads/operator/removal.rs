@@ -47,9 +47,7 @@ impl Removal {
             Some((0, true)) if self.hold.is_none() => {
                 if operator.votes.may_be(id, true) {
                     self.risk = operator.run.cluster.risk(&self.node, false);
-                    if self.risk.is_none() {
-                        return None;
-                    }
+                    self.risk.as_ref()?;
                 }
                 self.hold = Some(self.node.hold_down());
             }
