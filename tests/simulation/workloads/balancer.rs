@@ -87,8 +87,9 @@ async fn crowd(run: &Run, sender: &mut Sender) -> View {
 /// Takes a new view. The balancer must not have moved the pinned topic, changed a factor, or given up a rack.
 async fn look(run: &Run, sender: &mut Sender, view: &mut View) {
     let before = std::mem::replace(view, View::take(&run.cluster, &mut sender.chance, None).await);
-    // The operator may do all of that.
-    for (topic, old) in before.partitions().filter(|_| !run.plan.has_workload("operator")) {
+    // An operator may do all of that. That of the workload `tier` moves only its own topics.
+    let has_operator = |topic: &str| run.plan.has_workload("operator") || topic.starts_with("tier");
+    for (topic, old) in before.partitions().filter(|(topic, _)| !has_operator(&topic.name)) {
         let Some(new) = view.same(topic, old).filter(|new| target(new) != target(old)) else { continue };
         report::count("moves of the balancer", 1);
         // A move to a full disk is cancelled, and the replicas from before it count again.
