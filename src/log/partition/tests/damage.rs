@@ -359,7 +359,11 @@ fn recovery_tells_damage_from_a_write_that_was_cut_short() {
     let (found, end, from) = crash_with(1, 70, true);
     assert_eq!((found, end), (None, from), "a half-written last batch was never acknowledged, so it is no damage");
     let (found, end, from) = crash_with(1, 70, false);
-    assert_eq!((found, end), (None, from), "a flipped bit in the last batch looks like a half-written one");
+    assert_eq!(
+        (found.map(|damage| damage.from), end),
+        (Some(from), from),
+        "a whole last batch may have been acknowledged"
+    );
 }
 
 #[test]
