@@ -6,7 +6,6 @@
 //! A segment is shared between the log that owns it and its readers. Only the owner changes it; readers see bytes below
 //! `size`, which is stored after the bytes were written.
 
-use self::batch_check::{FileWindow, Place, check};
 use self::offset_index::OffsetIndex;
 use self::time_index::{TimeIndex, TimeIndexRow};
 use self::walk::{LocatedBatch, Walk};
@@ -186,14 +185,15 @@ impl Segment {
     }
 
     /// Reads the largest timestamp from the time index. The index has no checksum, and retention deletes by this time.
-    /// So the batches count if they contradict the index, unless they are damaged themselves.
+    /// So the batches count if they contradict the index.
     fn read_newest(&self) -> io::Result<Option<(i64, Offset)>> {
         let Some(row) = self.times.last()? else { return Ok(None) };
         let indexed = Some((row.timestamp_ms, self.absolute(row.relative)));
-        let found = self.is_confirmed(row).and_then(|is_confirmed| match is_confirmed {
-            true => Ok(indexed),
-            false => self.newest_of_good_batches(),
-        });
+        let found = match self.is_confirmed(row) {
+            Ok(true) => Ok(indexed),
+            Ok(false) | Err(ReadError::Damaged(_)) => self.newest_of_good_batches(indexed),
+            Err(error) => Err(error),
+        };
         match found {
             Ok(found) if found != indexed => {
                 logging::warn!(
@@ -220,17 +220,20 @@ impl Segment {
         Ok(self.is_confirmed(row)?.then(|| (row.timestamp_ms, self.absolute(row.relative))))
     }
 
-    /// Returns the largest timestamp of all batches. Fails if one has a wrong CRC.
-    fn newest_of_good_batches(&self) -> Result<Option<(i64, Offset)>, ReadError> {
+    /// Returns the largest timestamp of the batches with a good CRC. If one is damaged, it may have had the time that
+    /// the index names, so the later of both counts.
+    fn newest_of_good_batches(&self, indexed: Option<(i64, Offset)>) -> Result<Option<(i64, Offset)>, ReadError> {
         let file = self.log.get()?;
-        let (mut window, mut position, mut newest) = (FileWindow::new(&file, self.size()), 0, None);
-        let anywhere = Place { gaps_end: Offset(i64::MAX), ..Place::at(self.base) };
-        while position < window.length() {
-            let header = check(&mut window, position, anywhere, LeaderEpoch::NONE)?.map_err(ReadError::Damaged)?;
-            note_newest(&mut newest, &header);
-            position += header.size() as u64;
+        let (mut walk, mut newest, mut floor) = (Walk::for_pass(&file, 0, self.size()), None, None);
+        loop {
+            match walk.step() {
+                Ok(Some(step)) if walk.checked_bytes(&step).is_ok() => note_newest(&mut newest, &step.header),
+                Ok(Some(_)) => floor = indexed,
+                Ok(None) => return Ok(newest.max(floor)),
+                Err(ReadError::Damaged(_)) => return Ok(newest.max(indexed)),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(newest)
     }
 
     /// Returns where the batch that holds `offset` begins, or a position a little before it. No batch is read: the

@@ -6,12 +6,14 @@ use super::transactions::types::AbortedTransaction;
 use super::view::{Published, View};
 use crate::error::ReadError;
 use crate::segment::Segment;
+use crate::segment::batch_check::Place;
 use crate::segment::walk::LocatedBatch;
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::Reach;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES, batches};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Memory that one read takes at most, even if a client asks for more. A single larger batch is still read whole.
@@ -90,7 +92,7 @@ impl LogReader {
             }
             let limits = Limits { max_bytes, upper: upper.min(log_end), at_least_one };
             let recent = (reach == Reach::PageCache).then(|| self.read_recent(view, from, limits)).flatten();
-            let chunk = recent.map_or_else(|| read_chunk(view, reach, from, limits), Ok)?;
+            let chunk = recent.map_or_else(|| read_chunk(view, reach, from..log_end, limits), Ok)?;
             Ok(Chunk { gaps_end: view.gaps_end, ..chunk })
         });
         read.or_else(|error| left_to_the_disk(error, reach))
@@ -241,23 +243,37 @@ struct Limits {
     at_least_one: bool,
 }
 
-fn read_chunk(view: &View, reach: Reach, from: Offset, limits: Limits) -> Result<Chunk, ReadError> {
+/// Reads from the start of `rest`, which ends with the log. Records are not checked, but offsets are: the base offset
+/// lies outside the CRC, so a consumer would believe a wrong one, and skip records or wait for ever.
+fn read_chunk(view: &View, reach: Reach, rest: Range<Offset>, limits: Limits) -> Result<Chunk, ReadError> {
+    let from = rest.start;
     if from >= limits.upper {
         return Ok(Chunk::default());
     }
+    let missing = |to| Err(ReadError::Damaged(format!("the records from offset {from} to {to} are missing")));
     for segment in view.segments_from(from) {
         // Compaction keeps the last batch of each segment. A reader must not take a lost end for one of its gaps.
         if segment.base > from {
-            return Err(ReadError::Damaged(format!("the records from offset {from} to {} are missing", segment.base)));
+            return missing(segment.base);
         }
         if let Some(first) = segment.locate_within(reach, from)? {
-            return read_from(segment, reach, &first, limits);
+            let (base, end) = (first.header.base_offset, first.header.end_offset());
+            if base > from.max(view.gaps_end) || (base < rest.end && rest.end < end) {
+                return Err(ReadError::Damaged(format!("offset {from} leads to a batch from {base} to {end}")));
+            }
+            return read_from(segment, reach, &first, limits, view.gaps_end);
         }
     }
-    Ok(Chunk::default())
+    if from < view.gaps_end { Ok(Chunk::default()) } else { missing(rest.end) }
 }
 
-fn read_from(segment: &Segment, reach: Reach, first: &LocatedBatch, limits: Limits) -> Result<Chunk, ReadError> {
+fn read_from(
+    segment: &Segment,
+    reach: Reach,
+    first: &LocatedBatch,
+    limits: Limits,
+    gaps_end: Offset,
+) -> Result<Chunk, ReadError> {
     let first_bytes = first.header.size();
     if first.header.end_offset() > limits.upper {
         return Ok(Chunk::default());
@@ -280,7 +296,7 @@ fn read_from(segment: &Segment, reach: Reach, first: &LocatedBatch, limits: Limi
         }
         return Err(ReadError::Damaged(format!("{} ends at {} bytes", segment.log.name(), bytes.len())));
     }
-    let whole = whole_batches(&bytes, limits.upper);
+    let whole = whole_batches(&bytes, limits.upper, gaps_end)?;
     bytes.truncate(whole.bytes);
     let rest = if whole.reached_upper {
         Remaining::Nothing
@@ -300,11 +316,19 @@ struct WholeBatches {
     reached_upper: bool,
 }
 
-/// The whole batches at the start of `bytes` that end at or below `upper`.
-fn whole_batches(bytes: &[u8], upper: Offset) -> WholeBatches {
-    let mut whole = WholeBatches { bytes: 0, reached_upper: false };
-    while bytes.len() - whole.bytes >= HEADER_BYTES {
+/// Returns the whole batches at the start of `bytes` that end at or below `upper`, as long as each follows the one
+/// before. Fails if the second does not, because then the first may be the wrong one.
+fn whole_batches(bytes: &[u8], upper: Offset, gaps_end: Offset) -> Result<WholeBatches, ReadError> {
+    let (mut whole, mut count, mut next) = (WholeBatches { bytes: 0, reached_upper: false }, 0, Offset::ZERO);
+    while !whole.reached_upper && bytes.len() - whole.bytes >= HEADER_BYTES {
         let Ok(header) = BatchHeader::parse(&bytes[whole.bytes..whole.bytes + HEADER_BYTES]) else { break };
+        if count > 0 && !(Place { gaps_end, ..Place::at(next) }).admits(header.base_offset) {
+            if count == 1 {
+                let base = header.base_offset;
+                return Err(ReadError::Damaged(format!("a batch has offset {base} where {next} belongs")));
+            }
+            break;
+        }
         if header.end_offset() > upper {
             whole.reached_upper = true;
             break;
@@ -314,6 +338,7 @@ fn whole_batches(bytes: &[u8], upper: Offset) -> WholeBatches {
         }
         whole.bytes += header.size();
         whole.reached_upper = header.end_offset() == upper;
+        (count, next) = (count + 1, header.end_offset());
     }
-    whole
+    Ok(whole)
 }

@@ -233,3 +233,21 @@ fn a_flipped_bit_in_a_time_index_changes_neither_retention_nor_a_search() {
         }
     }
 }
+
+#[test]
+fn a_damaged_batch_does_not_make_retention_believe_a_damaged_time_index() {
+    let (data, folder) = new_folder(false);
+    let config = || LogConfig { segment_bytes: 300, retention_ms: 1_000, ..config() };
+    let mut log = open(&folder, config());
+    (0..5).for_each(|i| append(&mut log, Batch::at(0).timestamps(5_000 + i * 100, 0).value(vec![0; 20]), 0));
+    let path = log.folder().join("00000000000000000000");
+    log.close().unwrap();
+    drop((log, folder));
+    for (extension, position) in [("timeindex", 6), ("log", 80)] {
+        let mut bytes = disk::read_file(&path.with_extension(extension)).unwrap().unwrap();
+        bytes[position] ^= 0x10;
+        disk::write_atomic_unsynced(&path.with_extension(extension), &bytes).unwrap();
+    }
+    let log = open(&LogFolder::open(data.path(), true).unwrap(), config());
+    assert!(log.log_start_after_retention(6_200, ALL).unwrap().is_none());
+}
