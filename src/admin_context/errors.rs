@@ -64,7 +64,9 @@ pub fn of_hanging(error: &HangingError) -> Status {
     let code = match error {
         HangingError::NoSuchTransaction { .. } => Code::NotFound,
         HangingError::NotHanging { .. } => Code::FailedPrecondition,
-        HangingError::Partition(_) | HangingError::CoordinatorsUnavailable { .. } => Code::Unavailable,
+        HangingError::Partition(_)
+        | HangingError::CoordinatorsUnavailable { .. }
+        | HangingError::LeadersUnconfirmed => Code::Unavailable,
         HangingError::NotReplicated => Code::DeadlineExceeded,
     };
     Status::new(code, error.to_string())

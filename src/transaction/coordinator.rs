@@ -45,7 +45,7 @@ pub struct Coordinator {
     peers: Arc<Peers>,
     verifications: Arc<Batcher<Verification>>,
     topic_creator: TopicCreator,
-    leadership: LeadershipProof,
+    pub(super) leadership: LeadershipProof,
 }
 
 impl Coordinator {

@@ -5,6 +5,7 @@
 //! ```
 //!
 //! The order matters. A coordinator knows a transaction before its first batch, and finishes it after its last marker.
+//! A deposed leader misses markers, and a deposed coordinator misses transactions, so the metadata is proved current.
 
 use self::suspects::Suspects;
 use super::coordinator::Coordinator;
@@ -65,6 +66,8 @@ pub enum HangingError {
     NotHanging { transactional_id: String },
     #[error("not all transaction coordinators answered; check the leaders of __transaction_state, and try again")]
     CoordinatorsUnavailable { unanswered: Vec<BrokerId> },
+    #[error("this broker cannot confirm the current leaders; check that the controller has a quorum, and try again")]
+    LeadersUnconfirmed,
     #[error("the abort marker is written, but not replicated yet; check the partition's in-sync replicas")]
     NotReplicated,
 }
@@ -148,6 +151,7 @@ impl Hanging {
         let partition = self.partitions.get(partition).ok_or(PartitionError::NotHosted)?;
         let open = open_in(&partition)?.into_iter().find(|open| open.first_offset == first_offset);
         let open = open.ok_or(HangingError::NoSuchTransaction { first_offset })?;
+        self.catch_up().await?;
         if let Some(owner) = open.owner(&self.unfinished(std::slice::from_ref(&open)).await?) {
             return Err(HangingError::NotHanging { transactional_id: owner.transactional_id.clone() });
         }
@@ -219,14 +223,28 @@ impl Hanging {
     }
 
     async fn hanging_among(&self, mut open: Vec<Open>) -> Result<Vec<Open>, HangingError> {
-        let unfinished = self.unfinished(&open).await?;
-        open.retain(|open| open.owner(&unfinished).is_none());
+        self.retain_ownerless(&mut open).await?;
+        // That is rare, so only now the question is worth two Raft entries.
         if !open.is_empty() {
+            self.catch_up().await?;
+            self.retain_ownerless(&mut open).await?;
             let still_open: BTreeSet<OpenId> = self.search().await.open.iter().map(Open::id).collect();
-            open.retain(|open| still_open.contains(&open.id()));
+            self.catch_up().await?;
+            let leads = |open: &Open| self.coordinator.leadership.is_shown(open.partition.id, open.leader_epoch);
+            open.retain(|open| still_open.contains(&open.id()) && leads(open));
         }
         open.sort_unstable_by_key(|open| (open.partition.topic.clone(), open.partition.id, open.first_offset));
         Ok(open)
+    }
+
+    async fn retain_ownerless(&self, open: &mut Vec<Open>) -> Result<(), HangingError> {
+        let unfinished = self.unfinished(open).await?;
+        open.retain(|open| open.owner(&unfinished).is_none());
+        Ok(())
+    }
+
+    async fn catch_up(&self) -> Result<(), HangingError> {
+        if self.coordinator.leadership.catch_up().await { Ok(()) } else { Err(HangingError::LeadersUnconfirmed) }
     }
 
     /// Asks all coordinators for the unfinished transactions of these producers.

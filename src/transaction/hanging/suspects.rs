@@ -14,7 +14,7 @@ pub(crate) struct Suspects<Id> {
 pub(crate) struct Findings<Id> {
     /// Transactions that did not hang at the check before.
     pub new: BTreeSet<Id>,
-    /// Transactions to abort. None of them is new: a deposed coordinator may give one outdated answer.
+    /// Transactions to abort. None of them is new, so that the log names each before its abort.
     pub due: BTreeSet<Id>,
 }
 

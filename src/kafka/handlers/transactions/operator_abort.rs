@@ -27,7 +27,9 @@ pub(crate) async fn abort(
         Some((first_offset, _)) => match context.services.hanging.abort(partition.id, first_offset).await {
             Ok(_) => return Ok(()),
             Err(HangingError::Partition(error)) => return Err(errors::partition(&error)),
-            Err(HangingError::CoordinatorsUnavailable { .. }) => return Err(Code::CoordinatorNotAvailable),
+            Err(HangingError::CoordinatorsUnavailable { .. } | HangingError::LeadersUnconfirmed) => {
+                return Err(Code::CoordinatorNotAvailable);
+            }
             Err(HangingError::NotReplicated) => return Err(Code::RequestTimedOut),
             Err(error @ (HangingError::NoSuchTransaction { .. } | HangingError::NotHanging { .. })) => {
                 // The response has no field for a message.
