@@ -11,10 +11,12 @@ use tonic::transport::{Channel, Endpoint};
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Returns a new channel from the running process to this node's admin port. Each call ends within `timeout`.
+    /// Returns a new channel from the running process to this node's admin port. A response begins within `timeout`, and
+    /// ends within twice that after the node has fallen silent.
     pub fn admin(&self, timeout: Duration) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address(Port::Admin))).expect("an IP address");
-        grpc::channel(endpoint.timeout(timeout), &Connector::default(), DIAL_TIMEOUT.min(timeout))
+        let endpoint = endpoint.timeout(timeout).http2_keep_alive_interval(timeout).keep_alive_timeout(timeout);
+        grpc::channel(endpoint, &Connector::default(), DIAL_TIMEOUT.min(timeout))
     }
 
     /// Asks the node for its view of the cluster, with the hash of its metadata.
