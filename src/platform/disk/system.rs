@@ -74,7 +74,7 @@ pub struct Entry {
     pub is_folder: bool,
 }
 
-/// What a path leads to, behind symbolic links.
+/// The type of the file that a path names. Symbolic links are followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathKind {
     File,

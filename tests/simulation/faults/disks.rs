@@ -5,6 +5,7 @@ use crate::cluster::node::Node;
 use crate::machine::disk::{self, Mount};
 use crate::machine::process::Death;
 use crate::plan::fault::Kind;
+use highwater_records::batch::{self, HEADER_BYTES};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -97,6 +98,14 @@ fn choose_bit(aimed: &mut Aimed, node: &Node) -> Option<(PathBuf, usize, u8)> {
             |path: PathBuf| Some((disk.content(&path, is_page_cache).iter().rposition(|byte| *byte != 0)?, path));
         let files = Vec::from_iter(disk.files().into_iter().filter(is_wanted).filter_map(with_length));
         let (last, path) = aimed.chance.some(&files, 1).pop()?;
-        Some((path, aimed.chance.between(0, last as u64 + 1) as usize, aimed.chance.between(0, 8) as u8))
+        let mut bytes = 0..last + 1;
+        // Brokers believe a header without its CRC, which does not even cover all of it.
+        if wanted == ".log" && aimed.chance.one_in(2) {
+            let content = disk.content(&path, is_page_cache);
+            let starts = Vec::from_iter(batch::batches(content).map_while(Result::ok).map(|found| found.position));
+            bytes = aimed.chance.some(&starts, 1).pop().map_or(bytes, |start| start..start + HEADER_BYTES);
+        }
+        let position = aimed.chance.between(bytes.start as u64, bytes.end as u64) as usize;
+        Some((path, position, aimed.chance.between(0, 8) as u8))
     })
 }

@@ -67,12 +67,17 @@ async fn watch(run: &Run, failing: &Failing) {
     let recovered = run.progress("a verdict that clients work, from most nodes", RECOVERY_MAX);
     // For each node: since when it has said that clients work, since when `healthy`, and since when it is down.
     let mut since: [BTreeMap<i32, Duration>; 3] = Default::default();
+    let mut told = BTreeMap::new();
     while !run.is_stopping() {
         let nodes = run.cluster.nodes();
         let verdicts = join_all(nodes.iter().map(|node| ask(node))).await;
         let [working, healthy, down] = &mut since;
         for (node, found) in nodes.iter().zip(&verdicts) {
             let verdict = found.as_ref().map(FindProblemsResponse::verdict);
+            let said = found.as_ref().map_or("nothing".into(), problems);
+            if told.insert(node.id, said.clone()).as_ref() != Some(&said) {
+                machine::trace::tell(format_args!("health: {} says {said}", node.host));
+            }
             note(working, node.id, matches!(verdict, Some(Verdict::Healthy | Verdict::Degraded)));
             note(healthy, node.id, verdict == Some(Verdict::Healthy));
             note(down, node.id, node.process().is_none_or(|process| process.is_paused()));

@@ -82,6 +82,10 @@ impl TransactionalId {
         self.granted.get() > number
     }
 
+    pub(super) fn may_be_fenced(&self, number: u32) -> bool {
+        self.asked.get() > number || self.stray_inits.get() > 0
+    }
+
     /// Whether a coordinator may have aborted a transaction for its age. Only the wall clock tells a new coordinator
     /// how long the transaction was open before, so a skew counts only after a load.
     pub(super) fn may_have_timed_out(&self, beginning: Beginning) -> bool {

@@ -217,8 +217,8 @@ impl TransactionalProducer {
             ProducerFenced | InvalidProducerEpoch | InvalidTxnState | TransactionAbortable => {
                 self.id.may_have_timed_out(self.beginning.get())
             }
-            // The successors have used up the epochs of two producer ids.
-            InvalidProducerIdMapping if self.has_successor() => false,
+            // The InitProducerId requests of others have used up the epochs of two producer ids.
+            InvalidProducerIdMapping if self.id.may_be_fenced(self.number) => false,
             _ => fail_fatally(&self.client, error, request),
         };
         let (age, identity) = (machine::now() - self.beginning.get().at, self.identity.get());
