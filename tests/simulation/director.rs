@@ -25,11 +25,11 @@ pub async fn play(plan: Plan) {
 
     run.begin(Phase::Healing);
     faults.healed().await;
-    if lasting.leaves_a_majority(&run) {
-        checks::progress(&run, "while one node stays broken").await;
+    if let Some(broken) = lasting.spare_node(&run) {
+        checks::progress(&run, Some(broken)).await;
     }
     lasting.heal().await;
-    checks::progress(&run, "after all faults were healed").await;
+    checks::progress(&run, None).await;
 
     run.begin(Phase::Stopping);
     wait_for(&run, &workloads, Some(Phase::Finale), FINISHING_MAX).await;

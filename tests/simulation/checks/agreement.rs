@@ -4,8 +4,6 @@ use super::{liveness, replicas};
 use crate::cluster::Cluster;
 use crate::report;
 use crate::run::within;
-use highwater_proto::admin::topics_client::TopicsClient;
-use highwater_proto::admin::{DescribeTopicRequest, DescribeTopicResponse, ListTopicsRequest};
 use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,7 +17,7 @@ pub async fn agreement(cluster: &Cluster) {
     liveness::ready(cluster).await;
     within(REST_MAX, "the nodes did not reach one image", async || compare_images(cluster).await).await;
     let compared = within(REST_MAX, "the replicas were not in sync and equal", async || {
-        topics(cluster).await?.iter().map(|topic| replicas::compare(cluster, topic)).sum()
+        cluster.brokers()[0].topics(CALL_TIMEOUT).await?.iter().map(|topic| replicas::compare(cluster, topic)).sum()
     });
     report::count("replicas compared", compared.await);
 }
@@ -38,16 +36,4 @@ async fn compare_images(cluster: &Cluster) -> Result<(), String> {
     let are_equal =
         images.len() == nodes.len() && images.iter().all(|image| image.1 == images[0].1 && image.2.is_some());
     if are_equal { Ok(()) } else { Err(format!("node, index and hash: {images:?}")) }
-}
-
-async fn topics(cluster: &Cluster) -> Result<Vec<DescribeTopicResponse>, String> {
-    let mut client = TopicsClient::new(cluster.brokers()[0].admin(CALL_TIMEOUT));
-    let listed =
-        client.list(ListTopicsRequest { include_internal: true }).await.map_err(|status| status.to_string())?;
-    let mut topics = Vec::new();
-    for topic in listed.into_inner().topics {
-        let described = client.describe(DescribeTopicRequest { name: topic.name, local_only: false }).await;
-        topics.push(described.map_err(|status| status.to_string())?.into_inner());
-    }
-    Ok(topics)
 }

@@ -2,13 +2,15 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::node::Node;
-use crate::machine;
+use crate::machine::{self, seam, trace};
 use crate::report;
 use crate::run::{Run, within};
+use highwater_proto::admin::Partition;
 use std::time::Duration;
 
 const START_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub async fn ready(cluster: &Cluster) {
@@ -18,14 +20,22 @@ pub async fn ready(cluster: &Cluster) {
     .await;
 }
 
-/// Waits until each sign of progress has moved, within its own deadline.
-pub async fn progress(run: &Run, when: &str) {
+/// Waits until each sign of progress has moved, within its own deadline. The node `broken` still has its fault.
+pub async fn progress(run: &Run, broken: Option<i32>) {
     let since = machine::now();
     loop {
         let waited = machine::now() - since;
         let mut missing = run.all_progress();
         missing.retain(|progress| progress.last_made.get() <= since);
         if let Some(late) = missing.iter().find(|progress| waited > progress.deadline) {
+            let weak = weak_partitions(&run.cluster, broken).await;
+            // A leader that cannot open its log on a full disk leaves the ISR and the ELR, as if it had lost the log.
+            let has_one_copy = |at: &Partition| at.isr.iter().chain(&at.elr).all(|id| Some(*id) == broken);
+            if broken.is_some() && seam::reached().contains_key("log not opened") && weak.iter().any(has_one_copy) {
+                return report::count("waits for the only trusted replica", 1);
+            }
+            let when =
+                broken.map_or("after all faults were healed".into(), |id| format!("while node {id} stays broken"));
             let states = Vec::from_iter(run.clusters().map(|cluster| states(cluster))).join("; ");
             report::fail(
                 "no progress",
@@ -38,6 +48,25 @@ pub async fn progress(run: &Run, when: &str) {
         drop(missing);
         machine::sleep(LOOK_INTERVAL).await;
     }
+}
+
+/// Returns the partitions with replicas out of sync, and adds them to the story.
+async fn weak_partitions(cluster: &Cluster, broken: Option<i32>) -> Vec<Partition> {
+    let Some(node) = cluster.brokers().into_iter().find(|node| node.is_ready() && Some(node.id) != broken) else {
+        return Vec::new();
+    };
+    let mut weak = Vec::new();
+    for topic in node.topics(CALL_TIMEOUT).await.unwrap_or_default() {
+        for at in topic.partitions.into_iter().filter(|at| at.isr.len() < at.replicas.len()) {
+            let Partition { partition, leader, replicas, isr, elr, .. } = &at;
+            let name = &topic.name;
+            trace::tell(format_args!(
+                "{name}-{partition}: leader {leader:?} of {replicas:?}, ISR {isr:?}, ELR {elr:?}"
+            ));
+            weak.push(at);
+        }
+    }
+    weak
 }
 
 /// Sends SIGTERM to all nodes at once. Their supervisors fail the run if one ends with an error.

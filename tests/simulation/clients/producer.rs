@@ -1,6 +1,7 @@
 //! Writes batches to one partition, with up to five in flight, and repeats them until they are acknowledged.
 
 use super::client::{Client, Failure, check};
+use crate::report;
 use bytes::Bytes;
 use highwater_client::messages::{text, topic_name};
 use highwater_ids::{ProducerEpoch, ProducerId};
@@ -93,13 +94,17 @@ impl Producer {
     pub async fn send_all(&self, batches: &[Bytes], mut on_ack: impl FnMut(usize, i64)) {
         let mut done = 0;
         while done < batches.len() {
-            // The broker refuses the batches behind a refused one too, so only the first failure counts.
-            let outcomes = self.attempt(&batches[done..]).await;
+            let (outcomes, request) =
+                (self.attempt(&batches[done..]).await, format!("Produce to {}-{}", self.topic, self.partition));
+            // At this error librdkafka begins a new epoch and writes records twice, also behind a refused batch.
+            let gap = Failure::Refused(ResponseError::OutOfOrderSequenceNumber);
+            if outcomes.contains(&Err(gap)) {
+                report::fail("fatal error", format_args!("{} got {outcomes:?} for {request}", self.client.name));
+            }
             for outcome in outcomes {
                 match outcome {
                     Ok(offset) => on_ack(done, offset),
                     Err(failure) => {
-                        let request = format!("Produce to {}-{}", self.topic, self.partition);
                         self.client.retry_after(failure, request).await;
                         break;
                     }

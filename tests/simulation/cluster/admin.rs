@@ -4,7 +4,10 @@ use super::node::{Node, Port};
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::tls::grpc;
 use highwater_proto::admin::cluster_client::ClusterClient;
-use highwater_proto::admin::{DescribeClusterRequest, DescribeClusterResponse};
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeTopicRequest, DescribeTopicResponse, ListTopicsRequest,
+};
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
@@ -24,5 +27,18 @@ impl Node {
         let described =
             ClusterClient::new(self.admin(timeout)).describe(DescribeClusterRequest { image_hash: true }).await;
         described.ok().map(tonic::Response::into_inner)
+    }
+
+    /// Asks the node for all topics, with their partitions.
+    pub async fn topics(&self, timeout: Duration) -> Result<Vec<DescribeTopicResponse>, String> {
+        let mut client = TopicsClient::new(self.admin(timeout));
+        let listed =
+            client.list(ListTopicsRequest { include_internal: true }).await.map_err(|status| status.to_string())?;
+        let mut topics = Vec::new();
+        for topic in listed.into_inner().topics {
+            let described = client.describe(DescribeTopicRequest { name: topic.name, local_only: false }).await;
+            topics.push(described.map_err(|status| status.to_string())?.into_inner());
+        }
+        Ok(topics)
     }
 }

@@ -48,12 +48,11 @@ impl Faults {
 }
 
 impl Lasting {
-    /// Whether the other nodes have a quorum and all acknowledged data, so that clients must get on.
-    pub fn leaves_a_majority(&self, run: &Run) -> bool {
-        let Some(Fault { on, .. }) = &run.plan.lasting else { return false };
-        let [Target::Node(id)] = on[..] else { return false };
+    /// Returns the broken node if the others have a quorum and all acknowledged data, so that clients must get on.
+    pub fn spare_node(&self, run: &Run) -> Option<i32> {
+        let [Target::Node(id)] = run.plan.lasting.as_ref()?.on[..] else { return None };
         let is_spare = run.cluster.node(id).is_some() && !run.cluster.needs_vote_of(id);
-        is_spare && run.cluster.node_at_risk().is_none_or(|at_risk| at_risk == id)
+        (is_spare && run.cluster.node_at_risk().is_none_or(|at_risk| at_risk == id)).then_some(id)
     }
 
     pub async fn heal(self) {

@@ -143,12 +143,17 @@ pub(super) fn few_and_long(chance: &mut Random, mut faults: Vec<Fault>) -> Vec<F
 
 /// Chooses a fault of one node that outlasts all others.
 pub(super) fn generate_lasting(chance: &mut Random, kinds: &[Kind], shape: &Shape, seconds: u64) -> Option<Fault> {
-    let fitting = [Kind::Kill, Kind::PowerCut, Kind::Pause, Kind::Cut].into_iter().filter(|kind| kinds.contains(kind));
-    let kind = chance.some(&Vec::from_iter(fitting), 1).pop()?;
+    use Kind::*;
+    let fitting = [Kill, PowerCut, Pause, Cut, CutOneWay, SlowDisk, FullDisk];
+    let kind = chance.some(&Vec::from_iter(fitting.into_iter().filter(|kind| kinds.contains(kind))), 1).pop()?;
     let on = vec![Target::Node(chance.between(0, shape.nodes.len() as u64) as i32 + 1)];
-    let to = if kind == Kind::Cut { vec![Target::Others, Target::OtherCluster, Target::Clients] } else { Vec::new() };
+    let to = match kind {
+        Cut | CutOneWay => vec![Target::Others, Target::OtherCluster, Target::Clients],
+        _ => Vec::new(),
+    };
+    let amount = if kind == SlowDisk { chance.between(50, 700) as i64 } else { 0 };
     let at_ms = (seconds * 1_000).saturating_sub(chance.between(1, 5_000));
-    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount: 0, mirror: false })
+    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount, mirror: false })
 }
 
 fn amount(chance: &mut Random, kind: Kind) -> i64 {
