@@ -18,7 +18,6 @@ pub const ALL: &[(&str, &str)] = &[
     // Groups and queues.
     ("offsets partition loaded", "loaded an offsets partition"),
     ("group write without a response", "the metadata will show which groups' states are committed"),
-    ("group write refused", "the controller refused to commit a group's state"),
     ("tombstones of offsets retried", "cannot delete the offsets of a deleted topic"),
     ("share state retried", "a share group cannot "),
     ("reset refused for dead letters", "refused to reset or delete a share group whose dead letters wait"),
@@ -59,7 +58,6 @@ pub const ALL: &[(&str, &str)] = &[
     ("mirror skips deleted records", "a mirror skips records that its source has deleted"),
     ("mirror missed tombstones", "a mirror has other keys than its source"),
     ("promotion left unfinished", "cannot end a promotion that failed"),
-    ("write after a promotion", "the source took writes after the promotion"),
     ("reversal cuts a tail", "cut off records that were never mirrored"),
     // The control plane.
     ("snapshot installed", ""),

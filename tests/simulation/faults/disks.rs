@@ -5,8 +5,9 @@ use crate::cluster::node::Node;
 use crate::machine::disk::{self, Mount};
 use crate::machine::process::Death;
 use crate::plan::fault::Kind;
+use chaos_checker::chance::Random;
 use highwater_records::batch::{self, HEADER_BYTES};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::spawn_local;
 
@@ -35,14 +36,18 @@ pub(super) async fn take_data(aimed: &mut Aimed, end: impl Future<Output = ()>) 
     let Some(node) = aimed.nodes.first().cloned() else { return false };
     let number = aimed.chance.between(0, node.disks.len() as u64) as usize;
     let (kind, name) = (aimed.fault.kind, &node.disks[number]);
-    let flipped = if kind == Kind::Flip { choose_bit(aimed, &node) } else { None };
-    if kind == Kind::Flip && flipped.is_none() {
+    let flipped = if kind == Kind::Flip { choose_bits(aimed, &node) } else { Vec::new() };
+    if kind == Kind::Flip && flipped.is_empty() {
         return false;
     }
     let Some(risk) = aimed.cluster.risk(&node, kind != Kind::Flip) else { return false };
-    if let Some((path, position, bit)) = flipped {
-        aimed.announce(&format!(": bit {bit} of byte {position} in {}", path.display()));
-        disk::of(node.host, |disk| disk.flip_bit(&path, position, bit)).expect("the file was just seen");
+    if kind == Kind::Flip {
+        let places =
+            flipped.iter().map(|(path, position, bit)| format!("bit {bit} of byte {position} in {}", path.display()));
+        aimed.announce(&format!(": {}", Vec::from_iter(places).join(", ")));
+        for (path, position, bit) in flipped {
+            disk::of(node.host, |disk| disk.flip_bit(&path, position, bit)).expect("the file was just seen");
+        }
         aimed.cluster.has_flipped_bits.set(true);
         // Only a start reads most files.
         match aimed.chance.between(0, 4) {
@@ -82,30 +87,39 @@ fn change(node: &Node, mount: usize, work: impl FnOnce(&mut Mount)) {
     disk::of(node.host, |disk| work(&mut disk.mounts[mount]));
 }
 
-/// Chooses a bit among the bytes that were written to the node's segments, to its journals, or to the other files of its
-/// partitions.
-fn choose_bit(aimed: &mut Aimed, node: &Node) -> Option<(PathBuf, usize, u8)> {
-    let wanted = *aimed.chance.choose(&[".log", ".log", ".journal-", ""]);
+/// Chooses a bit in one of the node's segments, journals, or other files of its partitions. Sometimes it adds one in half
+/// of the other files of that partition, because a broker mends one file from another.
+fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
+    let chance = &mut aimed.chance;
+    let (wanted, is_burst) = (*chance.choose(&[".log", ".log", ".journal-", ""]), chance.one_in(3));
     // The scrub ends at the synced end of a log. Only a page-cache topic has acknowledged records behind that.
     let is_page_cache = aimed.cluster.shape.is_page_cache();
     disk::of(node.host, |disk| {
-        let is_wanted = |path: &PathBuf| {
-            let is_of_partition = path.ancestors().nth(2).is_some_and(|above| above.ends_with("partitions"));
+        let is_of_partition = |path: &Path| path.ancestors().nth(2).is_some_and(|above| above.ends_with("partitions"));
+        let is_wanted = |path: &&PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if wanted.is_empty() { is_of_partition && !name.ends_with(".log") } else { name.contains(wanted) }
+            if wanted.is_empty() { is_of_partition(path) && !name.ends_with(".log") } else { name.contains(wanted) }
         };
-        let with_length =
-            |path: PathBuf| Some((disk.content(&path, is_page_cache).iter().rposition(|byte| *byte != 0)?, path));
-        let files = Vec::from_iter(disk.files().into_iter().filter(is_wanted).filter_map(with_length));
-        let (last, path) = aimed.chance.some(&files, 1).pop()?;
-        let mut bytes = 0..last + 1;
-        // Brokers believe a header without its CRC, which does not even cover all of it.
-        if wanted == ".log" && aimed.chance.one_in(2) {
-            let content = disk.content(&path, is_page_cache);
-            let starts = Vec::from_iter(batch::batches(content).map_while(Result::ok).map(|found| found.position));
-            bytes = aimed.chance.some(&starts, 1).pop().map_or(bytes, |start| start..start + HEADER_BYTES);
-        }
-        let position = aimed.chance.between(bytes.start as u64, bytes.end as u64) as usize;
-        Some((path, position, aimed.chance.between(0, 8) as u8))
+        let mut files = disk.files();
+        files.retain(|path| disk.content(path, is_page_cache).iter().any(|byte| *byte != 0));
+        let Some(first) = chance.some(&Vec::from_iter(files.iter().filter(is_wanted).cloned()), 1).pop() else {
+            return Vec::new();
+        };
+        let is_beside = |path: &Path| is_burst && is_of_partition(path) && path.parent() == first.parent();
+        files.retain(|path| *path == first || (is_beside(path) && chance.one_in(2)));
+        let with_bit = |path: PathBuf| {
+            let position = choose_byte(chance, disk.content(&path, is_page_cache));
+            (path, position, chance.between(0, 8) as u8)
+        };
+        files.into_iter().map(with_bit).collect()
     })
+}
+
+/// Chooses a byte that was written. In a segment it often lies in a batch's header, which brokers use without the CRC.
+fn choose_byte(chance: &mut Random, content: &[u8]) -> usize {
+    let starts = Vec::from_iter(batch::batches(content).map_while(Result::ok).map(|found| found.position));
+    let written = 0..content.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+    let header = chance.some(&starts, 1).pop().filter(|_| chance.one_in(2));
+    let bytes = header.map_or(written, |start| start..start + HEADER_BYTES);
+    chance.between(bytes.start as u64, bytes.end as u64) as usize
 }

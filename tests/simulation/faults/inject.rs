@@ -3,6 +3,7 @@
 use super::aim::Aimed;
 use super::disks;
 use crate::cluster::node::Node;
+use crate::machine::disk::Renamed;
 use crate::machine::network::{self, LinkFault};
 use crate::machine::process::Death;
 use crate::machine::{self, bucket, trace};
@@ -53,7 +54,10 @@ async fn crash(aimed: &mut Aimed, end: impl Future<Output = ()>) -> bool {
         holds.extend(aimed.nodes.iter().map(Node::hold_down));
         aimed.nodes.iter().for_each(|node| node.next_death.set(None));
     } else if let Some(process) = aimed.nodes.first().and_then(|node| node.process()).filter(|_| changes > 0) {
-        process.die_after(changes, death);
+        match aimed.chance.one_in(3) {
+            true => process.die_after_rename(Renamed::Anything, changes % 4, death),
+            false => process.die_after(changes, death),
+        }
         let _ = timeout(DEATH_DELAY_MAX, process.ended()).await;
     }
     aimed.nodes.iter().for_each(|node| node.die(death));

@@ -31,7 +31,7 @@ pub struct Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// SIGKILL, after `amount` more changes of the node's disks.
+    /// SIGKILL, after `amount` more changes of the node's disks, or just after its next rename.
     Kill,
     /// As `kill`, but unsynced changes are lost or torn, and the peers hear nothing.
     PowerCut,
@@ -61,7 +61,7 @@ pub enum Kind {
     FullDisk,
     /// One disk fails its writes (`amount` 1), its syncs (2), or both (3).
     FailingDisk,
-    /// One bit of a journal or of a partition's file flips. Mostly the node is restarted after that.
+    /// One bit of a journal or of a partition's file flips, or one in many files of a directory. Mostly the node is restarted after that.
     Flip,
     /// The node is killed, and one or all of its disks are replaced.
     Wipe,
@@ -185,7 +185,7 @@ fn aim(chance: &mut Random, fault: &mut Fault, nodes: usize, has_mirror: bool) {
         _ if fault.kind.is_of_bucket() => return,
         0..3 => vec![Target::Controller],
         3 if !takes_data => chance.some(&all, 2),
-        4 if matches!(fault.kind, Kill | PowerCut | Term | SlowDisk | Reset) => all.clone(),
+        4 if matches!(fault.kind, Kill | PowerCut | Term | SlowDisk | FullDisk | Reset) => all.clone(),
         _ => chance.some(&all, 1),
     };
     if matches!(fault.kind, Cut | CutOneWay | Delay | DelayOneWay | Reset) {

@@ -21,14 +21,27 @@ const EVICTED_ONE_IN: u64 = 200;
 thread_local! {
     /// The processes that die after so many more changes of their disks.
     static DOOMED: RefCell<BTreeMap<ProcessId, (u64, Death)>> = const { RefCell::new(BTreeMap::new()) };
+    /// The processes whose count begins with their next rename.
+    static WAITING: RefCell<BTreeMap<ProcessId, (Renamed, u64, Death)>> = const { RefCell::new(BTreeMap::new()) };
     /// The disk as the last process that died at a change saw it. That process runs on until its turn ends.
     static SHADOW: RefCell<Option<Disk>> = const { RefCell::new(None) };
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Renamed {
+    Anything,
+    Directory,
 }
 
 impl ProcessId {
     /// Lets the process make so many more changes on its disks. It dies in the place of the next one.
     pub fn die_after(self, changes: u64, death: Death) {
         DOOMED.with_borrow_mut(|doomed| doomed.insert(self, (changes, death)));
+    }
+
+    /// As [`ProcessId::die_after`], from the next rename on. Renames are rare, and each commits a change of many steps.
+    pub fn die_after_rename(self, renamed: Renamed, changes: u64, death: Death) {
+        WAITING.with_borrow_mut(|waiting| waiting.insert(self, (renamed, changes, death)));
     }
 }
 
@@ -139,7 +152,15 @@ impl FileSystem for Calls {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        change_name("renames", from, |disk| disk.rename(from, to))
+        change_name("renames", from, |disk| disk.rename(from, to))?;
+        let (process, is_directory) = (queue::running(), self.stat(to)?.kind == PathKind::Folder);
+        let waiting = WAITING.with_borrow(|waiting| waiting.get(&process).copied());
+        if let Some((_, changes, death)) = waiting.filter(|(renamed, ..)| is_directory || *renamed == Renamed::Anything)
+        {
+            WAITING.with_borrow_mut(|waiting| waiting.remove(&process));
+            process.die_after(changes, death);
+        }
+        Ok(())
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {

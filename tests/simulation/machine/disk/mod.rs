@@ -11,5 +11,6 @@ mod table;
 mod tests;
 mod tree;
 
+pub use self::calls::Renamed;
 pub use self::table::of;
 pub use self::tree::{Disk, Mount};

@@ -3,6 +3,7 @@
 use super::state::Operator;
 use crate::clients::client::Client;
 use crate::cluster::node::Node;
+use crate::machine::disk::Renamed;
 use crate::machine::process::{Death, ProcessId};
 use crate::plan::fault::Kind;
 use crate::report;
@@ -40,7 +41,9 @@ impl DirectoryMoves {
         let Some((topic, partition)) = operator.choose_partition(|partition| !is_moving(partition)) else { return };
         let Some(node) = operator.run.cluster.node(*operator.sender.chance.choose(&partition.replicas)) else { return };
         crash_soon(operator, &node);
-        for _ in 0..operator.sender.chance.between(1, 3) {
+        self.request(operator, &node, &topic, partition.partition).await;
+        if operator.sender.chance.one_in(2) {
+            operator.sender.pause(600).await;
             self.request(operator, &node, &topic, partition.partition).await;
         }
         operator.verify().await;
@@ -97,6 +100,9 @@ fn crash_soon(operator: &mut Operator, node: &Node) {
     let is_wanted = run.phase() == Phase::Faults && run.plan.has_fault(kind) && !takes_data && chance.one_in(2);
     if let Some(process) = node.process().filter(|_| is_wanted) {
         report::count_fault(kind);
-        process.die_after(chance.between(1, 60), death);
+        match chance.one_in(2) {
+            true => process.die_after_rename(Renamed::Directory, chance.between(0, 20), death),
+            false => process.die_after(chance.between(1, 60), death),
+        }
     }
 }
