@@ -7,6 +7,10 @@
 use highwater_ids::*;
 use std::ops::Range;
 
+/// The last entry of the file has this epoch, and this offset plus the CRC of the other entries. Kafka's format has no
+/// other room for a checksum. Kafka and older releases drop the entry, because it starts behind the log's end.
+const CHECKSUM_ENTRY: (LeaderEpoch, Offset) = (LeaderEpoch(i32::MAX), Offset(1 << 62));
+
 /// Invariant: epochs and start offsets both rise strictly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epochs {
@@ -93,13 +97,11 @@ impl Epochs {
         }
     }
 
-    /// Kafka's `leader-epoch-checkpoint`: version, count, and a line for each epoch.
+    /// Kafka's `leader-epoch-checkpoint`: version, count, and a line for each epoch and for the checksum.
     pub(crate) fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.entries.len());
-        for (epoch, start) in &self.entries {
-            text.push_str(&format!("{epoch} {start}\n"));
-        }
-        text
+        let has_room = self.latest().is_none_or(|(epoch, start)| epoch < CHECKSUM_ENTRY.0 && start < CHECKSUM_ENTRY.1);
+        let checksum = Vec::from_iter(has_room.then(|| checksum_entry(&self.entries)));
+        format!("0\n{}\n{}{}", self.entries.len() + checksum.len(), lines(&self.entries), lines(&checksum))
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Epochs, DamagedEpochs> {
@@ -123,8 +125,22 @@ impl Epochs {
         if entries.len() != count {
             return Err(damaged("the count is wrong"));
         }
+        if let Some(checksum) =
+            entries.pop_if(|(epoch, start)| *epoch == CHECKSUM_ENTRY.0 || *start >= CHECKSUM_ENTRY.1)
+            && checksum != checksum_entry(&entries)
+        {
+            return Err(damaged("the CRC does not match"));
+        }
         Ok(Epochs { entries })
     }
+}
+
+fn lines(entries: &[(LeaderEpoch, Offset)]) -> String {
+    entries.iter().map(|(epoch, start)| format!("{epoch} {start}\n")).collect()
+}
+
+fn checksum_entry(entries: &[(LeaderEpoch, Offset)]) -> (LeaderEpoch, Offset) {
+    (CHECKSUM_ENTRY.0, CHECKSUM_ENTRY.1 + i64::from(crc32fast::hash(lines(entries).as_bytes())))
 }
 
 #[cfg(test)]
@@ -197,9 +213,20 @@ mod tests {
     #[test]
     fn the_file_is_kafkas_text() {
         let log = epochs(&[(0, 0), (3, 17)]);
-        assert_eq!(log.encode(), "0\n2\n0 0\n3 17\n");
+        assert!(log.encode().starts_with("0\n3\n0 0\n3 17\n2147483647 "), "{}", log.encode());
+        assert_eq!(Epochs::decode(b"0\n2\n0 0\n3 17\n"), Ok(log), "older releases write no checksum");
         for wrong in ["", "1\n0\n", "0\n1\n", "0\n1\n3\n", "0\n2\n3 5\n3 6\n", "0\n2\n3 5\n4 5\n", "0\n1\nx 5\n"] {
             assert!(Epochs::decode(wrong.as_bytes()).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_the_epochs_that_a_file_gives() {
+        let log = epochs(&[(0, 0), (3, 17), (12, 250)]);
+        for bit in 0..8 * log.encode().len() {
+            let mut flipped = log.encode().into_bytes();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(Epochs::decode(&flipped).ok().is_none_or(|read| read == log), "bit {bit}");
         }
     }
 
