@@ -11,7 +11,6 @@ use highwater_ids::{LeaderEpoch, Offset};
 use highwater_log::partition::reader::Remaining;
 use highwater_platform::disk::Reach;
 use highwater_platform::threads;
-use highwater_records::batch;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -139,29 +138,12 @@ impl<S: Replayed> Replay<S> {
     }
 
     fn take(&mut self, chunk: &[u8]) -> Result<Offset, ReplayError> {
-        if let Some(offset) = first_damaged(self.next, chunk) {
-            self.partition.suspect(offset);
-            return Err(ReplayError::Unreadable(offset));
-        }
         let Some(after) = self.state.take(self.next, chunk).filter(|after| *after > self.next) else {
             self.partition.suspect(self.next);
             return Err(ReplayError::Unreadable(self.next));
         };
         Ok(after)
     }
-}
-
-/// Returns the offset from which the batches of a read at `from` are damaged. A consumer checks its own reads, but a
-/// coordinator would take a flipped bit for a committed offset, or for the outcome of a transaction.
-fn first_damaged(from: Offset, chunk: &[u8]) -> Option<Offset> {
-    let mut next = from;
-    for found in batch::batches(chunk).map_while(Result::ok) {
-        if batch::compute_crc(found.of(chunk)) != found.header.crc {
-            return Some(next);
-        }
-        next = found.header.end_offset();
-    }
-    None
 }
 
 /// Watches the high watermark and the leader of a partition until it is dropped.
@@ -187,22 +169,5 @@ impl Changes<'_> {
 impl Drop for Changes<'_> {
     fn drop(&mut self) {
         self.partition.unwatch(&self.watcher);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use highwater_records::builder::BatchBuilder;
-
-    #[test]
-    fn a_flipped_bit_in_a_value_is_found_before_a_coordinator_reads_it() {
-        let mut builder = BatchBuilder::new();
-        builder.append(0, None, Some(b"offset".as_slice()), &[]);
-        let mut chunk = builder.build().unwrap().repeat(2);
-        assert_eq!(first_damaged(Offset(0), &chunk), None);
-        let in_last_value = chunk.len() - 2;
-        chunk[in_last_value] ^= 1;
-        assert_eq!(first_damaged(Offset(0), &chunk), Some(Offset(1)));
     }
 }

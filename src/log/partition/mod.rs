@@ -61,6 +61,7 @@ pub(super) mod producer_snapshot;
 pub(super) mod producers;
 pub(super) mod recovery;
 pub(super) mod view;
+mod whole_batches;
 
 pub mod append;
 pub(crate) mod close;

@@ -4,14 +4,14 @@ use super::empty_batches;
 use super::timestamps;
 use super::transactions::types::AbortedTransaction;
 use super::view::{Published, View};
+use super::whole_batches;
 use crate::error::ReadError;
 use crate::segment::Segment;
-use crate::segment::batch_check::Place;
 use crate::segment::walk::LocatedBatch;
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::Reach;
-use highwater_records::batch::{BatchHeader, HEADER_BYTES, batches};
+use highwater_records::batch::{BatchHeader, batches};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,11 +60,18 @@ pub enum Remaining {
 #[derive(Clone)]
 pub struct LogReader {
     pub(crate) published: Arc<Published>,
+    checks_all: bool,
 }
 
 impl LogReader {
     pub(crate) fn new(published: Arc<Published>) -> LogReader {
-        LogReader { published }
+        LogReader { published, checks_all: false }
+    }
+
+    /// Returns a reader that also checks the CRC and the leader epoch of each batch that it takes from a file. Many
+    /// consumers check nothing, and those that do cannot have the damage repaired.
+    pub fn checking(self) -> LogReader {
+        LogReader { checks_all: true, ..self }
     }
 
     /// Reads whole batches from the one that contains `from`: at most `max_bytes`, but at least one batch if
@@ -90,7 +97,7 @@ impl LogReader {
             if from < view.log_start || from > log_end {
                 return Err(ReadError::OutOfRange { asked: from, start: view.log_start, end: log_end });
             }
-            let limits = Limits { max_bytes, upper: upper.min(log_end), at_least_one };
+            let limits = Limits { max_bytes, upper: upper.min(log_end), at_least_one, checks_all: self.checks_all };
             let recent = (reach == Reach::PageCache).then(|| self.read_recent(view, from, limits)).flatten();
             let chunk = recent.map_or_else(|| read_chunk(view, reach, from..log_end, limits), Ok)?;
             Ok(Chunk { gaps_end: view.gaps_end, ..chunk })
@@ -241,10 +248,11 @@ struct Limits {
     upper: Offset,
     /// The first batch is returned whole, even if it is larger than `max_bytes`.
     at_least_one: bool,
+    checks_all: bool,
 }
 
-/// Reads from the start of `rest`, which ends with the log. Records are not checked, but offsets are: the base offset
-/// lies outside the CRC, so a consumer would believe a wrong one, and skip records or wait for ever.
+/// Reads from the start of `rest`, which ends with the log. The base offset of a batch lies outside its CRC, and with
+/// a wrong one a reader would skip records or wait for ever. So it must fit its place.
 fn read_chunk(view: &View, reach: Reach, rest: Range<Offset>, limits: Limits) -> Result<Chunk, ReadError> {
     let from = rest.start;
     if from >= limits.upper {
@@ -261,7 +269,7 @@ fn read_chunk(view: &View, reach: Reach, rest: Range<Offset>, limits: Limits) ->
             if base > from.max(view.gaps_end) || (base < rest.end && rest.end < end) {
                 return Err(ReadError::Damaged(format!("offset {from} leads to a batch from {base} to {end}")));
             }
-            return read_from(segment, reach, &first, limits, view.gaps_end);
+            return read_from(segment, reach, &first, limits, view);
         }
     }
     if from < view.gaps_end { Ok(Chunk::default()) } else { missing(rest.end) }
@@ -272,7 +280,7 @@ fn read_from(
     reach: Reach,
     first: &LocatedBatch,
     limits: Limits,
-    gaps_end: Offset,
+    view: &View,
 ) -> Result<Chunk, ReadError> {
     let first_bytes = first.header.size();
     if first.header.end_offset() > limits.upper {
@@ -296,7 +304,7 @@ fn read_from(
         }
         return Err(ReadError::Damaged(format!("{} ends at {} bytes", segment.log.name(), bytes.len())));
     }
-    let whole = whole_batches(&bytes, limits.upper, gaps_end)?;
+    let whole = whole_batches::find(&bytes, limits.upper, view, limits.checks_all)?;
     bytes.truncate(whole.bytes);
     let rest = if whole.reached_upper {
         Remaining::Nothing
@@ -308,37 +316,4 @@ fn read_from(
         Remaining::AboveLimit
     };
     Ok(Chunk { bytes: Bytes::from(bytes), rest, ..Chunk::default() })
-}
-
-struct WholeBatches {
-    bytes: usize,
-    /// The next batch, if there is one, may not be read yet.
-    reached_upper: bool,
-}
-
-/// Returns the whole batches at the start of `bytes` that end at or below `upper`, as long as each follows the one
-/// before. Fails if the second does not, because then the first may be the wrong one.
-fn whole_batches(bytes: &[u8], upper: Offset, gaps_end: Offset) -> Result<WholeBatches, ReadError> {
-    let (mut whole, mut count, mut next) = (WholeBatches { bytes: 0, reached_upper: false }, 0, Offset::ZERO);
-    while !whole.reached_upper && bytes.len() - whole.bytes >= HEADER_BYTES {
-        let Ok(header) = BatchHeader::parse(&bytes[whole.bytes..whole.bytes + HEADER_BYTES]) else { break };
-        if count > 0 && !(Place { gaps_end, ..Place::at(next) }).admits(header.base_offset) {
-            if count == 1 {
-                let base = header.base_offset;
-                return Err(ReadError::Damaged(format!("a batch has offset {base} where {next} belongs")));
-            }
-            break;
-        }
-        if header.end_offset() > upper {
-            whole.reached_upper = true;
-            break;
-        }
-        if header.size() > bytes.len() - whole.bytes {
-            break;
-        }
-        whole.bytes += header.size();
-        whole.reached_upper = header.end_offset() == upper;
-        (count, next) = (count + 1, header.end_offset());
-    }
-    Ok(whole)
 }

@@ -182,7 +182,7 @@ impl Partition {
         let visible = if is_isolated { log.last_stable(committed) } else { committed };
         let upper = guard.integrity.read_end(log, request.offset, visible)?;
         assert!(upper <= committed, "no consumer sees an offset above the high watermark");
-        let reader = (request.offset < upper).then(|| log.reader());
+        let reader = (request.offset < upper).then(|| log.reader().checking());
         let aborted = (request.read_committed && reader.is_some()).then(|| log.aborted());
         Ok(Planned { reader, upper, aborted, ..Planned::without_records(guard.consumer_outcome(log)) })
     }

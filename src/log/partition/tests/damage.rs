@@ -429,22 +429,22 @@ fn a_cut_above_a_lost_header_takes_no_folder_offline() {
 }
 
 #[test]
-fn a_reader_gets_an_error_for_a_flipped_offset_and_never_waits_or_skips() {
+fn a_checking_reader_gets_no_flipped_bit_and_never_waits_or_skips() {
     let (_data, folder) = new_folder(false);
     let log = write(&folder);
-    let (reader, size) = (log.reader(), Batch::at(0).records(2).value(vec![7; 60]).bytes().len() as u64);
+    let reader = log.reader().checking();
+    let intact: Vec<u8> =
+        log.segments.iter().flat_map(|it| disk::read_file(&it.log.path()).unwrap().unwrap()).collect();
     for segment in &log.segments {
-        for position in (0..segment.size()).step_by(size as usize).flat_map(|batch| [batch + 3, batch + 7]) {
+        for position in 0..segment.size() {
             flip(&segment.log.path(), position);
-            let mut next = Offset(0);
+            let (mut next, mut read) = (Offset(0), Vec::new());
             while let Ok(chunk) = reader.read(next, 1 << 20, ALL, true) {
                 assert!(!chunk.bytes.is_empty(), "byte {position} of {}: a reader waits at {next}", segment.base);
-                for batch in highwater_records::batch::batches(&chunk.bytes) {
-                    let header = batch.unwrap().header;
-                    assert_eq!(header.base_offset, next, "byte {position} of {}", segment.base);
-                    next = header.end_offset();
-                }
+                read.extend(&chunk.bytes);
+                next = highwater_records::batch::batches(&chunk.bytes).last().unwrap().unwrap().header.end_offset();
             }
+            assert!(intact.starts_with(&read), "byte {position} of {}", segment.base);
             assert!(reader.check(ScrubCursor::at(next), ALL, 1 << 20).unwrap().damage.is_some());
             flip(&segment.log.path(), position);
         }
