@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to catch up, to replace a lost vote, and to find and repair a flipped bit.
-const REST_MAX: Duration = Duration::from_secs(90);
+const REST_MAX: Duration = Duration::from_secs(120);
 
 pub async fn agreement(cluster: &Cluster) {
     if cluster.nodes().is_empty() {

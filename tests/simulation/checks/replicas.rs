@@ -43,10 +43,12 @@ fn compare_partition(cluster: &Cluster, topic: &DescribeTopicResponse, partition
     let offsets = partition.offsets.as_ref().filter(|offsets| offsets.told_by_leader && isr.len() == replicas.len());
     let offsets =
         offsets.ok_or_else(|| format!("leader {leader:?}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?}"))?;
-    // Each replica compacts by itself, and keeps its own part of a tiered log.
+    // Each replica compacts by itself, and keeps its own part of a tiered log. Retention removes whole segments, which
+    // end at other offsets on each replica.
     let is_compacted =
         topic.internal || topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     let is_tiered = partition.remote_bytes.is_some();
+    let has_own_start = is_tiered || topic.configs.get("retention.bytes").is_some_and(|bytes| bytes != "-1");
     let mut first: Option<(i32, Log)> = None;
     for id in replicas {
         let node = cluster.node(*id).ok_or(format!("node {id} has a replica, but has left the cluster"))?;
@@ -58,8 +60,11 @@ fn compare_partition(cluster: &Cluster, topic: &DescribeTopicResponse, partition
         if is_compacted {
             continue;
         }
-        let start =
-            if is_tiered { log.keys().next().copied().unwrap_or(offsets.high_watermark) } else { offsets.log_start };
+        let start = if has_own_start {
+            log.keys().next().copied().unwrap_or(offsets.high_watermark)
+        } else {
+            offsets.log_start
+        };
         let end =
             log.iter().fold(start, |end, (base, (header, _))| if *base <= end { header.end_offset().0 } else { end });
         // A replica that downloads records from the bucket leaves out those of aborted transactions.

@@ -171,9 +171,6 @@ impl Reader {
             }
             let opened =
                 Records::open(bytes, DECOMPRESSED_MAX).ok().filter(|_| batch::compute_crc(bytes) == header.crc);
-            if opened.is_none() && self.client.cluster.has_flipped_bits.get() {
-                break;
-            }
             let Some(opened) = opened else { self.fail("corrupt", format_args!("a damaged batch at offset {base}")) };
             while let Some((_, producer)) = listed.first().copied().filter(|(first, _)| *first < end) {
                 aborted.insert(producer);

@@ -17,8 +17,6 @@ pub struct Cluster {
     /// The hosts are named after it, as in `node-1`.
     pub name: String,
     pub shape: Shape,
-    /// Whether a bit has flipped on a disk. A broker sends a damaged batch to consumers until it has found the damage.
-    pub has_flipped_bits: Cell<bool>,
     nodes: RefCell<Vec<Rc<Node>>>,
     retired: RefCell<Vec<Hold>>,
     next_id: Cell<i32>,
@@ -44,7 +42,6 @@ impl Cluster {
             name: name.to_string(),
             next_id: Cell::new(nodes.len() as i32 + 1),
             shape,
-            has_flipped_bits: Cell::new(false),
             nodes: RefCell::default(),
             retired: RefCell::default(),
             controllers: RefCell::new(controllers),

@@ -9,6 +9,9 @@ use crate::report;
 use crate::run::Run;
 use chaos_checker::chance::Random;
 use std::rc::Rc;
+use std::time::Duration;
+
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Aimed {
     pub fault: Fault,
@@ -69,4 +72,14 @@ impl Aimed {
         let amount = if self.fault.amount == 0 { String::new() } else { format!(" ({})", self.fault.amount) };
         format!("{}{amount}{sides}", self.fault.kind)
     }
+}
+
+/// Switches a fault on until `end`. It does so again and again, because the end of a like fault switches both off.
+pub(super) async fn keep_on(set: impl Fn(bool), end: impl Future<Output = ()>) {
+    let mut end = std::pin::pin!(end);
+    set(true);
+    while tokio::time::timeout(RENEWAL_INTERVAL, &mut end).await.is_err() {
+        set(true);
+    }
+    set(false);
 }

@@ -1,6 +1,6 @@
 //! The faults of disks.
 
-use super::aim::Aimed;
+use super::aim::{Aimed, keep_on};
 use crate::cluster::node::Node;
 use crate::machine::disk::{self, Mount};
 use crate::machine::process::Death;
@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::spawn_local;
 
+/// So many files before and behind a flipped one may be hit too.
+const BURST_REACH: usize = 8;
+
 /// Makes one disk of each node slow or full.
 pub(super) async fn hinder(aimed: &mut Aimed, end: impl Future<Output = ()>) -> bool {
     let Some(disks) = aimed.nodes.first().map(|node| node.disks.len()) else { return false };
@@ -19,15 +22,16 @@ pub(super) async fn hinder(aimed: &mut Aimed, end: impl Future<Output = ()>) -> 
     let set = |is_on: bool| {
         for node in &aimed.nodes {
             change(node, number, |mount| match (aimed.fault.kind, is_on) {
-                (Kind::SlowDisk, _) => mount.slowness.set(Duration::from_millis(if is_on { amount } else { 0 })),
-                (_, true) => mount.foreign_bytes += mount.free_bytes().saturating_sub(amount),
+                (Kind::SlowDisk, true) => mount.slowness.set(mount.slowness.get().max(Duration::from_millis(amount))),
+                (Kind::SlowDisk, false) => mount.slowness.set(Duration::ZERO),
+                // The other program does not take the space that the node frees.
+                (_, true) if mount.foreign_bytes > 0 => {}
+                (_, true) => mount.foreign_bytes = mount.free_bytes().saturating_sub(amount),
                 (_, false) => mount.foreign_bytes = 0,
             });
         }
     };
-    set(true);
-    end.await;
-    set(false);
+    keep_on(set, end).await;
     true
 }
 
@@ -48,7 +52,6 @@ pub(super) async fn take_data(aimed: &mut Aimed, end: impl Future<Output = ()>) 
         for (path, position, bit) in flipped {
             disk::of(node.host, |disk| disk.flip_bit(&path, position, bit)).expect("the file was just seen");
         }
-        aimed.cluster.has_flipped_bits.set(true);
         // Only a start reads most files.
         match aimed.chance.between(0, 4) {
             0 => node.die(Death::Kill),
@@ -88,7 +91,7 @@ fn change(node: &Node, mount: usize, work: impl FnOnce(&mut Mount)) {
 }
 
 /// Chooses a bit in one of the node's segments, journals, or other files of its partitions. Sometimes it adds one in half
-/// of the other files of that partition, because a broker mends one file from another.
+/// of the partition's files around it, because a broker mends one file from another.
 fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
     let chance = &mut aimed.chance;
     let (wanted, is_burst) = (*chance.choose(&[".log", ".log", ".journal-", ""]), chance.one_in(3));
@@ -105,13 +108,15 @@ fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
         let Some(first) = chance.some(&Vec::from_iter(files.iter().filter(is_wanted).cloned()), 1).pop() else {
             return Vec::new();
         };
-        let is_beside = |path: &Path| is_burst && is_of_partition(path) && path.parent() == first.parent();
-        files.retain(|path| *path == first || (is_beside(path) && chance.one_in(2)));
+        files.retain(|path| *path == first || (is_burst && is_of_partition(path) && path.parent() == first.parent()));
+        let place = files.iter().position(|path| *path == first).unwrap_or(0);
+        let near = files.drain(place.saturating_sub(BURST_REACH)..).take(2 * BURST_REACH);
+        let hit = Vec::from_iter(near.filter(|path| *path == first || chance.one_in(2)));
         let with_bit = |path: PathBuf| {
             let position = choose_byte(chance, disk.content(&path, is_page_cache));
             (path, position, chance.between(0, 8) as u8)
         };
-        files.into_iter().map(with_bit).collect()
+        hit.into_iter().map(with_bit).collect()
     })
 }
 

@@ -1,6 +1,6 @@
 //! Makes one fault, and heals it when `end` resolves.
 
-use super::aim::Aimed;
+use super::aim::{Aimed, keep_on};
 use super::disks;
 use crate::cluster::node::Node;
 use crate::machine::disk::Renamed;
@@ -78,9 +78,13 @@ async fn disturb(aimed: &Aimed, end: impl Future<Output = ()>) -> bool {
         Kind::ClockJump => aimed.on.iter().for_each(|host| host.jump_wall_clock(if is_on { amount } else { -amount })),
         _ => aimed.on.iter().for_each(|host| host.set_drift(if is_on { amount } else { 0 })),
     };
-    set(true);
-    end.await;
-    set(false);
+    if matches!(kind, Kind::Pause | Kind::ClockDrift) {
+        keep_on(set, end).await;
+    } else {
+        set(true);
+        end.await;
+        set(false);
+    }
     true
 }
 

@@ -32,6 +32,9 @@ struct Line {
     source: Option<String>,
     #[command(flatten)]
     choices: Choices,
+    /// Play the file's plan with this seed
+    #[arg(long, value_parser = seed)]
+    seed: Option<u64>,
     /// Print the plan as TOML, and do not play it
     #[arg(long)]
     plan: bool,
@@ -123,7 +126,10 @@ pub fn main() -> ExitCode {
 /// Returns whether all runs passed.
 async fn run(line: Line) -> anyhow::Result<bool> {
     match line.command {
-        None => play_one(&load(&line.source.unwrap_or_default(), &line.choices)?, line.plan, &line.printing).await,
+        None => {
+            let plan = load(&line.source.unwrap_or_default(), &line.choices)?;
+            play_one(&Plan { seed: line.seed.unwrap_or(plan.seed), ..plan }, line.plan, &line.printing).await
+        }
         Some(Command::Seeds { from, extent, twice, choices, jobs }) => {
             let (first, began) =
                 (from.unwrap_or_else(|| highwater_platform::random::between(0..1 << 40)), Instant::now());

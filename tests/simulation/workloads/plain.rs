@@ -107,8 +107,9 @@ impl Traffic {
             }
         };
         let (place, pause_max_ms) = (partition as Place, *client.chance().choose(&[100, 400, 400, 1_500]));
+        let pipelines_one_in = *client.chance().choose(&[1, 3]);
         while !self.run.is_stopping() {
-            let in_flight = if promise.once && client.chance().one_in(3) {
+            let in_flight = if promise.once && client.chance().one_in(pipelines_one_in) {
                 client.chance().between(2, IN_FLIGHT_MAX as u64 + 1)
             } else {
                 1

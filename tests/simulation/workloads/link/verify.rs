@@ -79,10 +79,6 @@ impl Operator {
         let last = loop {
             let step = self.step(&request, &mut steps).await?;
             if let Some(offset) = step.difference_offset {
-                // A broker serves a damaged batch until it has found the damage.
-                if self.run.clusters().any(|cluster| cluster.has_flipped_bits.get()) {
-                    return Err(Verdict::Other(step.difference));
-                }
                 self.fail("copy differs", format_args!("verify reports for {ledger}@{offset}: {}", step.difference));
             }
             // A former source keeps its own start, which may lie above that of the cluster that it copies now.

@@ -95,7 +95,7 @@ impl Worker {
             let reply = if is_apart { session.acknowledge(&acks).await } else { session.fetch(&acks).await }?;
             let acknowledged = held;
             self.note_outcome(acknowledged.clone(), reply.acknowledgement);
-            held = self.note_deliveries(partition, reply.acquired?, asked_ms)?;
+            held = self.note_deliveries(partition, reply.acquired?, asked_ms);
             if reply.acknowledgement != Err(Failure::Refused(InvalidRecordState)) {
                 reply.acknowledgement?;
             }
@@ -133,11 +133,7 @@ impl Worker {
         Fate::Lives
     }
 
-    fn note_deliveries(&self, partition: i32, acquired: Vec<Acquired>, asked_ms: u32) -> Result<Range<usize>, Failure> {
-        // A broker sends a damaged batch until it has found the damage. The worker then closes its session.
-        if self.client.cluster.has_flipped_bits.get() && acquired.iter().any(|record| record.value.is_none()) {
-            return Err(Failure::NoResponse);
-        }
+    fn note_deliveries(&self, partition: i32, acquired: Vec<Acquired>, asked_ms: u32) -> Range<usize> {
         let (worker, received_ms) = (self.number, now_ms());
         let deliveries = &mut self.queue.history.borrow_mut().deliveries;
         let first = deliveries.len();
@@ -149,7 +145,7 @@ impl Worker {
             }
             deliveries.push(new);
         }
-        Ok(first..deliveries.len())
+        first..deliveries.len()
     }
 
     /// Notes the acknowledgements before they are sent, and returns them.
