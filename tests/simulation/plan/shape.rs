@@ -49,7 +49,6 @@ const CONFIGS: &[(&str, &[&str])] = &[
     ("log.segment.bytes", &["8192", "1024", "65536", "4194304"]),
     ("offsets.topic.num.partitions", &["2", "1", "5"]),
     ("offsets.topic.segment.bytes", &["8192", "1024", "1048576"]),
-    ("replica.alter.log.dirs.io.max.bytes.per.second", &["3000", "1000000000"]),
     ("replica.fetch.max.bytes", &["1048576", "1024"]),
     ("replica.lag.time.max.ms", &["2000", "600", "5000"]),
     ("transaction.state.log.num.partitions", &["2", "1", "5"]),

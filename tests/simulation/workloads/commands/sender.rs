@@ -64,7 +64,8 @@ impl Sender {
 
     /// Sets the rate of all moves. A low one lets them last, so that faults and cancellations meet them.
     pub async fn set_throttle(&mut self, rate: u64) {
-        let set = [("follower.replication.throttled.rate".into(), rate.to_string())].into();
+        let names = ["follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"];
+        let set = names.map(|name| (name.into(), rate.to_string())).into();
         let request = AlterConfigsRequest { set, ..Default::default() };
         while !self.send(rpc::configs::ALTER, request.clone()).await.is_done() {
             self.pause(200).await;

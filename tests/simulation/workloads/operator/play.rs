@@ -56,8 +56,8 @@ async fn give_commands(operator: &mut Operator, directories: &mut DirectoryMoves
     let all = [Move, Move, Cancel, Factor, Elect, Drain, Directory, Restart, AddBroker, RemoveBroker, Voters, Voters];
     let (run, chance) = (operator.run.clone(), &mut operator.sender.chance);
     let (count, pause_ms) = (*chance.choose(&[3, 6, all.len()]), *chance.choose(&[200, 600, 1_500]));
-    // An election succeeds in every healthy cluster, so it shows progress.
-    let commands = [chance.some(&all, count), vec![Elect]].concat();
+    // An election succeeds in every healthy cluster, so it shows progress. Few clusters have several directories.
+    let commands = [chance.some(&all, count), vec![Elect, Directory]].concat();
     let (mut removal, mut joined) = (None::<Removal>, 0);
     while !run.is_stopping() {
         let leaving = removal.as_ref().map(|removal| removal.node.id);

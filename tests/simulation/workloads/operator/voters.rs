@@ -1,12 +1,19 @@
 //! The commands that change the voters. A cluster that has three voters keeps three.
 
 use super::state::Operator;
+use crate::machine::{self, trace};
+use crate::plan::fault::Kind;
 use crate::report;
+use crate::run::Phase;
+use futures::FutureExt;
 use highwater_proto::admin::{AddVoterRequest, RemoveVoterRequest, ReplaceLostRequest, VotersResponse};
 use highwater_proto::rpc;
+use std::time::Duration;
 use tonic::Code;
 
 pub const VOTERS_MIN: usize = 3;
+/// Longer than the controller waits for a change of the voters.
+const PAUSE: Duration = Duration::from_secs(12);
 
 impl Operator {
     pub async fn change_voters(&mut self) {
@@ -26,6 +33,7 @@ impl Operator {
             return;
         }
         self.announce_voters(Some(node));
+        self.pause_new_majority(node);
         let request = AddVoterRequest { node, timeout_ms: 2_000, ..Default::default() };
         let outcome = self.sender.send(rpc::quorum::ADD, request).await;
         self.votes.note(node, true, outcome.is_done(), outcome.open > 0);
@@ -34,6 +42,23 @@ impl Operator {
         }
         outcome.responses.iter().for_each(|response| check_response(response, node, true));
         self.verify().await;
+    }
+
+    /// Sometimes pauses the new voter and an old one, if the plan has pauses. The change then begins, and cannot end.
+    fn pause_new_majority(&mut self, new: i32) {
+        let (run, chance) = (&self.run, &mut self.sender.chance);
+        if run.phase() != Phase::Faults || !run.plan.has_fault(Kind::Pause) || !chance.one_in(3) {
+            return;
+        }
+        let followers =
+            Vec::from_iter(self.view.voters().into_iter().filter(|id| Some(*id) != self.view.cluster.controller));
+        for id in chance.some(&followers, 1).into_iter().chain([new]) {
+            let Some(process) = run.cluster.node(id).and_then(|node| node.process()) else { continue };
+            trace::tell(format_args!("operator: pauses {}", process.host()));
+            report::count_fault(Kind::Pause);
+            process.pause();
+            tokio::task::spawn_local(machine::sleep(PAUSE).map(move |()| process.resume()));
+        }
     }
 
     /// Takes a node's vote, or forgets a node without one. Does nothing unless enough voters stay.
