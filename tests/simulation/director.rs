@@ -3,7 +3,8 @@
 use crate::cluster::Cluster;
 use crate::machine::{self, network};
 use crate::plan::Plan;
-use crate::plan::shape::{Roles, Shape};
+use crate::plan::fault::Kind;
+use crate::plan::shape::{MIRROR_NODES, Roles, Shape};
 use crate::run::{Phase, Run, within};
 use crate::{checks, faults, workloads};
 use std::rc::Rc;
@@ -34,7 +35,7 @@ pub async fn play(plan: Plan) {
     run.begin(Phase::Stopping);
     wait_for(&run, &workloads, Some(Phase::Finale), FINISHING_MAX).await;
     for cluster in run.clusters() {
-        checks::agreement(cluster).await;
+        checks::agreement(cluster, run.plan.has_fault(Kind::Flip)).await;
     }
 
     run.begin(Phase::Finale);
@@ -48,7 +49,7 @@ async fn start_clusters(plan: Plan) -> Rc<Run> {
     network::set_latency(Duration::from_micros(plan.shape.latency_us));
     let mut shape = plan.shape.clone();
     workloads::of(&plan).for_each(|workload| (workload.configure)(&mut shape.configs));
-    let mut of_mirror = Shape { nodes: vec![Roles::Both; 3], ..plan.shape.clone() };
+    let mut of_mirror = Shape { nodes: vec![Roles::Both; MIRROR_NODES], ..plan.shape.clone() };
     workloads::link::configure(&mut of_mirror.configs);
     let cluster = Cluster::start("node", shape);
     let mirror = plan.has_workload("link").then(|| Cluster::start("mirror", of_mirror));

@@ -28,6 +28,7 @@ mod workloads;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> std::process::ExitCode {
+    machine::end_at_closed_pipe();
     runner::child::play_if_asked();
     runner::command::main()
 }

@@ -19,6 +19,8 @@ pub struct Report {
     pub cpu_ms: u64,
     /// The faults that were played, by kind.
     pub faults: BTreeMap<String, u64>,
+    /// The faults that had nothing to hit, or would have taken the last copy of some data.
+    pub left_out: BTreeMap<String, u64>,
     /// The work of the clients, such as acknowledged records.
     pub work: BTreeMap<String, u64>,
     pub branches: BTreeMap<String, u64>,
@@ -37,6 +39,10 @@ thread_local! {
 
 pub fn count_fault(kind: impl Display) {
     REPORT.with_borrow_mut(|report| *report.faults.entry(kind.to_string()).or_default() += 1);
+}
+
+pub fn count_left_out(kind: impl Display) {
+    REPORT.with_borrow_mut(|report| *report.left_out.entry(kind.to_string()).or_default() += 1);
 }
 
 /// Adds to a figure of the report, such as "records acknowledged". The figures show that a run has checked something.

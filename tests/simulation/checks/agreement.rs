@@ -10,14 +10,19 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to catch up, to replace a lost vote, and to find and repair a flipped bit.
 const REST_MAX: Duration = Duration::from_secs(120);
 
-pub async fn agreement(cluster: &Cluster) {
+pub async fn agreement(cluster: &Cluster, may_have_flips: bool) {
     if cluster.nodes().is_empty() {
         return;
     }
     liveness::ready(cluster).await;
     within(REST_MAX, "the nodes did not reach one image", async || compare_images(cluster).await).await;
     let compared = within(REST_MAX, "the replicas were not in sync and equal", async || {
-        cluster.brokers()[0].topics(CALL_TIMEOUT).await?.iter().map(|topic| replicas::compare(cluster, topic)).sum()
+        cluster.brokers()[0]
+            .topics(CALL_TIMEOUT)
+            .await?
+            .iter()
+            .map(|topic| replicas::compare(cluster, topic, may_have_flips))
+            .sum()
     });
     report::count("replicas compared", compared.await);
 }

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::cluster::node::Node;
 use crate::machine::{self, seam, trace};
+use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::{Run, within};
 use highwater_proto::admin::Partition;
@@ -22,7 +23,7 @@ pub async fn ready(cluster: &Cluster) {
 
 /// Waits until each sign of progress has moved, within its own deadline. The node `broken` still has its fault.
 pub async fn progress(run: &Run, broken: Option<i32>) {
-    let since = machine::now();
+    let (since, timeouts) = (machine::now(), transaction_timeouts());
     loop {
         let waited = machine::now() - since;
         let mut missing = run.all_progress();
@@ -33,6 +34,12 @@ pub async fn progress(run: &Run, broken: Option<i32>) {
             let has_one_copy = |at: &Partition| at.isr.iter().chain(&at.elr).all(|id| Some(*id) == broken);
             if broken.is_some() && seam::reached().contains_key("log not opened") && weak.iter().any(has_one_copy) {
                 return report::count("waits for the only trusted replica", 1);
+            }
+            // A slow follower stays in the ISR, and delays each write of a transaction.
+            let is_slow =
+                broken.is_some() && run.plan.lasting.as_ref().is_some_and(|fault| fault.kind == Kind::SlowDisk);
+            if is_slow && transaction_timeouts() > timeouts {
+                return report::count("transactions too slow for a slow disk", 1);
             }
             let when =
                 broken.map_or("after all faults were healed".into(), |id| format!("while node {id} stays broken"));
@@ -48,6 +55,10 @@ pub async fn progress(run: &Run, broken: Option<i32>) {
         drop(missing);
         machine::sleep(LOOK_INTERVAL).await;
     }
+}
+
+fn transaction_timeouts() -> Option<u64> {
+    seam::reached().get("transaction timed out").copied()
 }
 
 /// Returns the partitions with replicas out of sync, and adds them to the story.

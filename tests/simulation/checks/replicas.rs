@@ -30,15 +30,20 @@ pub fn read(node: &Node, topic: &DescribeTopicResponse, partition: i32) -> Log {
 }
 
 /// Returns the number of a topic's replicas, or the first reason why they are not in sync and equal.
-pub(super) fn compare(cluster: &Cluster, topic: &DescribeTopicResponse) -> Result<usize, String> {
+pub(super) fn compare(cluster: &Cluster, topic: &DescribeTopicResponse, may_have_flips: bool) -> Result<usize, String> {
     let of_partition = |partition: &Partition| {
-        compare_partition(cluster, topic, partition)
+        compare_partition(cluster, topic, partition, may_have_flips)
             .map_err(|why| format!("{}-{}: {why}", topic.name, partition.partition))
     };
     topic.partitions.iter().map(of_partition).sum()
 }
 
-fn compare_partition(cluster: &Cluster, topic: &DescribeTopicResponse, partition: &Partition) -> Result<usize, String> {
+fn compare_partition(
+    cluster: &Cluster,
+    topic: &DescribeTopicResponse,
+    partition: &Partition,
+    may_have_flips: bool,
+) -> Result<usize, String> {
     let Partition { leader, replicas, isr, elr, .. } = partition;
     let offsets = partition.offsets.as_ref().filter(|offsets| offsets.told_by_leader && isr.len() == replicas.len());
     let offsets =
@@ -73,11 +78,25 @@ fn compare_partition(cluster: &Cluster, topic: &DescribeTopicResponse, partition
             return Err(format!("node {id} lacks offset {end}, below the high watermark {}", offsets.high_watermark));
         }
         let (other, reference) = first.get_or_insert_with(|| (*id, log.clone()));
+        // A recovery accepts a flipped bit in a leader epoch if the epochs still rise (decision 6).
+        let may_hide_flips = may_have_flips && [&log, reference].into_iter().all(has_rising_epochs);
+        let agree = |ours: &[u8], theirs: &[u8]| ours == theirs || (may_hide_flips && is_epoch_flipped(ours, theirs));
         if let Some((base, _)) =
-            log.iter().find(|(base, (_, bytes))| reference.get(base).is_some_and(|known| known.1 != *bytes))
+            log.iter().find(|(base, (_, bytes))| reference.get(base).is_some_and(|known| !agree(bytes, &known.1)))
         {
             return Err(format!("nodes {other} and {id} have different batches at offset {base}"));
         }
     }
     Ok(replicas.len())
+}
+
+fn has_rising_epochs(log: &Log) -> bool {
+    log.values().map(|(header, _)| header.leader_epoch).is_sorted()
+}
+
+/// Whether two batches differ in one bit of their leader epochs, and in nothing else.
+fn is_epoch_flipped(one: &[u8], other: &[u8]) -> bool {
+    let differences =
+        Vec::from_iter(one.iter().zip(other).map(|(a, b)| a ^ b).enumerate().filter(|(_, bits)| *bits != 0));
+    matches!(differences[..], [(12..16, bits)] if bits.is_power_of_two())
 }

@@ -93,7 +93,7 @@ fn change(node: &Node, mount: usize, work: impl FnOnce(&mut Mount)) {
 /// Chooses a bit in one of the node's segments, journals, or other files of its partitions. Sometimes it adds one in half
 /// of the partition's files around it, because a broker mends one file from another.
 fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
-    let chance = &mut aimed.chance;
+    let (chance, named) = (&mut aimed.chance, aimed.fault.file.as_deref());
     let (wanted, is_burst) = (*chance.choose(&[".log", ".log", ".journal-", ""]), chance.one_in(3));
     // The scrub ends at the synced end of a log. Only a page-cache topic has acknowledged records behind that.
     let is_page_cache = aimed.cluster.shape.is_page_cache();
@@ -101,7 +101,11 @@ fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
         let is_of_partition = |path: &Path| path.ancestors().nth(2).is_some_and(|above| above.ends_with("partitions"));
         let is_wanted = |path: &&PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if wanted.is_empty() { is_of_partition(path) && !name.ends_with(".log") } else { name.contains(wanted) }
+            match named {
+                Some(end) => name.ends_with(end) && !path.iter().any(|part| part == ".canary"),
+                None if wanted.is_empty() => is_of_partition(path) && !name.ends_with(".log"),
+                None => name.contains(wanted),
+            }
         };
         let mut files = disk.files();
         files.retain(|path| disk.content(path, is_page_cache).iter().any(|byte| *byte != 0));

@@ -8,6 +8,7 @@ use crate::machine::network::{self, LinkFault};
 use crate::machine::process::Death;
 use crate::machine::{self, bucket, trace};
 use crate::plan::fault::Kind;
+use crate::report;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -18,6 +19,7 @@ const DEATH_DELAY_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn play(mut aimed: Aimed, end: impl Future<Output = ()>) {
     let is_played = match aimed.fault.kind {
+        kind if aimed.nodes.is_empty() && !kind.is_of_link() && !kind.is_of_bucket() => false,
         Kind::Kill | Kind::PowerCut | Kind::KillInStart | Kind::PowerCutInStart => crash(&mut aimed, end).await,
         Kind::Term | Kind::Pause | Kind::ClockJump | Kind::ClockDrift => disturb(&aimed, end).await,
         Kind::Cut | Kind::CutOneWay | Kind::Delay | Kind::DelayOneWay | Kind::Reset => harm_links(&aimed, end).await,
@@ -27,6 +29,9 @@ pub(super) async fn play(mut aimed: Aimed, end: impl Future<Output = ()>) {
             harm_bucket(&aimed, end).await
         }
     };
+    if !is_played {
+        report::count_left_out(aimed.fault.kind);
+    }
     trace::tell(format_args!("{} {}", if is_played { "HEALED" } else { "left out:" }, aimed.name()));
 }
 

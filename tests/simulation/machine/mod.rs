@@ -23,5 +23,5 @@ mod socket;
 mod thread;
 pub mod trace;
 
-pub use self::native::{cpu_time, exit};
+pub use self::native::{cpu_time, end_at_closed_pipe, exit};
 pub use self::queue::{now, now_ms, sleep, stream};

@@ -114,3 +114,9 @@ pub fn exit() -> ! {
     // SAFETY: the call has no conditions.
     unsafe { libc::_exit(0) }
 }
+
+/// Lets a closed pipe end this process without a word, as it ends other programs. Rust would make it a panic.
+pub fn end_at_closed_pipe() {
+    // SAFETY: the default action runs no code of this program.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+}

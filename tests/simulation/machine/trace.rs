@@ -41,7 +41,12 @@ pub(super) fn record(host: Host, verb: &str, number: u64, bytes: &[u8]) {
     let parts = [queue::now().as_nanos() as u64, host.0 as u64, number, content.into()];
     HASH.set(parts.into_iter().fold(HASH.get(), |hash, part| mix(hash ^ part)));
     if VERBOSITY.get() == Verbosity::Events {
-        println!("{}", line(host, format_args!("{verb} #{number}: {} bytes, {content:08x}", bytes.len())));
+        // Paths and the names of objects are text, and tell more than their hashes.
+        let name = std::str::from_utf8(bytes)
+            .ok()
+            .filter(|text| text.contains('/') && !text.contains(|c: char| !c.is_ascii_graphic()));
+        let object = name.map_or_else(|| format!("#{number}: {} bytes, {content:08x}", bytes.len()), String::from);
+        println!("{}", line(host, format_args!("{verb} {object}")));
     }
 }
 

@@ -1,6 +1,6 @@
 //! One planned fault, and how a seed chooses the faults of a run.
 
-use super::shape::Shape;
+use super::shape::{MIRROR_NODES, Shape};
 use anyhow::ensure;
 use chaos_checker::chance::Random;
 use clap::ValueEnum;
@@ -23,6 +23,9 @@ pub struct Fault {
     /// Each kind says what this means.
     #[serde(default)]
     pub amount: i64,
+    /// The end of the name of the file in which a bit flips, such as ".timeindex".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     /// Whether the fault hits the second cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub mirror: bool,
@@ -76,7 +79,10 @@ pub enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(
+    rename_all = "kebab-case",
+    expecting = "a target is a node's id, or one of \"controller\", \"others\", \"other-cluster\", \"clients\" and \"first-client\""
+)]
 pub enum Target {
     /// The node that is the controller at that moment.
     Controller,
@@ -94,16 +100,45 @@ pub enum Target {
 impl Fault {
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let (kind, amount_max) = (self.kind, if self.kind == Kind::ClockDrift { 900_000 } else { 1_000_000_000 });
-        ensure!(self.amount.unsigned_abs() <= amount_max, "the amount of {kind} is {amount_max} at most");
-        ensure!(self.at_ms.max(self.for_ms) <= 3_600_000, "at_ms and for_ms of {kind} are 3600000 at most");
-        ensure!(kind.is_of_bucket() || !self.on.is_empty(), "{kind} at {} ms needs `on`, such as [1]", self.at_ms);
+        ensure!(self.amount.unsigned_abs() <= amount_max, "the amount is {amount_max} at most");
+        ensure!(self.at_ms.max(self.for_ms) <= 3_600_000, "at_ms and for_ms are 3600000 at most");
+        ensure!(kind.is_of_bucket() == self.on.is_empty(), "each fault but those of the bucket has `on`, such as [1]");
+        ensure!(kind.is_of_link() != self.to.is_empty(), "only a fault of links has `to`, and it needs one");
+        let is_node = |target: &Target| matches!(target, Target::Node(_) | Target::Controller);
+        let hits_clients = self.on.iter().any(|target| matches!(target, Target::Clients | Target::FirstClient));
+        ensure!(kind.is_of_link() || !hits_clients, "clients have faults only on their links");
+        let is_on_one_node = matches!(&self.on[..], [target] if is_node(target));
+        ensure!(is_on_one_node || !kind.takes_data(), "a fault that takes data is `on` one node");
+        ensure!(self.file.is_none() || kind == Kind::Flip, "only a flip has a `file`");
+        match kind {
+            Kind::FailingDisk => ensure!((1..=3).contains(&self.amount), "the amount is 1, 2 or 3"),
+            Kind::ClockJump | Kind::ClockDrift => ensure!(self.amount != 0, "the fault needs an amount"),
+            Kind::Delay | Kind::DelayOneWay | Kind::SlowDisk | Kind::BucketSlow => {
+                ensure!(self.amount > 0, "the fault needs an amount above 0");
+            }
+            _ => ensure!(self.amount >= 0, "the amount is negative"),
+        }
         Ok(())
+    }
+
+    /// Returns the workload without which the fault has nothing to hit.
+    pub(super) fn needed_workload(&self) -> Option<&'static str> {
+        let needs_mirror = self.mirror || self.on == [Target::OtherCluster] || self.to == [Target::OtherCluster];
+        if self.kind.is_of_bucket() { Some("tier") } else { needs_mirror.then_some("link") }
     }
 }
 
 impl Kind {
     pub fn is_of_bucket(self) -> bool {
         self >= Kind::BucketDown
+    }
+
+    pub fn is_of_link(self) -> bool {
+        (Kind::Cut..=Kind::Reset).contains(&self)
+    }
+
+    fn takes_data(self) -> bool {
+        matches!(self, Kind::FailingDisk | Kind::Flip | Kind::Wipe)
     }
 }
 
@@ -121,9 +156,17 @@ pub(super) fn generate(
         let longest_ms = *chance.choose(&[50, 500, 500, 2_000, 2_000, 4_000, 10_000]);
         let (kind, for_ms) = (*chance.choose(kinds), chance.between(longest_ms / 10, longest_ms));
         let mirror = has_mirror && !kind.is_of_bucket() && chance.one_in(2);
-        let mut fault =
-            Fault { at_ms, for_ms, kind, on: Vec::new(), to: Vec::new(), amount: amount(chance, kind), mirror };
-        aim(chance, &mut fault, if mirror { 3 } else { shape.nodes.len() }, has_mirror);
+        let mut fault = Fault {
+            at_ms,
+            for_ms,
+            kind,
+            on: Vec::new(),
+            to: Vec::new(),
+            amount: amount(chance, kind),
+            file: None,
+            mirror,
+        };
+        aim(chance, &mut fault, if mirror { MIRROR_NODES } else { shape.nodes.len() }, has_mirror);
         faults.push(fault);
         at_ms += match chance.between(0, 6) {
             0 => chance.between(1, 150),
@@ -153,7 +196,7 @@ pub(super) fn generate_lasting(chance: &mut Random, kinds: &[Kind], shape: &Shap
     };
     let amount = if kind == SlowDisk { chance.between(50, 700) as i64 } else { 0 };
     let at_ms = (seconds * 1_000).saturating_sub(chance.between(1, 5_000));
-    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount, mirror: false })
+    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount, file: None, mirror: false })
 }
 
 fn amount(chance: &mut Random, kind: Kind) -> i64 {
@@ -180,7 +223,7 @@ fn amount(chance: &mut Random, kind: Kind) -> i64 {
 fn aim(chance: &mut Random, fault: &mut Fault, nodes: usize, has_mirror: bool) {
     use Kind::*;
     let all = Vec::from_iter((1..=nodes as i32).map(Target::Node));
-    let takes_data = matches!(fault.kind, FailingDisk | Flip | Wipe);
+    let takes_data = fault.kind.takes_data();
     fault.on = match chance.between(0, 12) {
         _ if fault.kind.is_of_bucket() => return,
         0..3 => vec![Target::Controller],
@@ -188,7 +231,7 @@ fn aim(chance: &mut Random, fault: &mut Fault, nodes: usize, has_mirror: bool) {
         4 if matches!(fault.kind, Kill | PowerCut | Term | SlowDisk | FullDisk | Reset) => all.clone(),
         _ => chance.some(&all, 1),
     };
-    if matches!(fault.kind, Cut | CutOneWay | Delay | DelayOneWay | Reset) {
+    if fault.kind.is_of_link() {
         fault.to = match chance.between(0, 8) {
             0 | 1 if has_mirror => vec![Target::OtherCluster],
             0 | 2 => chance.some(&all, 1),

@@ -1,13 +1,17 @@
 //! A whole plan, and how a seed makes it. Each seed switches other kinds of faults and workloads on, so that one kind
 //! does not hide what another would find.
 
-use super::fault::{self, Fault, Kind};
-use super::shape::Shape;
-use anyhow::ensure;
+use super::fault::{self, Fault, Kind, Target};
+use super::shape::{MIRROR_NODES, Shape};
+use crate::branches;
+use anyhow::{Context, ensure};
 use chaos_checker::chance::Random;
 use clap::{Args, ValueEnum};
 use highwater_platform::bugs;
 use serde::{Deserialize, Serialize};
+
+/// The most nodes that the workloads add to a cluster.
+const JOINING_MAX: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,6 +23,9 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bug: Option<String>,
     pub workloads: Vec<String>,
+    /// The rare branches that `plans` must see. A kept plan names them, so that it cannot miss its fault unnoticed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reaches: Vec<String>,
     pub shape: Shape,
     /// A fault of one node that stays while the others are healed. Clients must make progress beside it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,12 +43,34 @@ pub struct Choices {
     /// Run these workloads, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     pub workloads: Option<Vec<String>>,
-    /// Make only these kinds of faults, separated by commas; without a value, none
+    /// Make only these kinds of faults, separated by commas; without a value, none. A file keeps its faults of these kinds
     #[arg(long, value_delimiter = ',', value_name = "KINDS", num_args = 0..=1, hide_possible_values = true)]
     pub faults: Option<Vec<Kind>>,
     /// Give all nodes this deliberate bug
     #[arg(long, value_parser = bugs::NAMES.map(|(name, _)| name))]
     pub bug: Option<String>,
+}
+
+impl Choices {
+    pub fn check(&self) -> anyhow::Result<()> {
+        let lacks_bucket = self.workloads.as_ref().is_some_and(|names| !names.iter().any(|name| name == "tier"));
+        let hits_bucket = self.faults.iter().flatten().any(|kind| kind.is_of_bucket());
+        ensure!(!(lacks_bucket && hits_bucket), "faults of the bucket need the workload tier");
+        Ok(())
+    }
+
+    /// Returns the options that make these choices, each with a space before it.
+    pub fn as_options(&self) -> String {
+        let kinds = self.faults.as_ref().map(|kinds| Vec::from_iter(kinds.iter().map(Kind::to_string)).join(","));
+        let options = [
+            ("seconds", self.seconds.map(|seconds| seconds.to_string())),
+            ("workloads", self.workloads.as_ref().map(|names| names.join(","))),
+            ("bug", self.bug.clone()),
+            ("faults", kinds),
+        ];
+        let text = options.into_iter().filter_map(|(name, value)| Some(format!(" --{name} {}", value?)));
+        text.collect::<String>().trim_end().into()
+    }
 }
 
 impl Plan {
@@ -59,14 +88,15 @@ impl Plan {
         let count = *chance.choose(&[2, 3, 5, 8, others.len()]);
         let mut kinds = chance.some(&others, count);
         kinds.extend(chance.some(&of_bucket, if has("tier") { count.div_ceil(3) } else { 0 }));
-        let kinds = choices.faults.clone().unwrap_or(kinds);
+        let mut kinds = choices.faults.clone().unwrap_or(kinds);
+        kinds.retain(|kind| has("tier") || !kind.is_of_bucket());
         let mut faults = fault::generate(&mut chance, &kinds, &shape, seconds, has("link"));
         // A verdict on health needs time to form. A few long faults also reach the timeouts that short ones miss.
         if chance.one_in(if has("health") { 2 } else { 12 }) {
             faults = fault::few_and_long(&mut chance, faults);
         }
         let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
-        Plan { seed, seconds, bug: choices.bug.clone(), workloads, shape, lasting, faults }
+        Plan { seed, seconds, bug: choices.bug.clone(), workloads, reaches: Vec::new(), shape, lasting, faults }
     }
 
     /// Replaces the parts of a written plan that the command line has chosen.
@@ -77,6 +107,27 @@ impl Plan {
         let is_chosen = |fault: &Fault| choices.faults.as_ref().is_none_or(|kinds| kinds.contains(&fault.kind));
         self.faults.retain(is_chosen);
         self.lasting.take_if(|fault| !is_chosen(fault));
+        self.drop_impossible_faults();
+    }
+
+    /// Drops the faults that come too late, or whose workload is gone.
+    pub fn drop_impossible_faults(&mut self) {
+        let before = self.clone();
+        self.faults.retain(|fault| before.check_possible(fault).is_ok());
+        self.lasting.take_if(|fault| before.check_possible(fault).is_err());
+    }
+
+    fn check_possible(&self, fault: &Fault) -> anyhow::Result<()> {
+        ensure!(fault.at_ms < self.seconds * 1_000, "the plan ends after {} seconds", self.seconds);
+        if let Some(needed) = fault.needed_workload() {
+            ensure!(self.has_workload(needed), "the plan lacks the workload {needed}");
+        }
+        let may_grow = self.has_workload("operator") || self.has_workload("balancer");
+        let last =
+            if fault.mirror { MIRROR_NODES } else { self.shape.nodes.len() + if may_grow { JOINING_MAX } else { 0 } };
+        let exists = |target: &Target| !matches!(*target, Target::Node(id) if !(1..=last as i32).contains(&id));
+        ensure!(fault.on.iter().chain(&fault.to).all(exists), "the nodes have the ids 1 to {last}");
+        Ok(())
     }
 
     /// Refuses a plan that cannot be played.
@@ -91,7 +142,15 @@ impl Plan {
         let is_known = |bug: &String| bugs::NAMES.iter().any(|(name, _)| name == bug);
         ensure!(self.bug.iter().all(is_known), "the plan names an unknown bug; --help lists them");
         self.shape.check()?;
-        self.faults.iter().chain(&self.lasting).try_for_each(Fault::check)
+        for name in &self.reaches {
+            ensure!(branches::ALL.iter().any(|(known, _)| known == name), "{name:?} is not in the list of branches.rs");
+        }
+        let is_on_one_id = |fault: &Fault| matches!(fault.on[..], [Target::Node(_)]) && !fault.mirror;
+        ensure!(self.lasting.iter().all(is_on_one_id), "the lasting fault is `on` one node's id, such as [1]");
+        self.faults.iter().chain(&self.lasting).try_for_each(|fault| {
+            let checked = fault.check().and_then(|()| self.check_possible(fault));
+            checked.with_context(|| format!("{} at {} ms cannot be played", fault.kind, fault.at_ms))
+        })
     }
 
     pub fn has_workload(&self, name: &str) -> bool {

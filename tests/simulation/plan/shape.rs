@@ -1,9 +1,14 @@
 //! The nodes of a cluster, their machines and their configs.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use chaos_checker::chance::Random;
+use highwater_config::node::NodeConfig;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The nodes of the second cluster.
+pub const MIRROR_NODES: usize = 3;
 
 pub type Configs = BTreeMap<String, String>;
 
@@ -19,8 +24,10 @@ pub struct Shape {
     pub latency_us: u64,
     pub sync_us: u64,
     /// Broker configs.
+    #[serde(default)]
     pub configs: Configs,
     /// The values of `simulated::limit`.
+    #[serde(default)]
     pub limits: BTreeMap<String, u64>,
 }
 
@@ -111,9 +118,19 @@ impl Shape {
         );
         ensure!(self.log_disks <= 8, "a node has 8 log_disks at most");
         ensure!(self.latency_us.max(self.sync_us) <= 100_000, "latency_us and sync_us are 100000 at most");
-        for name in self.limits.keys() {
-            ensure!(LIMITS.iter().any(|(known, _)| known == name), "{name:?} is no limit that a plan can set");
+        for (name, value) in &self.limits {
+            let known = LIMITS.iter().find(|(known, _)| known == name);
+            let (_, values) = known.with_context(|| format!("{name:?} is no limit that a plan can set"))?;
+            let (least, most) =
+                values.iter().fold((u64::MAX, 0), |(least, most), one| (least.min(*one), most.max(*one)));
+            ensure!((least..=most).contains(value), "the limit {name:?} is from {least} to {most}");
         }
+        let configs = String::from_iter(self.configs.iter().map(|(name, value)| format!("{name:?} = {value:?}\n")));
+        NodeConfig::load(
+            Some((Path::new("shape.configs"), &format!("node_id = 1\ndata_dir = \"/data\"\n[kafka]\n{configs}"))),
+            [],
+            &[],
+        )?;
         Ok(())
     }
 

@@ -6,9 +6,11 @@ use crate::machine::trace::{self, Verbosity};
 use crate::plan::Plan;
 use crate::report::{self, Failure, Report};
 use crate::{branches, director};
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
+use rustix::process::{Signal, set_parent_process_death_signal};
 use std::backtrace::Backtrace;
+use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -28,7 +30,7 @@ pub struct Printing {
     /// Also print each delivery and each disk operation
     #[arg(long)]
     pub events: bool,
-    /// Also print these lines of the log, such as highwater::replica=debug
+    /// Also print these lines of the log, such as highwater::replica=debug; the story leaves out `highwater::`
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
 }
@@ -43,6 +45,9 @@ pub async fn run(plan: &Plan, printing: &Printing, is_captured: bool) -> anyhow:
         "quiet"
     };
     let mut child = Command::new("/proc/self/exe")
+        .arg0("simulate")
+        // Ctrl-C is for the parent, which has more to say then.
+        .process_group(0)
         .args([CHILD, &plan.seed.to_string(), verbosity, printing.log.as_deref().unwrap_or("off")])
         .env_clear()
         .envs(std::env::var("RUST_BACKTRACE").map(|value| ("RUST_BACKTRACE", value)))
@@ -70,6 +75,11 @@ pub async fn run(plan: &Plan, printing: &Printing, is_captured: bool) -> anyhow:
         ));
     };
     let output = output?;
+    ensure!(
+        output.status.signal() != Some(libc::SIGKILL),
+        "seed {} was killed from outside; is memory short?",
+        plan.seed
+    );
     let errors = String::from_utf8_lossy(&output.stderr);
     let report = serde_json::from_str(errors.lines().last().unwrap_or_default());
     Ok((report.unwrap_or_else(|_| failed("crash", format!("{}: {errors}", output.status))), output.stdout))
@@ -80,6 +90,7 @@ pub fn play_if_asked() {
     let arguments = Vec::from_iter(std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned()));
     let [first, seed, verbosity, log] = &arguments[..] else { return };
     let Some(seed) = seed.parse().ok().filter(|_| first == CHILD) else { return };
+    set_parent_process_death_signal(Some(Signal::KILL)).expect("the signal is valid");
     scheduler::seed(seed);
     std::panic::set_hook(Box::new(|panic| report::fail("panic", format!("{panic}\n{}", Backtrace::capture()))));
     let text = std::io::read_to_string(std::io::stdin()).expect("the parent sends a plan");

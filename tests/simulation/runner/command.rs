@@ -8,6 +8,7 @@ use crate::workloads;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Parser, Subcommand};
 use highwater_platform::bugs;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -32,11 +33,10 @@ struct Line {
     source: Option<String>,
     #[command(flatten)]
     choices: Choices,
-    /// Play the file's plan with this seed
-    #[arg(long, value_parser = seed)]
-    seed: Option<u64>,
+    #[command(flatten)]
+    seed: OtherSeed,
     /// Print the plan as TOML, and do not play it
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["story", "events", "log"])]
     plan: bool,
     #[command(flatten)]
     printing: Printing,
@@ -78,6 +78,8 @@ enum Command {
         #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
         tries: u64,
         #[command(flatten)]
+        seed: OtherSeed,
+        #[command(flatten)]
         choices: Choices,
         #[command(flatten)]
         jobs: Jobs,
@@ -101,6 +103,13 @@ struct Extent {
     /// Begin no further seed after so many real minutes
     #[arg(long, value_parser = minutes)]
     minutes: Option<Duration>,
+}
+
+#[derive(Args)]
+struct OtherSeed {
+    /// Play the plan with this seed, as `plans --count` and `shrink` do
+    #[arg(long, value_parser = seed)]
+    seed: Option<u64>,
 }
 
 #[derive(Args)]
@@ -128,7 +137,7 @@ async fn run(line: Line) -> anyhow::Result<bool> {
     match line.command {
         None => {
             let plan = load(&line.source.unwrap_or_default(), &line.choices)?;
-            play_one(&Plan { seed: line.seed.unwrap_or(plan.seed), ..plan }, line.plan, &line.printing).await
+            play_one(&line.seed.given_to(plan), line.plan, &line.printing).await
         }
         Some(Command::Seeds { from, extent, twice, choices, jobs }) => {
             let (first, began) =
@@ -137,27 +146,21 @@ async fn run(line: Line) -> anyhow::Result<bool> {
             println!("playing seeds from {first} on");
             let seeds = (first..first.saturating_add(extent.count.unwrap_or(u64::MAX)))
                 .take_while(|_| extent.minutes.is_none_or(|time| began.elapsed() < time));
-            many::play_all(seeds.map(|seed| Plan::generate(seed, &choices, &workloads::names())), jobs.count(), twice)
-                .await
+            let plans = seeds.map(|seed| Plan::generate(seed, &choices, &workloads::names()));
+            let totals =
+                many::play_all(plans, jobs.count(), twice, |seed| format!("{seed}{}", choices.as_options())).await?;
+            totals.print_counts();
+            totals.print_summary();
+            Ok(totals.have_passed())
         }
-        Some(Command::Plans { files, count, jobs }) => {
-            let mut have_all_passed = true;
-            for file in files {
-                let plan = load(&file.to_string_lossy(), &Choices::default())?;
-                println!("playing {}", file.display());
-                let plans = (0..count).map(|number| Plan { seed: plan.seed + number, ..plan.clone() });
-                have_all_passed &= many::play_all(plans, jobs.count(), false).await?;
-            }
-            Ok(have_all_passed)
-        }
-        Some(Command::Shrink { source, tries, choices, jobs }) => {
-            let plan = load(&source, &choices)?;
+        Some(Command::Plans { files, count, jobs }) => play_files(&files, count, jobs.count()).await,
+        Some(Command::Shrink { source, tries, seed, choices, jobs }) => {
+            let plan = seed.given_to(load(&source, &choices)?);
             let (report, _) = child::run(&plan, &Printing::default(), true).await?;
             let Some(failure) = report.failure else { bail!("{source} passes, so there is nothing to shrink") };
             eprintln!("{} faults in {} s: {}", plan.faults.len(), plan.seconds, output::one_line(&failure));
             let smallest = Shrinker { plan, invariant: failure.invariant, jobs: jobs.count(), tries }.shrink().await?;
-            print!("{}", smallest.to_toml());
-            Ok(true)
+            print_plan(&smallest)
         }
         Some(Command::Bugs { names, jobs }) => many::hunt(&names, jobs.count()).await,
     }
@@ -165,8 +168,7 @@ async fn run(line: Line) -> anyhow::Result<bool> {
 
 async fn play_one(plan: &Plan, is_only_printed: bool, printing: &Printing) -> anyhow::Result<bool> {
     if is_only_printed {
-        print!("{}", plan.to_toml());
-        return Ok(true);
+        return print_plan(plan);
     }
     if let Some(filter) = &printing.log {
         filter.parse::<Targets>().context("--log takes a filter such as highwater::replica=debug")?;
@@ -177,9 +179,33 @@ async fn play_one(plan: &Plan, is_only_printed: bool, printing: &Printing) -> an
     Ok(report.failure.is_none())
 }
 
+async fn play_files(files: &[PathBuf], count: u64, jobs: usize) -> anyhow::Result<bool> {
+    let plans = files.iter().map(|file| load(&file.to_string_lossy(), &Choices::default()));
+    let mut have_all_passed = true;
+    for (file, plan) in files.iter().map(|file| file.display()).zip(plans.collect::<anyhow::Result<Vec<_>>>()?) {
+        println!("playing {file}");
+        let plans = (0..count).map(|number| Plan { seed: plan.seed + number, ..plan.clone() });
+        let totals = many::play_all(plans, jobs, false, |seed| format!("{file} --seed {seed}")).await?;
+        totals.print_summary();
+        ensure!(!totals.is_interrupted, "interrupted");
+        let missed = totals.missed(&plan);
+        if totals.have_passed() && !missed.is_empty() {
+            println!("{file} FAILED: no run has played or reached {missed:?}");
+        }
+        have_all_passed &= totals.have_passed() && missed.is_empty();
+    }
+    Ok(have_all_passed)
+}
+
+fn print_plan(plan: &Plan) -> anyhow::Result<bool> {
+    std::io::stdout().write_all(plan.to_toml().as_bytes()).context("cannot write the plan")?;
+    Ok(true)
+}
+
 /// Makes the plan of a seed, or reads that of a file. The choices replace their parts of it.
 fn load(source: &str, choices: &Choices) -> anyhow::Result<Plan> {
     let names = workloads::names();
+    choices.check()?;
     let plan = if source.bytes().all(|byte| byte.is_ascii_digit()) {
         Plan::generate(seed(source)?, choices, &names)
     } else {
@@ -187,6 +213,7 @@ fn load(source: &str, choices: &Choices) -> anyhow::Result<Plan> {
             .with_context(|| format!("{source} is neither a seed nor a readable file"))?;
         let mut plan: Plan =
             toml::from_str(text.trim_start_matches('\u{feff}')).with_context(|| format!("{source} is no plan"))?;
+        plan.check(&names).with_context(|| format!("{source} is no plan"))?;
         plan.choose(choices);
         plan
     };
@@ -203,6 +230,12 @@ fn minutes(text: &str) -> anyhow::Result<Duration> {
     let time = Duration::try_from_secs_f64(text.parse::<f64>()? * 60.0)?;
     ensure!(!time.is_zero(), "the time must be above 0");
     Ok(time)
+}
+
+impl OtherSeed {
+    fn given_to(&self, plan: Plan) -> Plan {
+        Plan { seed: self.seed.unwrap_or(plan.seed), ..plan }
+    }
 }
 
 impl Jobs {

@@ -44,26 +44,29 @@ async fn twice(plan: &Plan) -> anyhow::Result<Report> {
     })
 }
 
-/// Prints a line for each failure, and then the totals. Returns whether all runs passed.
+/// Plays the plans until Ctrl-C, and prints each failure. `repeat` gives the arguments that repeat the run of a seed.
 pub(super) async fn play_all(
     plans: impl Iterator<Item = Plan>,
     jobs: usize,
     is_played_twice: bool,
-) -> anyhow::Result<bool> {
-    let (mut reports, mut totals) = (pin!(reports(plans, jobs, is_played_twice)), Totals::default());
+    repeat: impl Fn(u64) -> String,
+) -> anyhow::Result<Totals> {
+    let (reports, ctrl_c) = (pin!(reports(plans, jobs, is_played_twice)), pin!(tokio::signal::ctrl_c()));
+    let (mut reports, mut totals) = (reports.take_until(ctrl_c), Totals::default());
     while let Some((plan, report)) = reports.try_next().await? {
         totals.add(&report);
         match &report.failure {
             Some(failure) => {
-                println!("seed {} FAILED ({}): {}", plan.seed, plan.workloads.join(","), output::one_line(failure))
+                println!("seed {} FAILED ({}): {}", plan.seed, plan.workloads.join(","), output::one_line(failure));
+                println!("  repeat it with: cargo simulate {}", repeat(plan.seed));
             }
             None if is_played_twice => println!("seed {} has the hash {:016x} both times", plan.seed, report.hash),
             None if totals.runs % 500 == 0 => println!("{} runs so far, {} failed", totals.runs, totals.failed),
             None => {}
         }
     }
-    totals.print();
-    Ok(totals.failed == 0 && totals.runs > 0)
+    totals.is_interrupted = reports.take_result().is_some();
+    Ok(totals)
 }
 
 /// Plays seeds with each bug until one fails that passes without it. Returns whether all bugs were caught.
@@ -80,11 +83,13 @@ pub(super) async fn hunt(only: &[String], jobs: usize) -> anyhow::Result<bool> {
         {
             let Some(failure) = report.failure else { continue };
             let (without, _) = child::run(&Plan { bug: None, ..plan.clone() }, &Printing::default(), true).await?;
-            outcome = without.failure.is_none().then(|| format!("seed {}: {}", plan.seed, output::one_line(&failure)));
+            outcome = without.failure.is_none().then(|| {
+                format!("`cargo simulate {}{}`: {}", plan.seed, choices.as_options(), output::one_line(&failure))
+            });
         }
         are_all_caught &= outcome.is_some();
         match outcome {
-            Some(outcome) => println!("{name} is caught by {workload} with {outcome}"),
+            Some(outcome) => println!("{name} is caught by {outcome}"),
             None => println!("{name} is NOT CAUGHT by {workload} within {HUNTED_SEEDS} seeds"),
         }
     }

@@ -16,8 +16,16 @@ pub(super) struct Shrinker {
 }
 
 impl Shrinker {
-    /// Returns a plan from which no single fault and no workload can be taken.
+    /// Returns a plan from which no single fault and no workload can be taken, or the smallest one so far at Ctrl-C.
     pub(super) async fn shrink(mut self) -> anyhow::Result<Plan> {
+        tokio::select! {
+            shrunk = self.take_parts() => shrunk?,
+            _ = tokio::signal::ctrl_c() => eprintln!("interrupted; this is the smallest plan so far"),
+        }
+        Ok(self.plan)
+    }
+
+    async fn take_parts(&mut self) -> anyhow::Result<()> {
         self.keep_if_failing(|plan| plan.lasting = None).await?;
         for name in self.plan.workloads.clone() {
             if self.plan.workloads.len() > 1 {
@@ -36,13 +44,13 @@ impl Shrinker {
             self.keep_if_failing(end_early).await?;
             step = if step == 1 && self.plan.faults.len() < count { 1 } else { (step / 2).min(self.plan.faults.len()) };
         }
-        self.keep_if_failing(begin_early).await?;
-        Ok(self.plan)
+        self.keep_if_failing(begin_early).await
     }
 
     async fn keep_if_failing(&mut self, change: impl FnOnce(&mut Plan)) -> anyhow::Result<()> {
         let mut smaller = self.plan.clone();
         change(&mut smaller);
+        smaller.drop_impossible_faults();
         let plans = (0..self.tries).map(|number| Plan { seed: smaller.seed + number, ..smaller.clone() });
         let tries = if smaller == self.plan { 0 } else { self.tries };
         let mut reports = pin!(many::reports(plans.take(tries as usize), self.jobs, false));

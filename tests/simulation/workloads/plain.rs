@@ -45,8 +45,14 @@ pub struct Traffic {
     pub topic: String,
     pub partitions: i32,
     pub history: RefCell<History>,
-    /// The value that an acknowledgement of `acks=all` or a reader has shown at each offset.
-    known: RefCell<BTreeMap<(Place, i64), Value>>,
+    /// The value that an acknowledgement of `acks=all` or a reader has shown first at each offset.
+    known: RefCell<BTreeMap<(Place, i64), Sighting>>,
+}
+
+struct Sighting {
+    value: Value,
+    client: String,
+    at: Duration,
 }
 
 impl Traffic {
@@ -164,8 +170,14 @@ impl Traffic {
 
     /// Fails at once if an offset has had another value, so that the story shows the cause.
     fn expect(&self, client: &str, place: Place, offset: i64, value: Value) {
-        if let Some(other) = self.known.borrow_mut().insert((place, offset), value).filter(|other| *other != value) {
-            let evidence = format!("{}-{place}@{offset} is {value} for {client}, and was {other} before", self.topic);
+        let mut known = self.known.borrow_mut();
+        let sighting = || Sighting { value, client: client.into(), at: machine::now() };
+        let Sighting { value: other, client: first, at } = known.entry((place, offset)).or_insert_with(sighting);
+        if *other != value {
+            let evidence = format!(
+                "{}-{place}@{offset} is {value} for {client}, and was {other} for {first} at {at:.6?}",
+                self.topic
+            );
             report::fail("inconsistent offset", evidence);
         }
     }

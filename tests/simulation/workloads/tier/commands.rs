@@ -20,8 +20,10 @@ pub fn any_node(client: &Client) -> Channel {
     client.chance().choose(&client.cluster.nodes()).admin(CALL_TIMEOUT)
 }
 
-/// Makes a call of the service `Tier`, and returns its messages. The operator often interrupts the call early.
+/// Makes a call of the service `Tier`, and returns its messages. Until the load stops, the operator often
+/// interrupts the call early.
 pub async fn call<T: Debug>(
+    site: &Site,
     client: &Client,
     command: &str,
     start: impl AsyncFnOnce(TierClient<Channel>) -> Result<Response<Streaming<T>>, Status>,
@@ -29,6 +31,7 @@ pub async fn call<T: Debug>(
     let node = client.chance().choose(&client.cluster.nodes()).clone();
     let patience_ms = *client.chance().choose(&[200, 2_000, 8_000, 20_000]);
     let patience = Duration::from_millis(client.chance().between(patience_ms / 10, patience_ms));
+    let patience = if site.is_stopping.get() { REPEATING_MAX } else { patience };
     client.tell(format_args!("runs `{command}` on {}", node.host));
     let mut messages = Vec::new();
     let following = async {
@@ -50,7 +53,7 @@ pub async fn call<T: Debug>(
 /// Syncs, and checks in the bucket that the claim is true.
 pub async fn sync(site: &Site, client: &Client) -> Result<(), String> {
     let mut claim = site.claim();
-    let messages = call(client, "tier sync", async |mut tier| tier.sync(SyncTierRequest {}).await).await?;
+    let messages = call(site, client, "tier sync", async |mut tier| tier.sync(SyncTierRequest {}).await).await?;
     messages.last().and_then(|last| last.checkpoint).ok_or("the call ended early")?;
     backup::check_newest(site, &claim);
     site.partitions.iter().filter(|it| it.is_switched).for_each(|it| _ = claim.bounds.remove(&it.id));
@@ -62,7 +65,7 @@ pub async fn sync(site: &Site, client: &Client) -> Result<(), String> {
 /// Verifies the bucket, and returns the problems. Only a topic that the operator has damaged may have any.
 pub async fn verify(site: &Site, client: &Client, deep: bool) -> Result<Vec<TierProblem>, String> {
     let request = VerifyTierRequest { deep, ..Default::default() };
-    let messages = call(client, "tier verify", async |mut tier| tier.verify(request).await).await?;
+    let messages = call(site, client, "tier verify", async |mut tier| tier.verify(request).await).await?;
     let last = messages.last().filter(|last| last.is_complete).ok_or("the call ended early")?;
     report::count("segments verified", last.segments as usize);
     let problems = Vec::from_iter(messages.into_iter().flat_map(|message| message.problems));

@@ -53,7 +53,7 @@ async fn turn_off_and_on(site: &Site, client: &Client, partition: &Partition) ->
     let topic = &partition.topic;
     within(REPEATING_MAX, format_args!("the tiering of {topic} was not turned off"), async || {
         let request = DisableTierRequest { topic: topic.clone() };
-        let messages = call(client, "tier disable", async |mut tier| tier.disable(request).await).await?;
+        let messages = call(site, client, "tier disable", async |mut tier| tier.disable(request).await).await?;
         messages.last().filter(|last| last.is_complete).map(drop).ok_or("the call ended early".to_string())
     })
     .await;

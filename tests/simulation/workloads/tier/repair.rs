@@ -64,7 +64,7 @@ fn damage(client: &Client, bucket: &mut Bucket, partition: &Partition) -> Option
 /// Repairs once. Notes the lost offsets in `skip`, so that the next attempt gives them up.
 async fn repair(site: &Site, client: &Client, partition: &Partition, skip: &mut Vec<TierRange>) -> Result<(), String> {
     let request = RepairTierRequest { topic: partition.topic.clone(), deep: true, skip: skip.clone() };
-    let messages = call(client, "tier repair", async |mut tier| tier.repair(request).await).await?;
+    let messages = call(site, client, "tier repair", async |mut tier| tier.repair(request).await).await?;
     messages.last().filter(|last| last.is_complete).ok_or("the call ended early")?;
     messages.iter().flat_map(|message| &message.skipped).for_each(|range| check_lost(site, partition, range));
     *skip = messages.iter().flat_map(|message| message.lost.clone()).collect();

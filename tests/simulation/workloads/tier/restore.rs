@@ -29,9 +29,9 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
 
     // The first operator to see the restore complete lets the clients in, while the other's command may still run.
     let operators = (0..chance.between(1, 3) as usize).map(|number| {
-        let client = site.client(format_args!("restorer-{number}"));
+        let (site, client) = (site.clone(), site.client(format_args!("restorer-{number}")));
         Box::pin(old.run.spawn_client(number, async move {
-            within(REPEATING_MAX, "the restore did not complete", async || attempt(&client).await).await;
+            within(REPEATING_MAX, "the restore did not complete", async || attempt(&site, &client).await).await;
         }))
     });
     let operators = select_all(Vec::from_iter(operators));
@@ -43,7 +43,7 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
     let (others, ()) = futures::join!(restoring, unrest::disturb(&site, &mut chance));
     futures::join!(join_all(others), load::run(&site, unrest::disturb(&site, &mut chance)));
     load::check_at_rest(&site).await;
-    checks::agreement(&cluster).await;
+    checks::agreement(&cluster, false).await;
     checks::clean_stop(&cluster).await;
     report::count(if is_synced { "restores after a sync" } else { "restores from a moment under load" }, 1);
 }
@@ -63,9 +63,9 @@ fn expected_site(old: &Site, cluster: &Rc<Cluster>) -> Option<Rc<Site>> {
 }
 
 /// Runs the command once. It has also succeeded if an earlier or another command has made the cluster the owner.
-async fn attempt(client: &Client) -> Result<(), String> {
+async fn attempt(site: &Site, client: &Client) -> Result<(), String> {
     let request = RestoreRequest { max_replicas: Some(3), ..Default::default() };
-    let outcome = call(client, "cluster restore", async |mut tier| tier.restore(request).await).await;
+    let outcome = call(site, client, "cluster restore", async |mut tier| tier.restore(request).await).await;
     let summary =
         outcome.and_then(|mut all| all.pop().and_then(|last| last.summary).ok_or("the call ended early".into()));
     let Err(why) = summary.map(|summary| client.tell(format_args!("has restored, with {:?}", summary.warnings))) else {
