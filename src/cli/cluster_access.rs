@@ -31,9 +31,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 const TLS_ROUNDS: usize = 3;
 /// Longer than the server's own timeout for calls to the controller.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// The pause between two pings during a call, and the time for the response to one. `CALL_TIMEOUT` ends with the first
-/// byte of a response, so only a ping finds a node that has lost its power or its network since.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// The pause between two pings during a call. `CALL_TIMEOUT` ends with the first byte of a response, so only a ping
+/// finds a node that has lost its power or its network since.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Size limit of one answer, the same as the server's for descriptions.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
@@ -227,7 +228,7 @@ fn dev_addresses(file: &ClusterFile) -> (Vec<String>, Vec<String>) {
 fn endpoint(address: &str) -> Result<Endpoint, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|_| format!("'{address}' is not an address of the form host:port"))?;
-    Ok(endpoint.tcp_nodelay(true).http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE))
+    Ok(endpoint.tcp_nodelay(true).http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_TIMEOUT))
 }
 
 /// Turns the failure of a call into an error for a person.
@@ -294,9 +295,8 @@ mod tests {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = endpoint(&silent.local_addr().unwrap().to_string()).unwrap();
         let channel = grpc::connect(endpoint, &Default::default(), CALL_TIMEOUT).await.unwrap();
-        tokio::time::pause();
         let mut client = HealthClient::new(channel);
-        let ended = tokio::time::timeout(4 * KEEP_ALIVE, client.watch(HealthCheckRequest::default())).await;
+        let ended = tokio::time::timeout(3 * CALL_TIMEOUT, client.watch(HealthCheckRequest::default())).await;
         assert!(matches!(ended, Ok(Err(_))), "{ended:?}");
     }
 
