@@ -39,6 +39,7 @@ impl VoterChanges {
             // leadership instead.
             Err(error) => return check_leads(quorum).map(|()| Err(error)),
         };
+        check_leads(quorum)?;
         let keep = stays_a_learner(&quorum.image(), &next);
         logging::info!(?change, voters = ?names(&next), "changing the voters of the quorum");
         let outcome = match quorum.change_voters(next.voters.clone(), keep).await {
@@ -46,6 +47,8 @@ impl VoterChanges {
                 voters: next.voters.iter().copied().collect(),
                 warning: rules::even_number_warning(next.voters.len()),
             }),
+            // The first step may be in the log. The next controller would finish it, and refuse a retry as a second change.
+            Err(MembershipError::NotController(_)) => Err(VoterError::Unknown),
             Err(error) => Err(refusal(error)?),
         };
         match &outcome {
