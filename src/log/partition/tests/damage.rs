@@ -435,7 +435,7 @@ fn a_checking_reader_gets_no_flipped_bit_and_never_waits_or_skips() {
     let reader = log.reader().checking();
     let intact: Vec<u8> =
         log.segments.iter().flat_map(|it| disk::read_file(&it.log.path()).unwrap().unwrap()).collect();
-    for segment in &log.segments {
+    for segment in log.segments.iter() {
         for position in 0..segment.size() {
             flip(&segment.log.path(), position);
             let (mut next, mut read) = (Offset(0), Vec::new());
