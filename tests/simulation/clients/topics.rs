@@ -9,9 +9,11 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use std::time::Duration;
 
 const CREATION_MAX: Duration = Duration::from_secs(30);
+/// A broker that the operator is removing may be silent for good.
+const ATTEMPT_MAX: Duration = Duration::from_secs(6);
 
 impl Client {
-    /// Creates a topic with three replicas, of which two must be in sync. Call it before the faults begin.
+    /// Creates a topic with three replicas, of which two must be in sync. Call it while no faults come.
     pub async fn create_topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
@@ -23,7 +25,7 @@ impl Client {
             .with_configs(configs.iter().chain(&[("min.insync.replicas", "2")]).map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
         within(CREATION_MAX, format_args!("the topic {name} was not created"), async || {
-            let response = self.call_any(7, &request, CREATION_MAX).await.map_err(|failure| failure.to_string())?;
+            let response = self.call_any(7, &request, ATTEMPT_MAX).await.map_err(|failure| failure.to_string())?;
             match check(response.topics[0].error_code) {
                 Ok(()) | Err(Failure::Refused(ResponseError::TopicAlreadyExists)) => Ok(()),
                 Err(failure) => Err(format!("{failure}: {:?}", response.topics[0].error_message)),
