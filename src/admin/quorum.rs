@@ -33,7 +33,7 @@ impl QuorumService {
 impl Quorum for QuorumService {
     async fn describe(&self, _request: Request<DescribeQuorumRequest>) -> Reply<DescribeQuorumResponse> {
         let asked = self.parts.controller.submit(Intent::DescribeQuorum, DESCRIBE_TIMEOUT).await;
-        match asked.map_err(|error| errors::of_submit(&error))? {
+        match asked.map_err(|error| errors::of_query(&error))? {
             IntentAnswer::Quorum(report) => Ok(Response::new(describe(&report))),
             _ => Err(errors::of_mismatch()),
         }

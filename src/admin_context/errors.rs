@@ -24,12 +24,24 @@ pub type Reply<T> = Result<Response<T>, Status>;
 /// Translates the failure of an intent as a whole. The codes tell "nothing happened" from "the outcome is unknown".
 pub fn of_submit(error: &SubmitError) -> Status {
     let code = match error {
-        SubmitError::NoController | SubmitError::Stopping => Code::Unavailable,
+        SubmitError::NoController => Code::Unavailable,
+        // The stop ends the wait for the controller, which may have the intent already.
+        SubmitError::Stopping => {
+            return Status::unknown("this node is stopping; check whether the change was made before you retry");
+        }
         SubmitError::Timeout(_) => Code::DeadlineExceeded,
         SubmitError::Unreachable(_) => Code::Unknown,
         SubmitError::Refused(_) => Code::FailedPrecondition,
     };
     Status::new(code, error.to_string())
+}
+
+/// Like [`of_submit`], for an intent that changes nothing.
+pub fn of_query(error: &SubmitError) -> Status {
+    match error {
+        SubmitError::Stopping => Status::unavailable(error.to_string()),
+        _ => of_submit(error),
+    }
 }
 
 /// Translates the failure to describe a transactional id.
@@ -223,6 +235,7 @@ mod tests {
         assert_eq!(of_submit(&SubmitError::NoController).code(), Code::Unavailable);
         assert_eq!(of_submit(&SubmitError::Timeout(Duration::from_secs(1))).code(), Code::DeadlineExceeded);
         assert_eq!(of_submit(&SubmitError::Unreachable("reset".into())).code(), Code::Unknown);
+        assert_eq!(of_submit(&SubmitError::Stopping).code(), Code::Unknown);
     }
 
     #[test]

@@ -76,7 +76,8 @@ impl AdminParts {
 
     /// Waits until this node has all committed metadata, so that it sees a change that was just made through another node.
     pub async fn current_image(&self) -> Result<Arc<Image>, Status> {
-        let IntentAnswer::Quorum(report) = self.submit(Intent::DescribeQuorum).await? else {
+        let described = self.controller.submit(Intent::DescribeQuorum, INTENT_TIMEOUT).await;
+        let IntentAnswer::Quorum(report) = described.map_err(|error| errors::of_query(&error))? else {
             return Err(errors::of_mismatch());
         };
         match self.quorum.await_applied(report.committed, INTENT_TIMEOUT).await {
@@ -98,7 +99,7 @@ impl AdminParts {
             Err(SubmitError::Timeout(_) | SubmitError::Unreachable(_)) => {
                 Err(errors::of_submit(&SubmitError::NoController))
             }
-            Err(error) => Err(errors::of_submit(&error)),
+            Err(error) => Err(errors::of_query(&error)),
         }
     }
 
