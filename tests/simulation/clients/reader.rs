@@ -19,6 +19,7 @@ use std::time::Duration;
 
 const FETCH_VERSION: i16 = 13;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const STUCK_FETCHES: u32 = 25;
 const DECOMPRESSED_MAX: usize = 16 << 20;
 /// The timestamps by which ListOffsets asks for the ends of a log.
 pub const EARLIEST: i64 = -2;
@@ -45,6 +46,8 @@ pub struct Reader {
     follower: Option<i32>,
     /// The leader of the last response, and its high watermark.
     seen: Option<(Leader, i64)>,
+    /// The position of the last fetch, and the number of fetches that began there.
+    standing: (i64, u32),
 }
 
 impl Reader {
@@ -60,6 +63,7 @@ impl Reader {
             rack: None,
             follower: None,
             seen: None,
+            standing: (position, 0),
         }
     }
 
@@ -115,7 +119,10 @@ impl Reader {
         let leader = self.client.leader(&self.topic, self.partition).await?;
         // A follower may be cut off and far behind, so the reader returns to the leader now and then.
         let follower = self.follower.take().filter(|_| !self.client.chance().one_in(10));
-        let data = match self.fetch(follower.unwrap_or(leader.broker), leader).await {
+        let broker = follower.unwrap_or(leader.broker);
+        let fetched = self.fetch(broker, leader).await;
+        self.tell_if_stuck(broker, &fetched);
+        let data = match fetched {
             Ok(data) => data,
             Err(Failure::Refused(ResponseError::OffsetOutOfRange)) if follower.is_some() => return Ok(Vec::new()),
             Err(failure) => {
@@ -139,6 +146,20 @@ impl Reader {
             self.fail("high watermark fell", format_args!("{high_watermark} after {higher} in epoch {}", leader.epoch));
         }
         Ok(self.decode(&data))
+    }
+
+    /// Adds the response to the story now and then while the position does not move.
+    fn tell_if_stuck(&mut self, broker: i32, fetched: &Result<PartitionData, Failure>) {
+        self.standing = (self.position, if self.standing.0 == self.position { self.standing.1 + 1 } else { 1 });
+        if self.standing.1.is_multiple_of(STUCK_FETCHES) {
+            let outcome = fetched.as_ref().map_or_else(Failure::to_string, |data| {
+                let (stable, high, preferred) =
+                    (data.last_stable_offset, data.high_watermark, data.preferred_read_replica.0);
+                format!("stable offset {stable}, high watermark {high}, preferred replica {preferred}")
+            });
+            self.client
+                .tell(format_args!("still waits: {} at broker {broker} got {outcome}", self.request_name("Fetch")));
+        }
     }
 
     async fn fetch(&self, broker: i32, leader: Leader) -> Result<PartitionData, Failure> {
