@@ -85,6 +85,10 @@ impl Partition {
         let guard = self.state.lock();
         // The read itself reports errors.
         let (log, leader) = guard.leading(request.current_leader_epoch).ok()?;
+        // A follower may still have records that were compacted in the bucket, but it would send the consumer back.
+        if guard.tier.as_ref().is_some_and(|tier| request.offset < tier.obsolete_end()) {
+            return None;
+        }
         let preferred = leader.nearest(near, request.offset)?;
         Some(ReadOutcome { preferred: Some(preferred), ..guard.consumer_outcome(log) })
     }

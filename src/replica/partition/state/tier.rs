@@ -223,7 +223,7 @@ impl TierState {
     }
 
     /// Returns the offset below which the disk's records are deleted, or compacted in the bucket.
-    fn obsolete_end(&self) -> Offset {
+    pub(crate) fn obsolete_end(&self) -> Offset {
         let Some(entry) = self.entry else { return Offset::ZERO };
         entry.stored.map_or(entry.start, |stored| entry.start.max(stored.compaction.clean_end))
     }

@@ -1,6 +1,7 @@
 //! Compaction in the bucket.
 
-use super::world::World;
+use super::world::{World, request};
+use highwater_ids::BrokerId;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::control::Outcome;
 use std::collections::BTreeMap;
@@ -43,4 +44,21 @@ async fn a_replica_that_was_away_does_not_bring_a_deleted_value_back() {
     world.elect(3, &[3], false);
     assert_eq!(world.partition(3).status().local_start.0, 0);
     assert_eq!(world.consume(), [(1, "kept".to_string(), Some("committed".to_string()))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_consumer_is_not_sent_to_a_follower_for_records_that_were_compacted_in_the_bucket() {
+    let mut world = World::new(&COMPACTED).await;
+    for number in 0..10 {
+        world.append(BatchBuilder::new(), number, "key", Some("value")).unwrap();
+    }
+    world.replicate().await;
+    // Broker 3 keeps its old records, as every replica does while tiering is being turned off.
+    world.elect(1, &[1, 2], false);
+    world.sync().await;
+    world.elect(1, &[1, 2, 3], false);
+    world.fetch(3).await;
+    let is_sent_on = |offset| world.partition(1).redirect(&request(offset), &[BrokerId(3)]).is_some();
+    assert!(world.partition(3).read(&request(0)).is_err());
+    assert_eq!([0, 10].map(is_sent_on), [false, true]);
 }
