@@ -5,7 +5,6 @@ use crate::machine::{self, trace};
 use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::Phase;
-use futures::FutureExt;
 use highwater_proto::admin::{AddVoterRequest, RemoveVoterRequest, ReplaceLostRequest, VotersResponse};
 use highwater_proto::rpc;
 use std::time::Duration;
@@ -13,7 +12,9 @@ use tonic::Code;
 
 pub const VOTERS_MIN: usize = 3;
 /// Longer than the controller waits for a change of the voters.
-const PAUSE: Duration = Duration::from_secs(12);
+const PAUSE: Duration = Duration::from_secs(7);
+/// The controller begins a change after the voters' next heartbeats.
+const DELAY_US_MAX: u64 = 60_000;
 
 impl Operator {
     pub async fn change_voters(&mut self) {
@@ -44,7 +45,7 @@ impl Operator {
         self.verify().await;
     }
 
-    /// Sometimes pauses the new voter and an old one, if the plan has pauses. The change then begins, and cannot end.
+    /// Sometimes pauses the new voter and an old one, if the plan has pauses. The change may then begin, and not end.
     fn pause_new_majority(&mut self, new: i32) {
         let (run, chance) = (&self.run, &mut self.sender.chance);
         if run.phase() != Phase::Faults || !run.plan.has_fault(Kind::Pause) || !chance.one_in(3) {
@@ -52,12 +53,17 @@ impl Operator {
         }
         let followers =
             Vec::from_iter(self.view.voters().into_iter().filter(|id| Some(*id) != self.view.cluster.controller));
+        let delay = Duration::from_micros(chance.between(0, DELAY_US_MAX));
         for id in chance.some(&followers, 1).into_iter().chain([new]) {
             let Some(process) = run.cluster.node(id).and_then(|node| node.process()) else { continue };
-            trace::tell(format_args!("operator: pauses {}", process.host()));
-            report::count_fault(Kind::Pause);
-            process.pause();
-            tokio::task::spawn_local(machine::sleep(PAUSE).map(move |()| process.resume()));
+            tokio::task::spawn_local(async move {
+                machine::sleep(delay).await;
+                trace::tell(format_args!("operator: pauses {}", process.host()));
+                report::count_fault(Kind::Pause);
+                process.pause();
+                machine::sleep(PAUSE).await;
+                process.resume();
+            });
         }
     }
 
