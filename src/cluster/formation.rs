@@ -30,6 +30,8 @@ mod decision;
 const LOOK_EVERY_MS: std::ops::Range<u64> = 150..300;
 /// Times that a node asks for its earlier folders, if it was admitted but never got the answer.
 const ASKED_AGAIN_MAX: u32 = 10;
+/// Looks without the cluster's metadata after which a node asks to join again.
+const LOOKS_BEFORE_JOINING_AGAIN: u32 = 15;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FormationError {
@@ -52,7 +54,7 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
     let mut addresses: BTreeMap<BrokerId, String> = config.controllers.iter().cloned().collect();
     let mut report = WaitLogger::default();
     let mut lost = LostFolder::default();
-    let mut ask_again = AskAgain::default();
+    let (mut ask_again, mut empty_looks) = (AskAgain::default(), 0u32);
     loop {
         let initialized = node.quorum.is_initialized().await.map_err(|e| FormationError::Quorum(e.to_string()))?;
         if initialized {
@@ -72,6 +74,13 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
                 return Ok((cluster, lost));
             }
             report.log_reason("waiting for the cluster's metadata");
+            // A controller that is deposed may have sent its vote, and lost the entry that admitted this node.
+            empty_looks = empty_looks.wrapping_add(1);
+            if empty_looks.is_multiple_of(LOOKS_BEFORE_JOINING_AGAIN)
+                && let Ok(found) = join(node, config, addresses.values().cloned().collect()).await
+            {
+                (lost, ask_again) = (found, AskAgain::default());
+            }
         } else {
             let decision = match bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await {
                 Ok(()) => decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await),
