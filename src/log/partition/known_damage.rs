@@ -191,6 +191,15 @@ impl PartitionLog {
     /// Plans the cut where the batch before the damaged one ends, because the damaged batch's own header may be lost.
     fn plan_truncation_at_damage(&self, from: Offset) -> Result<TruncationPlan, ReadError> {
         let (index, position) = self.patch_planner().place_of_damage(from)?;
+        // The damage may be bytes behind the last batch of the segment before.
+        if position == 0
+            && let Some(before) = self.segments[..index].last()
+            && let Some(last) = before.locate(from + -1)?
+            && last.header.end_offset() == from
+            && last.end() < before.size()
+        {
+            return self.plan_truncation_at(index, last.end(), from);
+        }
         self.plan_truncation_at(index + 1, position, from)
     }
 

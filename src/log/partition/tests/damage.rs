@@ -297,6 +297,25 @@ fn an_epoch_is_not_written_anew_where_more_is_damaged() {
 }
 
 #[test]
+fn bytes_behind_the_last_batch_of_a_sealed_segment_are_cut_off() {
+    let (data, folder) = new_folder(false);
+    let mut log = write(&folder);
+    let (path, size, end) = (log.segments[0].log.path(), log.segments[0].size(), log.segments[1].base);
+    log.close().unwrap();
+    drop((log, folder));
+    File::open(&path).unwrap().set_len(size + 100).unwrap();
+
+    let folder = LogFolder::open(data.path(), true).unwrap();
+    let mut log = open(&folder, small());
+    log.note_damage(pass(&log, 1 << 20).unwrap());
+    assert_eq!(log.cut_damage().unwrap(), end);
+    for _ in 0..6 {
+        append(&mut log, 2);
+    }
+    assert_eq!(pass(&log, 1 << 20), None);
+}
+
+#[test]
 fn damage_at_the_very_start_begins_the_copy_anew() {
     let (_data, folder) = new_folder(false);
     let mut log = write(&folder);
