@@ -1,7 +1,9 @@
 //! Finds out which members of the metadata quorum answer the controller.
 
 use super::cluster_access::QuorumClient;
+use highwater_admin_api::can_stop::roll_call::has_majority_responded;
 pub(crate) use highwater_admin_api::can_stop::roll_call::is_silent;
+use highwater_platform::clock;
 use highwater_proto::admin::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::time::Duration;
 
@@ -12,16 +14,12 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Returns `None` at the timeout. Earlier answers prove nothing, because those voters may have died since.
 pub(crate) async fn confirmed_report(client: &mut QuorumClient, timeout: Duration) -> Option<DescribeQuorumResponse> {
     let asking = async {
-        // The term and the time of its controller's first report. Another controller has another clock.
-        let mut first: Option<(u64, i64)> = None;
+        let began = clock::now();
         loop {
+            let waited = clock::now() - began;
             if let Ok(response) = client.describe(DescribeQuorumRequest {}).await {
                 let report = response.into_inner();
-                let (term, since_ms) =
-                    first.filter(|(term, _)| *term == report.term).unwrap_or((report.term, report.now_ms));
-                first = Some((term, since_ms));
-                let voters = || report.members.iter().filter(|member| member.voter);
-                if voters().filter(|voter| voter.last_fetch_ms >= Some(since_ms)).count() > voters().count() / 2 {
+                if has_majority_responded(&report, waited) {
                     return report;
                 }
             }

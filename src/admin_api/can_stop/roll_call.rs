@@ -2,6 +2,7 @@
 
 use highwater_metadata::voters::report::CHANGE_UNDER_WAY;
 use highwater_metadata::voters::rules::REACHABLE_WITHIN;
+use highwater_platform::clock;
 use highwater_proto::admin::{DescribeQuorumResponse, QuorumReplica};
 use std::time::Duration;
 use tonic::Status;
@@ -19,15 +20,11 @@ where
     F: Future<Output = Option<DescribeQuorumResponse>>,
 {
     let asking = async move {
-        // The term and the time of its controller's first report. Another controller has another clock.
-        let mut first: Option<(u64, i64)> = None;
+        let began = clock::now();
         loop {
-            if let Some(report) = describe().await {
-                match first {
-                    Some((term, since_ms)) if term == report.term && is_complete(&report, since_ms) => return report,
-                    Some((term, _)) if term == report.term => {}
-                    _ => first = Some((report.term, report.now_ms)),
-                }
+            let waited = clock::now() - began;
+            if let Some(report) = describe().await.filter(|report| is_complete(report, waited)) {
+                return report;
             }
             tokio::time::sleep(ASK_EVERY).await;
         }
@@ -40,16 +37,47 @@ where
     }
 }
 
-fn is_complete(report: &DescribeQuorumResponse, since_ms: i64) -> bool {
-    let has_responded = |member: &QuorumReplica| member.last_fetch_ms >= Some(since_ms);
+fn is_complete(report: &DescribeQuorumResponse, waited: Duration) -> bool {
+    report.members.iter().all(|member| has_responded(report, member, waited) || is_silent(report, member))
+        && has_majority_responded(report, waited)
+}
+
+/// Tells whether most voters have responded in the time that the caller had `waited` before it asked for the report.
+pub fn has_majority_responded(report: &DescribeQuorumResponse, waited: Duration) -> bool {
     let voters = || report.members.iter().filter(|member| member.voter);
-    report.members.iter().all(|member| has_responded(member) || is_silent(report, member))
-        && voters().filter(|voter| has_responded(voter)).count() > voters().count() / 2
+    voters().filter(|voter| has_responded(report, voter, waited)).count() > voters().count() / 2
+}
+
+/// Compares times of one report only, because the controller's wall clock may jump between two.
+fn has_responded(report: &DescribeQuorumResponse, member: &QuorumReplica, within: Duration) -> bool {
+    member.last_fetch_ms.is_some_and(|at_ms| i128::from(report.now_ms - at_ms) <= within.as_millis() as i128)
 }
 
 /// Tells whether the member has not answered the controller lately.
 pub fn is_silent(report: &DescribeQuorumResponse, member: &QuorumReplica) -> bool {
-    member.last_fetch_ms.is_none_or(|at_ms| {
-        u64::try_from(report.now_ms - at_ms).is_ok_and(|ago_ms| Duration::from_millis(ago_ms) > REACHABLE_WITHIN)
-    })
+    !has_responded(report, member, REACHABLE_WITHIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_jump_of_the_controllers_clock_does_not_revive_a_dead_voter() {
+        let (began, asked) = (clock::now(), std::cell::Cell::new(0));
+        let report = take(|| async {
+            let count = asked.replace(asked.get() + 1);
+            let now_ms = 1_000_000 + 60_000 * count;
+            let dead_for_ms = (REACHABLE_WITHIN * 3 / 4 + (clock::now() - began)).as_millis() as i64;
+            let members = [(1, 0), (2, 0), (3, dead_for_ms)].map(|(node, ago_ms)| QuorumReplica {
+                node,
+                voter: true,
+                last_fetch_ms: Some(now_ms - ago_ms),
+                ..QuorumReplica::default()
+            });
+            Some(DescribeQuorumResponse { now_ms, members: members.into(), ..DescribeQuorumResponse::default() })
+        });
+        let report = report.await.unwrap();
+        assert!(is_silent(&report, &report.members[2]));
+    }
 }
