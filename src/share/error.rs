@@ -19,7 +19,7 @@ pub enum ShareError {
     Unreadable(String),
     #[error("the acknowledgements are malformed: {0}")]
     Malformed(&'static str),
-    #[error("offset {0} has not been delivered")]
+    #[error("offset {0} has not been delivered, or only before the last change of leader")]
     NeverAcquired(Offset),
     #[error("this member does not hold offset {0}; its lock may have expired (share.record.lock.duration.ms)")]
     NotHeld(Offset),

@@ -11,7 +11,7 @@ use crate::run::Phase;
 use chaos_checker::chance::mix;
 use chaos_checker::history::queue::{Ack, AckOutcome, Decision, Delivery};
 use futures::future::{Either, select};
-use kafka_protocol::error::ResponseError::InvalidRecordState;
+use kafka_protocol::error::ResponseError::{InvalidRecordState, InvalidRequest};
 use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
@@ -60,6 +60,11 @@ pub async fn keep_running(queue: Rc<Queue>, number: u16) {
     }
 }
 
+/// A new leader epoch forgets the locks. As in Kafka, an offset above all that it has delivered is an invalid request.
+fn is_not_held(failure: Failure) -> bool {
+    matches!(failure, Failure::Refused(InvalidRecordState | InvalidRequest))
+}
+
 impl Worker {
     async fn work(&self) -> Fate {
         while self.queue.wants_workers() {
@@ -96,7 +101,7 @@ impl Worker {
             let acknowledged = held;
             self.note_outcome(acknowledged.clone(), reply.acknowledgement);
             held = self.note_deliveries(partition, reply.acquired?, asked_ms);
-            if reply.acknowledgement != Err(Failure::Refused(InvalidRecordState)) {
+            if !reply.acknowledgement.is_err_and(is_not_held) {
                 reply.acknowledgement?;
             }
             if !acknowledged.is_empty() {
@@ -167,7 +172,7 @@ impl Worker {
     fn note_outcome(&self, acknowledged: Range<usize>, result: Result<(), Failure>) {
         let outcome = match result {
             Ok(()) => AckOutcome::Confirmed(now_ms()),
-            Err(Failure::Refused(InvalidRecordState)) => AckOutcome::Refused,
+            Err(failure) if is_not_held(failure) => AckOutcome::Refused,
             Err(_) => AckOutcome::Unknown,
         };
         for delivery in &mut self.queue.history.borrow_mut().deliveries[acknowledged] {
