@@ -1,7 +1,7 @@
 //! The commands that change the voters. A cluster that has three voters keeps three.
 
 use super::state::Operator;
-use crate::machine::{self, trace};
+use crate::machine::{self, seam, trace};
 use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::Phase;
@@ -11,10 +11,12 @@ use std::time::Duration;
 use tonic::Code;
 
 pub const VOTERS_MIN: usize = 3;
-/// Longer than the controller waits for a change of the voters.
-const PAUSE: Duration = Duration::from_secs(7);
-/// The controller begins a change after the voters' next heartbeats.
-const DELAY_US_MAX: u64 = 60_000;
+const CHANGE_BEGUN: &str = "change of voters begun";
+/// Long enough for the election of another controller.
+const PAUSE: Duration = Duration::from_secs(4);
+/// Shorter than the way of a message and its response.
+const LOOK_INTERVAL: Duration = Duration::from_micros(100);
+const LOOKS_MAX: usize = 3_000;
 
 impl Operator {
     pub async fn change_voters(&mut self) {
@@ -34,7 +36,7 @@ impl Operator {
             return;
         }
         self.announce_voters(Some(node));
-        self.pause_new_majority(node);
+        self.depose_controller_at(CHANGE_BEGUN);
         let request = AddVoterRequest { node, timeout_ms: 2_000, ..Default::default() };
         let outcome = self.sender.send(rpc::quorum::ADD, request).await;
         self.votes.note(node, true, outcome.is_done(), outcome.open > 0);
@@ -45,26 +47,28 @@ impl Operator {
         self.verify().await;
     }
 
-    /// Sometimes pauses the new voter and an old one, if the plan has pauses. The change may then begin, and not end.
-    fn pause_new_majority(&mut self, new: i32) {
-        let (run, chance) = (&self.run, &mut self.sender.chance);
-        if run.phase() != Phase::Faults || !run.plan.has_fault(Kind::Pause) || !chance.one_in(3) {
+    /// Sometimes pauses the controller as soon as it reaches this branch, if the plan has pauses.
+    pub fn depose_controller_at(&mut self, branch: &'static str) {
+        let run = &self.run;
+        if run.phase() != Phase::Faults || !run.plan.has_fault(Kind::Pause) || !self.sender.chance.one_in(3) {
             return;
         }
-        let followers =
-            Vec::from_iter(self.view.voters().into_iter().filter(|id| Some(*id) != self.view.cluster.controller));
-        let delay = Duration::from_micros(chance.between(0, DELAY_US_MAX));
-        for id in chance.some(&followers, 1).into_iter().chain([new]) {
-            let Some(process) = run.cluster.node(id).and_then(|node| node.process()) else { continue };
-            tokio::task::spawn_local(async move {
-                machine::sleep(delay).await;
-                trace::tell(format_args!("operator: pauses {}", process.host()));
-                report::count_fault(Kind::Pause);
-                process.pause();
-                machine::sleep(PAUSE).await;
-                process.resume();
-            });
-        }
+        let controller = self.view.cluster.controller.and_then(|id| run.cluster.node(id)?.process());
+        let Some(process) = controller else { return };
+        let count = move || seam::reached().get(branch).copied();
+        let before = count();
+        tokio::task::spawn_local(async move {
+            for _ in 0..LOOKS_MAX {
+                if count() > before {
+                    trace::tell(format_args!("operator: pauses {}", process.host()));
+                    report::count_fault(Kind::Pause);
+                    process.pause();
+                    machine::sleep(PAUSE).await;
+                    return process.resume();
+                }
+                machine::sleep(LOOK_INTERVAL).await;
+            }
+        });
     }
 
     /// Takes a node's vote, or forgets a node without one. Does nothing unless enough voters stay.
@@ -73,6 +77,7 @@ impl Operator {
             return;
         }
         self.announce_voters(Some(node).filter(|node| self.votes.may_be(*node, true)));
+        self.depose_controller_at(CHANGE_BEGUN);
         let outcome = self.sender.send(rpc::quorum::REMOVE, RemoveVoterRequest { node, ..Default::default() }).await;
         self.votes.note(node, false, outcome.is_done(), outcome.open > 0);
         if outcome.is_refused_with(Code::NotFound) && !outcome.is_done() && !self.votes.may_be(node, false) {
