@@ -25,10 +25,11 @@ pub async fn damage_and_repair(site: &Site, client: &Client, partition: &Partiti
             fail("damage not found", format_args!("`tier verify --deep` named no problem, but {why}"));
         }
     }
-    let mut skip = Vec::new();
-    within(REPEATING_MAX, "the bucket was not repaired", async || repair(site, client, partition, &mut skip).await)
-        .await;
-    sync(site, client).await;
+    repair_and_sync(site, client, partition).await;
+    // The upload of the removed manifest may have been committed only after the repair had looked.
+    if kind == ObjectKind::Manifest && check_whole(site, partition).is_err() {
+        repair_and_sync(site, client, partition).await;
+    }
     check_whole(site, partition).unwrap_or_else(|why| fail("repair not kept", why));
     partition.is_damaged.set(false);
     report::count("repairs checked", 1);
@@ -59,6 +60,13 @@ fn damage(client: &Client, bucket: &mut Bucket, partition: &Partition) -> Option
     }
     partition.ledger.borrow_mut().harmed.push(segment.base.0..segment.end.0);
     Some((name, ObjectKind::Segment))
+}
+
+async fn repair_and_sync(site: &Site, client: &Client, partition: &Partition) {
+    let mut skip = Vec::new();
+    within(REPEATING_MAX, "the bucket was not repaired", async || repair(site, client, partition, &mut skip).await)
+        .await;
+    sync(site, client).await;
 }
 
 /// Repairs once. Notes the lost offsets in `skip`, so that the next attempt gives them up.
