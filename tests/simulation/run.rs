@@ -52,6 +52,18 @@ pub struct Progress {
     pub deadline: Duration,
     /// When it last happened.
     pub last_made: Cell<Duration>,
+    pub needs: Needs,
+}
+
+/// The parts of a cluster that a sign of progress depends on. A known limit excuses only those that it concerns.
+#[derive(PartialEq, Eq)]
+pub enum Needs {
+    /// One partition, by its topic and number.
+    Partition(String, i32),
+    /// Several partitions, or a coordinator.
+    Several,
+    /// Transactions that end in time, and their partitions.
+    Transactions,
 }
 
 impl Run {
@@ -116,8 +128,8 @@ impl Run {
     }
 
     /// Returns a sign of progress. The director demands it after each healing, for as long as the caller keeps it.
-    pub fn progress(&self, name: impl Display, deadline: Duration) -> Rc<Progress> {
-        let progress = Rc::new(Progress { name: name.to_string(), deadline, last_made: Cell::default() });
+    pub fn progress(&self, name: impl Display, needs: Needs, deadline: Duration) -> Rc<Progress> {
+        let progress = Rc::new(Progress { name: name.to_string(), deadline, last_made: Cell::default(), needs });
         self.progress.borrow_mut().push(Rc::downgrade(&progress));
         progress
     }

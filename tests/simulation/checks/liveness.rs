@@ -5,8 +5,9 @@ use crate::cluster::node::Node;
 use crate::machine::{self, seam, trace};
 use crate::plan::fault::Kind;
 use crate::report;
-use crate::run::{Run, within};
+use crate::run::{Needs, Run, within};
 use highwater_proto::admin::Partition;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const START_MAX: Duration = Duration::from_secs(60);
@@ -24,30 +25,25 @@ pub async fn ready(cluster: &Cluster) {
 /// Waits until each sign of progress has moved, within its own deadline. The node `broken` still has its fault.
 pub async fn progress(run: &Run, broken: Option<i32>) {
     let (since, timeouts) = (machine::now(), transaction_timeouts());
+    let mut excused = BTreeSet::new();
     loop {
         let waited = machine::now() - since;
         let mut missing = run.all_progress();
-        missing.retain(|progress| progress.last_made.get() <= since);
+        missing.retain(|progress| progress.last_made.get() <= since && !excused.contains(&progress.name));
         if let Some(late) = missing.iter().find(|progress| waited > progress.deadline) {
             let weak = weak_partitions(&run.cluster, broken).await;
-            // A leader that cannot open its log on a full disk leaves the ISR and the ELR, as if it had lost the log.
-            let has_one_copy = |at: &Partition| at.isr.iter().chain(&at.elr).all(|id| Some(*id) == broken);
-            if broken.is_some() && seam::reached().contains_key("log not opened") && weak.iter().any(has_one_copy) {
-                return report::count("waits for the only trusted replica", 1);
-            }
-            // A slow follower stays in the ISR, and delays each write of a transaction.
-            let is_slow =
-                broken.is_some() && run.plan.lasting.as_ref().is_some_and(|fault| fault.kind == Kind::SlowDisk);
-            if is_slow && transaction_timeouts() > timeouts {
-                return report::count("transactions too slow for a slow disk", 1);
-            }
-            let when =
-                broken.map_or("after all faults were healed".into(), |id| format!("while node {id} stays broken"));
-            let states = Vec::from_iter(run.clusters().map(|cluster| states(cluster))).join("; ");
-            report::fail(
-                "no progress",
-                format_args!("{}: none within {:?} {when}; {states}", late.name, late.deadline),
-            );
+            let has_timeouts = transaction_timeouts() > timeouts;
+            let Some(limit) = broken.and_then(|id| known_limit(run, &late.needs, id, &weak, has_timeouts)) else {
+                let when =
+                    broken.map_or("after all faults were healed".into(), |id| format!("while node {id} stays broken"));
+                let states = Vec::from_iter(run.clusters().map(|cluster| states(cluster))).join("; ");
+                report::fail(
+                    "no progress",
+                    format_args!("{}: none within {:?} {when}; {states}", late.name, late.deadline),
+                );
+            };
+            report::count(limit, 1);
+            excused.insert(late.name.clone());
         }
         if missing.is_empty() {
             return;
@@ -57,12 +53,33 @@ pub async fn progress(run: &Run, broken: Option<i32>) {
     }
 }
 
+/// Names the limit of docs/reliability.md that stalls a client with these needs while a node stays broken.
+fn known_limit(
+    run: &Run,
+    needs: &Needs,
+    broken: i32,
+    weak: &[(String, Partition)],
+    has_timeouts: bool,
+) -> Option<&'static str> {
+    // A leader that cannot open its log on a full disk leaves the ISR and the ELR, as if it had lost the log.
+    let waits_for_broken = |(topic, at): &(String, Partition)| {
+        let is_needed = !matches!(needs, Needs::Partition(name, number) if (name, *number) != (topic, at.partition));
+        is_needed && at.isr.iter().chain(&at.elr).all(|id| *id == broken)
+    };
+    if seam::reached().contains_key("log not opened") && weak.iter().any(waits_for_broken) {
+        return Some("waits for the only trusted replica");
+    }
+    // A slow follower stays in the ISR, and delays each write of a transaction.
+    let is_slow = run.plan.lasting.as_ref().is_some_and(|fault| fault.kind == Kind::SlowDisk);
+    (is_slow && has_timeouts && *needs == Needs::Transactions).then_some("transactions too slow for a slow disk")
+}
+
 fn transaction_timeouts() -> Option<u64> {
     seam::reached().get("transaction timed out").copied()
 }
 
-/// Returns the partitions with replicas out of sync, and adds them to the story.
-async fn weak_partitions(cluster: &Cluster, broken: Option<i32>) -> Vec<Partition> {
+/// Returns the partitions with replicas out of sync, each with its topic, and adds them to the story.
+async fn weak_partitions(cluster: &Cluster, broken: Option<i32>) -> Vec<(String, Partition)> {
     let Some(node) = cluster.brokers().into_iter().find(|node| node.is_ready() && Some(node.id) != broken) else {
         return Vec::new();
     };
@@ -74,7 +91,7 @@ async fn weak_partitions(cluster: &Cluster, broken: Option<i32>) -> Vec<Partitio
             trace::tell(format_args!(
                 "{name}-{partition}: leader {leader:?} of {replicas:?}, ISR {isr:?}, ELR {elr:?}"
             ));
-            weak.push(at);
+            weak.push((name.clone(), at));
         }
     }
     weak

@@ -7,7 +7,7 @@ use crate::clients::producer::Producer;
 use crate::cluster::node::Node;
 use crate::machine;
 use crate::report;
-use crate::run::{Run, within};
+use crate::run::{Needs, Run, within};
 use futures::future::join_all;
 use highwater_proto::admin::doctor_client::DoctorClient;
 use highwater_proto::admin::{FindProblemsRequest, FindProblemsResponse, Severity, Verdict};
@@ -64,7 +64,7 @@ async fn write(run: &Run, client: &Rc<Client>, partition: i32, failing: &Failing
 }
 
 async fn watch(run: &Run, failing: &Failing) {
-    let recovered = run.progress("a verdict that clients work, from most nodes", RECOVERY_MAX);
+    let recovered = run.progress("a verdict that clients work, from most nodes", Needs::Several, RECOVERY_MAX);
     // For each node: since when it has said that clients work, since when `healthy`, and since when it is down.
     let mut since: [BTreeMap<i32, Duration>; 3] = Default::default();
     let mut told = BTreeMap::new();

@@ -8,7 +8,7 @@ use crate::clients::reader::{LATEST, Reader, Record};
 use crate::cluster::Cluster;
 use crate::machine::{self, now_ms};
 use crate::report;
-use crate::run::Run;
+use crate::run::{Needs, Run};
 use chaos_checker::history::{self, History, Outcome, Place, PlaceName, Promise, Read, Send, Value};
 use futures::future::join_all;
 use std::cell::RefCell;
@@ -104,8 +104,11 @@ impl Traffic {
     }
 
     async fn produce(&self, client: &Rc<Client>, number: u16, promise: Promise, partition: i32) {
-        let progress =
-            self.run.progress(format_args!("writes of {} to partition {partition}", client.name), PROGRESS_MAX);
+        let progress = self.run.progress(
+            format_args!("writes of {} to partition {partition}", client.name),
+            Needs::Partition(self.topic.clone(), partition),
+            PROGRESS_MAX,
+        );
         let mut producer = match promise.once {
             true => Producer::idempotent(client, &self.topic, partition).await,
             false => {
@@ -152,8 +155,11 @@ impl Traffic {
     }
 
     async fn follow(&self, client: &Rc<Client>, number: usize, partition: i32) {
-        let progress =
-            self.run.progress(format_args!("reads of {} from partition {partition}", client.name), PROGRESS_MAX);
+        let progress = self.run.progress(
+            format_args!("reads of {} from partition {partition}", client.name),
+            Needs::Partition(self.topic.clone(), partition),
+            PROGRESS_MAX,
+        );
         let mut reader = Reader::new(client, &self.topic, partition, 0);
         reader.rack = client.chance().choose(&client.cluster.brokers()).rack.clone();
         reader.bytes_max = *client.chance().choose(&[1 << 20, 4_000]);

@@ -3,7 +3,7 @@
 use crate::cluster::node::Node;
 use crate::machine::{self, trace};
 use crate::report;
-use crate::run::{Progress, Run};
+use crate::run::{Needs, Progress, Run};
 use chaos_checker::chance::Random;
 use futures::future::join_all;
 use highwater_client::peers::never_sent;
@@ -54,7 +54,7 @@ impl<R> Outcome<R> {
 
 impl Sender {
     pub fn new(run: &Rc<Run>, name: &'static str) -> Sender {
-        let progress = run.progress(format_args!("successful commands of {name}"), SUCCESS_MAX);
+        let progress = run.progress(format_args!("successful commands of {name}"), Needs::Several, SUCCESS_MAX);
         Sender { run: run.clone(), name, chance: machine::stream(name), progress }
     }
 

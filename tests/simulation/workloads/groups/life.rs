@@ -6,7 +6,7 @@ use super::group::{Group, PROGRESS_MAX, Protocols, SESSION_MS, Seat};
 use super::member::Member;
 use crate::machine;
 use crate::report;
-use crate::run::{Phase, Progress};
+use crate::run::{Needs, Phase, Progress};
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -21,7 +21,8 @@ enum Protocol {
 }
 
 pub async fn occupy(group: Rc<Group>, seat: Rc<Seat>) {
-    let progress = group.run.progress(format_args!("heartbeats of member-{}", seat.number), PROGRESS_MAX);
+    let progress =
+        group.run.progress(format_args!("heartbeats of member-{}", seat.number), Needs::Several, PROGRESS_MAX);
     for process in (0..).take_while(|_| !group.is_over.get()) {
         let mut member = Member::new(&group, &seat, process);
         let client = member.client.clone();

@@ -7,7 +7,7 @@ use crate::clients::group_coordinator::GroupCoordinator;
 use crate::clients::reader::{LATEST, Reader};
 use crate::machine::{self, now_ms, trace};
 use crate::plan::shape::Configs;
-use crate::run::{Run, within};
+use crate::run::{Needs, Run, within};
 use crate::workloads::plain::{IDEMPOTENT, Traffic};
 use chaos_checker::chance::Random;
 use chaos_checker::history::{self, Place};
@@ -69,7 +69,8 @@ async fn prepare(run: &Rc<Run>, checker: &Rc<Client>, chance: &mut Random) -> Rc
         checker.leader(TOPIC, 0).await.map(|leader| leader.topic_id).map_err(|failure| failure.to_string())
     })
     .await;
-    let progress = |partition| run.progress(format_args!("commits for {TOPIC}-{partition}"), PROGRESS_MAX);
+    let progress =
+        |partition| run.progress(format_args!("commits for {TOPIC}-{partition}"), Needs::Several, PROGRESS_MAX);
     let group = Group {
         run: run.clone(),
         progress: (0..traffic.partitions).map(progress).collect(),
@@ -89,11 +90,15 @@ async fn prepare(run: &Rc<Run>, checker: &Rc<Client>, chance: &mut Random) -> Rc
 async fn wait_for_the_ends(group: &Group, checker: &Rc<Client>) {
     for partition in 0..group.traffic.partitions {
         let end = Reader::new(checker, TOPIC, partition, 0).offset_at(LATEST).await;
-        within(PROGRESS_MAX, format_args!("the group did not commit the end of {TOPIC}-{partition}"), async || {
-            let highest = group.ledger.borrow().highest.get(&partition).copied().unwrap_or(0);
-            if highest >= end { Ok(()) } else { Err(format!("it is at {highest} of {end}")) }
-        })
-        .await;
+        let committed = || group.ledger.borrow().highest.get(&partition).copied().unwrap_or(0);
+        // The deadline holds for each step, because a long outage leaves a large backlog.
+        while committed() < end {
+            let before = committed();
+            within(PROGRESS_MAX, format_args!("the group committed no more of {TOPIC}-{partition}"), async || {
+                if committed() > before { Ok(()) } else { Err(format!("it is at {before} of {end}")) }
+            })
+            .await;
+        }
     }
 }
 

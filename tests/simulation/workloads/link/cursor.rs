@@ -39,7 +39,10 @@ impl Cursor {
                 self.ledger.mirrored_end.set(self.reader.position);
                 report::count("records read on a mirror", count);
             }
-            self.reader.client.pause(50, 400).await;
+            // A fetch ends with its segment, so a reader that always rests falls behind the writers.
+            if count == 0 || self.reader.client.chance().one_in(4) {
+                self.reader.client.pause(50, 400).await;
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use crate::clients::client::Client;
 use crate::cluster::node::Port;
 use crate::machine;
 use crate::report;
-use crate::run::{Progress, Run};
+use crate::run::{Needs, Progress, Run};
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::chance::Random;
 use futures::future::{AbortHandle, abortable};
@@ -60,7 +60,7 @@ impl Operator {
             writers: ledgers.into_iter().map(|ledger| Rc::new(Writer::new(Rc::new(ledger)))).collect(),
             source_clients: Vec::new(),
             mirror_clients: Vec::new(),
-            caught_up: run.progress("the link's mirror catches up", CATCH_UP_MAX),
+            caught_up: run.progress("the link's mirror catches up", Needs::Transactions, CATCH_UP_MAX),
             commits_with_epochs: !chance.one_in(3),
             chance,
             names: Cell::new(0),
@@ -106,7 +106,9 @@ impl Operator {
     pub async fn start_source_clients(&mut self, ledgers: &[Rc<Ledger>]) {
         for writer in self.writers_of(ledgers) {
             let (ledger, client) = (writer.ledger.clone(), self.client(&self.source, "writer"));
-            let progress = self.run.progress(format_args!("writes of {} to {ledger}", client.name), PROGRESS_MAX);
+            let needs = if ledger.kind == Kind::Transactional { Needs::Transactions } else { Needs::Several };
+            let progress =
+                self.run.progress(format_args!("writes of {} to {ledger}", client.name), needs, PROGRESS_MAX);
             // The deadline counts from the healing, so it cannot apply to a producer that starts later.
             progress.made();
             let writing = match ledger.kind {

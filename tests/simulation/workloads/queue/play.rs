@@ -6,7 +6,7 @@ use crate::clients::client::{Client, check};
 use crate::clients::group_coordinator::GroupCoordinator;
 use crate::clients::reader::{LATEST, Reader};
 use crate::plan::shape::Configs;
-use crate::run::{Run, within};
+use crate::run::{Needs, Run, within};
 use crate::workloads::plain::{IDEMPOTENT, Traffic, read_of};
 use crate::{machine, report};
 use chaos_checker::history::queue::DELIVERIES_MAX;
@@ -54,7 +54,9 @@ pub async fn play(run: Rc<Run>) {
     if has_resets {
         create_group(&checker, traffic.partitions).await;
     }
-    let progress = |partition| run.progress(format_args!("acknowledgements for {TOPIC}-{partition}"), PROGRESS_MAX);
+    let progress = |partition| {
+        run.progress(format_args!("acknowledgements for {TOPIC}-{partition}"), Needs::Several, PROGRESS_MAX)
+    };
     let queue = Rc::new(Queue {
         run: run.clone(),
         progress: (0..traffic.partitions).map(progress).collect(),

@@ -7,6 +7,7 @@ use crate::clients::reader::Reader;
 use crate::machine::now_ms;
 use crate::plan::fault::Kind;
 use crate::report;
+use crate::run::Needs;
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::history::Place;
 use chaos_checker::history::table::{Content, Fate, Row};
@@ -16,7 +17,7 @@ use std::rc::Rc;
 
 pub async fn restore(shared: Rc<Shared>, partition: i32) {
     let client = Client::new(&shared.run.cluster, format_args!("table-restorer-{partition}"));
-    let progress = shared.run.progress(format_args!("reads of {}", client.name), PROGRESS_MAX);
+    let progress = shared.run.progress(format_args!("reads of {}", client.name), Needs::Transactions, PROGRESS_MAX);
     let mut reader = Reader::new(&client, TOPIC, partition, 0);
     reader.is_read_committed = true;
     reader.rack = client.chance().choose(&client.cluster.brokers()).rack.clone();

@@ -5,7 +5,7 @@ use crate::clients::client::Client;
 use crate::clients::producer::{NewRecord, Producer};
 use crate::clients::transactional::{Protocol, Refusal, TransactionalId, TransactionalProducer};
 use crate::machine::now_ms;
-use crate::run::Progress;
+use crate::run::{Needs, Progress};
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::history::table::{Content, Fate, KeyWrite, Row};
 use chaos_checker::history::{Place, Value};
@@ -39,7 +39,7 @@ struct Batch {
 /// Writes until the run stops: in transactions of this protocol, or without any.
 pub async fn write(shared: Rc<Shared>, number: u16, protocol: Option<Protocol>) {
     let client = Client::new(&shared.run.cluster, format_args!("table-writer-{number}"));
-    let progress = shared.run.progress(format_args!("writes of {}", client.name), PROGRESS_MAX);
+    let progress = shared.run.progress(format_args!("writes of {}", client.name), Needs::Transactions, PROGRESS_MAX);
     let pause_max_ms = *client.chance().choose(&[150, 400, 1_000]);
     let writer = Writer { shared, number, client, progress, written: Cell::new(0), pause_max_ms };
     match protocol {

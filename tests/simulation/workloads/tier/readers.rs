@@ -6,6 +6,7 @@ use crate::clients::client::{Client, Failure};
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
 use crate::machine;
 use crate::report::{self, fail};
+use crate::run::Needs;
 use chaos_checker::history::table::{Content, Row};
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ const TABLE_READINGS: usize = 3;
 /// Reads from the beginning until the site stops.
 pub async fn follow(site: &Site, client: &Rc<Client>, partition: &Partition) {
     let name = format!("reads of {} from {}", client.name, partition.name());
-    let progress = (partition.kind != Kind::Repaired).then(|| site.run.progress(name, PROGRESS_MAX));
+    let progress =
+        (partition.kind != Kind::Repaired).then(|| site.run.progress(name, Needs::Transactions, PROGRESS_MAX));
     let mut reader = new_reader(client, partition, 0);
     reader.rack = client.chance().choose(&site.cluster.brokers()).rack.clone();
     while !site.is_stopping.get() {
@@ -32,7 +34,8 @@ pub async fn follow(site: &Site, client: &Rc<Client>, partition: &Partition) {
 
 /// Reads and searches the old records of all partitions until the site stops.
 pub async fn sample(site: &Site, client: &Rc<Client>) {
-    let progress = site.run.progress(format_args!("old records for {}", client.name), PROGRESS_MAX);
+    let progress =
+        site.run.progress(format_args!("old records for {}", client.name), Needs::Transactions, PROGRESS_MAX);
     while !site.is_stopping.get() {
         client.pause(50, 500).await;
         let partition = client.chance().choose(&site.partitions).clone();

@@ -8,6 +8,7 @@ use super::writer::{PROGRESS_MAX, new_rows};
 use crate::clients::client::{Client, CoordinatorKind, Failure, check};
 use crate::clients::producer::Producer;
 use crate::report;
+use crate::run::Needs;
 use chaos_checker::history::table::Fate;
 use highwater_client::messages::text;
 use kafka_protocol::error::ResponseError;
@@ -21,7 +22,8 @@ const TRANSACTION_TIMEOUT_MS: i32 = 10_000;
 
 /// Writes transactions until the site stops.
 pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition) {
-    let progress = site.run.progress(format_args!("transactions of {}", client.name), PROGRESS_MAX);
+    let progress =
+        site.run.progress(format_args!("transactions of {}", client.name), Needs::Transactions, PROGRESS_MAX);
     let mut producer = Producer {
         transactional_id: Some(client.name.clone()),
         version: 12,

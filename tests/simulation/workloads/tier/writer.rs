@@ -10,6 +10,7 @@ use super::stored::LocalStarts;
 use crate::clients::client::Client;
 use crate::clients::producer::{IN_FLIGHT_MAX, Producer};
 use crate::report::{self, fail};
+use crate::run::Needs;
 use bytes::Bytes;
 use chaos_checker::history::table::{Content, Fate, Row};
 use std::rc::Rc;
@@ -23,7 +24,7 @@ const KEYS: u64 = 12;
 pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition, repeats_one_in: u64) {
     let name = format!("writes of {} to {}", client.name, partition.name());
     // A replica cannot catch up while the bucket lacks records, and no repair skips them while a replica is down.
-    let progress = (partition.kind != Kind::Repaired).then(|| site.run.progress(name, PROGRESS_MAX));
+    let progress = (partition.kind != Kind::Repaired).then(|| site.run.progress(name, Needs::Several, PROGRESS_MAX));
     let mut producer = Producer::idempotent(client, &partition.topic, partition.id.partition).await;
     let (pause_max_ms, mut end) = (*client.chance().choose(&[400, 1_000, 2_500]), 0);
     while !site.is_stopping.get() {

@@ -6,7 +6,7 @@ use crate::clients::client::{Client, Failure, Leader, check};
 use crate::clients::producer::Producer;
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
 use crate::report;
-use crate::run::{Progress, Run};
+use crate::run::{Needs, Progress, Run};
 use bytes::Bytes;
 use chaos_checker::history::Value;
 use futures::future::join_all;
@@ -40,7 +40,7 @@ impl Traffic {
     pub fn start(self: &Rc<Self>, partitions: i32) -> impl Future<Output = Vec<()>> + use<> {
         join_all(Vec::from_iter([("writer", true), ("reader", false)].into_iter().map(|(role, writes)| {
             let (own, client) = (self.clone(), Client::new(&self.run.cluster, format_args!("{}-{role}", self.topic)));
-            let progress = self.run.progress(&client.name, PROGRESS_MAX);
+            let progress = self.run.progress(&client.name, Needs::Several, PROGRESS_MAX);
             self.run.spawn_client(writes.into(), async move {
                 match writes {
                     true => join_all((0..partitions).map(|at| own.write(&client, at, &progress))).await,

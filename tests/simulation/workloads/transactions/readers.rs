@@ -3,6 +3,7 @@
 use super::shared::{PROGRESS_MAX, Shared, TOPIC};
 use crate::clients::client::Client;
 use crate::clients::reader::{LATEST, Reader};
+use crate::run::Needs;
 use crate::workloads::plain::read_of;
 use crate::{machine, report};
 use chaos_checker::history::transactions::Readers;
@@ -26,8 +27,11 @@ pub async fn follow(shared: &Rc<Shared>, is_read_committed: bool) {
 }
 
 async fn follow_one(shared: &Shared, client: &Rc<Client>, partition: i32, is_read_committed: bool) {
-    let progress =
-        shared.run.progress(format_args!("reads of {} from partition {partition}", client.name), PROGRESS_MAX);
+    let progress = shared.run.progress(
+        format_args!("reads of {} from partition {partition}", client.name),
+        Needs::Transactions,
+        PROGRESS_MAX,
+    );
     let mut reader = Reader::new(client, TOPIC, partition, 0);
     reader.is_read_committed = is_read_committed;
     reader.rack = client.chance().choose(&client.cluster.brokers()).rack.clone();

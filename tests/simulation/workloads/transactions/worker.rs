@@ -3,7 +3,7 @@
 use super::shared::{PROGRESS_MAX, Shared, TOPIC, group_of};
 use super::transaction::{Ending, Transaction};
 use crate::clients::transactional::{Protocol, TransactionalId, TransactionalProducer, stable_offset};
-use crate::run::{Phase, Progress};
+use crate::run::{Needs, Phase, Progress};
 use crate::{machine, report};
 use futures::future::{Either, join_all, select};
 use std::pin::pin;
@@ -24,7 +24,11 @@ enum Exit {
 pub async fn work(shared: &Rc<Shared>, partition: i32) {
     let run = &shared.run;
     let mut chance = machine::stream(&format!("txn-worker-{partition}"));
-    let progress = run.progress(format_args!("commits of the transactional worker {partition}"), PROGRESS_MAX);
+    let progress = run.progress(
+        format_args!("commits of the transactional worker {partition}"),
+        Needs::Transactions,
+        PROGRESS_MAX,
+    );
     let new_id = |count: usize| TransactionalId::new(format!("txn-{partition}.{count}"), shared.timeout, &run.plan);
     let (mut id, mut zombies) = (new_id(0), Vec::new());
     let life_ms_max = *chance.choose(&[4_000, 15_000, 60_000]);
