@@ -12,6 +12,7 @@ use crate::plan::Plan;
 use crate::report;
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -169,5 +170,21 @@ pub async fn within<T>(
             }
             Err(_) => machine::sleep(RETRY_PAUSE).await,
         }
+    }
+}
+
+/// Repeats `attempt` until it succeeds. Each new error begins the deadline anew, because a backlog can have any size.
+pub async fn while_moving(
+    deadline: Duration,
+    goal: impl Display,
+    mut attempt: impl AsyncFnMut() -> Result<(), String>,
+) {
+    let (mut seen, mut is_done) = (BTreeSet::new(), false);
+    while !is_done {
+        is_done = within(deadline, &goal, async || match attempt().await {
+            Err(why) if !seen.insert(why.clone()) => Err(why),
+            outcome => Ok(outcome.is_ok()),
+        })
+        .await;
     }
 }

@@ -7,7 +7,7 @@ use crate::clients::group_coordinator::GroupCoordinator;
 use crate::clients::reader::{LATEST, Reader};
 use crate::machine::{self, now_ms, trace};
 use crate::plan::shape::Configs;
-use crate::run::{Needs, Run, within};
+use crate::run::{Needs, Run, while_moving, within};
 use crate::workloads::plain::{IDEMPOTENT, Traffic};
 use chaos_checker::chance::Random;
 use chaos_checker::history::{self, Place};
@@ -90,15 +90,11 @@ async fn prepare(run: &Rc<Run>, checker: &Rc<Client>, chance: &mut Random) -> Rc
 async fn wait_for_the_ends(group: &Group, checker: &Rc<Client>) {
     for partition in 0..group.traffic.partitions {
         let end = Reader::new(checker, TOPIC, partition, 0).offset_at(LATEST).await;
-        let committed = || group.ledger.borrow().highest.get(&partition).copied().unwrap_or(0);
-        // The deadline holds for each step, because a long outage leaves a large backlog.
-        while committed() < end {
-            let before = committed();
-            within(PROGRESS_MAX, format_args!("the group committed no more of {TOPIC}-{partition}"), async || {
-                if committed() > before { Ok(()) } else { Err(format!("it is at {before} of {end}")) }
-            })
-            .await;
-        }
+        while_moving(PROGRESS_MAX, format_args!("the group committed no more of {TOPIC}-{partition}"), async || {
+            let highest = group.ledger.borrow().highest.get(&partition).copied().unwrap_or(0);
+            if highest >= end { Ok(()) } else { Err(format!("it is at {highest} of {end}")) }
+        })
+        .await;
     }
 }
 

@@ -6,7 +6,7 @@ use crate::clients::client::{Client, check};
 use crate::clients::group_coordinator::GroupCoordinator;
 use crate::clients::reader::{LATEST, Reader};
 use crate::plan::shape::Configs;
-use crate::run::{Needs, Run, within};
+use crate::run::{Needs, Run, while_moving, within};
 use crate::workloads::plain::{IDEMPOTENT, Traffic, read_of};
 use crate::{machine, report};
 use chaos_checker::history::queue::DELIVERIES_MAX;
@@ -135,7 +135,7 @@ async fn wait_for_the_ends(queue: &Queue, checker: &Rc<Client>) {
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(GROUP))).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     let coordinator = GroupCoordinator::new(checker, GROUP);
-    within(PROGRESS_MAX, "the share group did not finish all records", async || {
+    while_moving(PROGRESS_MAX, "the share group finished no more records", async || {
         let described = coordinator.attempt(0, &request, REQUEST_TIMEOUT, |it| it.groups[0].error_code).await;
         let (_, response) = described.ok_or("DescribeShareGroupOffsets fails")?;
         let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
