@@ -28,6 +28,8 @@ enum Target {
     Earliest,
     Latest,
     Offset(i64),
+    /// An offset that may lie below the log start.
+    OffsetBelowEnd(i64),
     ShiftBy(i64),
     /// In milliseconds since 1970.
     Time(i64),
@@ -59,6 +61,7 @@ impl Target {
             Target::Earliest => start,
             Target::Latest => end,
             Target::Offset(offset) => offset.clamp(start, end),
+            Target::OffsetBelowEnd(offset) => offset.min(end),
             Target::ShiftBy(records) => match current {
                 Some(current) => current.saturating_add(records).clamp(start, end),
                 None => return Err("the group has no committed offset to shift".to_string()),
@@ -74,7 +77,10 @@ pub(crate) async fn reset(
     request: ResetOffsetsRequest,
 ) -> Result<ResetOffsetsResponse, Status> {
     let name = request.name;
-    let target = Target::of(request.to, clock::wall_ms())?;
+    let target = match Target::of(request.to, clock::wall_ms())? {
+        Target::Offset(offset) if request.allow_below_start => Target::OffsetBelowEnd(offset),
+        other => other,
+    };
     // The reset of a cluster's first group has just created the offsets topic.
     let until = clock::now() + LOAD_WAIT;
     while groups.overview(&name) == Err(GroupError::Loading) && clock::now() < until {
@@ -238,6 +244,12 @@ mod tests {
         assert!(to(Target::ShiftBy(1), None).is_err());
         let at = |found| Target::Time(5).offset(None, &ends(found));
         assert_eq!((at(Some(42)), at(None)), (Ok(42), Ok(100)), "all records are older: the end");
+    }
+
+    #[test]
+    fn an_offset_below_the_start_is_kept_on_request() {
+        let to = |offset| Target::OffsetBelowEnd(offset).offset(None, &ends(None));
+        assert_eq!([5, 500].map(to), [Ok(5), Ok(100)]);
     }
 
     #[test]

@@ -40,20 +40,21 @@ async fn describe_one(groups: &GroupsService, name: &str) -> Result<DescribeGrou
     }
 }
 
-/// Resets one offset of a group without members. Returns the new offset, which lies within the log.
+/// Resets one offset of a group without members. Returns whether the offset lies below the log start.
 pub(crate) async fn reset(
     groups: &GroupsService,
     name: &str,
     (topic, partition): (&str, i32),
     to: Offset,
-) -> Result<Option<Offset>, Status> {
+) -> Result<bool, Status> {
     let request = ResetOffsetsRequest {
         name: name.into(),
         topics: vec![TopicSelection { topic: topic.into(), partitions: vec![partition] }],
         to: Some(To::Offset(to.0)),
         execute: true,
+        allow_below_start: true,
         ..Default::default()
     };
     let reset = groups.reset_offsets(Request::new(request)).await?.into_inner();
-    Ok(reset.offsets.first().and_then(|row| row.new).map(Offset))
+    Ok(reset.offsets.first().is_some_and(|row| row.log_start > Some(to.0)))
 }

@@ -144,7 +144,7 @@ impl Reversal<'_> {
                 false => format!("It may have finished records of {topic}-{index} behind the cut."),
             };
             report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {target}."));
-            if self.move_back(&overrun).await? != Some(*target) {
+            if self.move_back(&overrun).await? {
                 below_start.push(overrun);
             }
         }
@@ -153,13 +153,15 @@ impl Reversal<'_> {
             self.links.copier.engine.cut_tails(self.link, self.plan, &topics).await.map_err(errors::of_cutover)?;
             retried(|| self.check_cut()).await?;
         }
+        // A coordinator of an older release has put these at the log start, which only the cut has lowered.
         for overrun in &below_start {
             self.move_back(overrun).await?;
         }
         Ok(())
     }
 
-    async fn move_back(&self, overrun: &Overrun) -> Result<Option<Offset>, Status> {
+    /// Returns whether the target lies below the log start.
+    async fn move_back(&self, overrun: &Overrun) -> Result<bool, Status> {
         let Overrun { group, partition: (topic, index), target, .. } = overrun;
         retried(|| local_groups::reset(&self.links.groups, group, (topic, *index), *target)).await
     }

@@ -111,8 +111,7 @@ pub(crate) async fn run(reset: ResetOffsets, access: &ClusterAccess, format: For
         topics: reset.topic,
         all_topics: reset.all_topics,
         execute: reset.execute,
-        local_only: false,
-        give_up_dead_letters: false,
+        ..ResetOffsetsRequest::default()
     };
     let mut groups = access.groups().await?;
     let answer = match groups.reset_offsets(request.clone()).await {
