@@ -20,7 +20,7 @@ use highwater_platform::{clock, threads};
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_request::FetchPartition;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -158,25 +158,25 @@ impl Fetcher {
         let now = clock::now();
         let due: Vec<_> =
             self.waiting.iter().filter(|(_, (at, _))| *at <= now).map(|(id, (_, step))| (*id, *step)).collect();
-        let mut lost = BTreeMap::<BrokerId, Vec<Assigned>>::new();
+        let mut lost = BTreeMap::<(BrokerId, bool), Vec<Assigned>>::new();
         for (id, step) in due {
             match step {
                 Step::Fetch { offset, last_epoch, .. } => {
                     self.follow(id, Step::Fetch { offset, last_epoch, after: Duration::ZERO });
                 }
-                Step::Locate(_) => {
+                Step::Locate(_) | Step::Confirm => {
                     if let Some(one) = self.assigned.get(&id) {
-                        lost.entry(one.leader).or_default().push(one.clone());
+                        lost.entry((one.leader, step == Step::Confirm)).or_default().push(one.clone());
                     }
                 }
             }
         }
-        for (leader, partitions) in lost {
-            self.locate(leader, partitions).await;
+        for ((leader, confirms), partitions) in lost {
+            self.locate(leader, partitions, confirms).await;
         }
     }
 
-    async fn locate(&mut self, leader: BrokerId, partitions: Vec<Assigned>) {
+    async fn locate(&mut self, leader: BrokerId, partitions: Vec<Assigned>, confirms: bool) {
         let mut asked = Vec::with_capacity(partitions.len());
         for Assigned { copy, source_epoch, .. } in &partitions {
             asked.push(LedPartition { topic: &copy.topic, partition: copy.id.partition, epoch: *source_epoch });
@@ -185,6 +185,9 @@ impl Fetcher {
             self.source.offsets_at(leader, &asked, OffsetQuery::Start),
             self.source.offsets_at(leader, &asked, OffsetQuery::End)
         );
+        if confirms && let Err(error) = self.confirm_leaders(&partitions).await {
+            return partitions.iter().for_each(|one| self.retry(one.copy.id, &error));
+        }
         let mut found = Vec::new();
         for ((one, start), end) in partitions.into_iter().zip(starts).zip(ends) {
             match (start, end) {
@@ -192,10 +195,23 @@ impl Fetcher {
                 (Err(error), _) | (_, Err(error)) => self.retry(one.copy.id, &error),
             }
         }
-        self.follow_all(found, |context, (one, start, end)| {
-            (one.copy.id, one.copy.locate(context, one.source_epoch, start, end))
+        self.follow_all(found, move |context, (one, start, end)| {
+            (one.copy.id, one.copy.locate(context, one.source_epoch, start..end, confirms))
         })
         .await;
+    }
+
+    /// Fails unless the source's in-sync replicas know no newer leader epoch of these partitions.
+    async fn confirm_leaders(&self, partitions: &[Assigned]) -> Result<(), SourceError> {
+        let topics = BTreeSet::from_iter(partitions.iter().map(|one| one.copy.topic.to_string()));
+        let topics = Vec::from_iter(topics);
+        let metadata = self.source.metadata(Some(&topics)).await?;
+        for Assigned { copy, leader, source_epoch, .. } in partitions {
+            if metadata.leader(&copy.topic, copy.id.partition)? != (*leader, *source_epoch) {
+                return Err(SourceError::Unsettled(copy.topic.to_string()));
+            }
+        }
+        self.source.confirm_leaders(&metadata, &topics).await
     }
 
     async fn fetch(&mut self, wait: Duration) -> Result<(), SourceError> {
@@ -323,6 +339,7 @@ impl Fetcher {
                 return;
             }
             Step::Fetch { after, .. } | Step::Locate(after) => after.max(PAUSE_MIN),
+            Step::Confirm => PAUSE_MIN,
         };
         copy.meter.lock().leave(&self.contact);
         self.session.remove(id);

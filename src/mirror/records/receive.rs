@@ -18,9 +18,10 @@ use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::status::PartitionStatus;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use std::ops::Range;
 use std::time::Duration;
 
-/// A shorter source counts as truncated only after this time, because a deposed leader may have responded.
+/// A shorter source counts as truncated only after this time, because a new leader's end may lag.
 const SHORTER_PATIENCE: Duration = Duration::from_secs(3);
 /// A new leader waits this long before it compares the keys, so that a rolling restart reads the source only once.
 const INHERITED_DOUBT_PAUSE: Duration = Duration::from_secs(30 * 60);
@@ -37,6 +38,8 @@ pub(crate) enum Step {
     },
     /// Asks for the source's start and end after a pause.
     Locate(Duration),
+    /// Asks for them at once, and has the source's replicas confirm that the leader is not deposed.
+    Confirm,
 }
 
 /// One response being taken in, under the cursor's lock.
@@ -51,15 +54,21 @@ struct Receiver<'a> {
 }
 
 impl PartitionCopy {
-    /// Finds the offset to fetch from, in a source whose log spans `start..end`.
-    pub(super) fn locate(&self, context: &CopyContext, source_epoch: LeaderEpoch, start: Offset, end: Offset) -> Step {
+    /// Finds the offset to fetch from, in a source whose log spans `offsets`.
+    pub(super) fn locate(
+        &self,
+        context: &CopyContext,
+        source_epoch: LeaderEpoch,
+        offsets: Range<Offset>,
+        is_confirmed: bool,
+    ) -> Step {
         self.receive(context, |receiver| {
             // Within one epoch the comparison is enough, and the last epoch may be what the source has refused.
             if receiver.cursor.source_epoch == source_epoch {
                 receiver.cursor.last_source_epoch = None;
             }
             (receiver.cursor.phase, receiver.cursor.source_epoch) = (Phase::Locating, source_epoch);
-            receiver.locate(start.min(end), end)
+            receiver.locate(offsets.start.min(offsets.end), offsets.end, is_confirmed)
         })
     }
 
@@ -105,7 +114,7 @@ impl Cursor {
 }
 
 impl Receiver<'_> {
-    fn locate(&mut self, start: Offset, end: Offset) -> Result<Step, String> {
+    fn locate(&mut self, start: Offset, end: Offset, is_confirmed: bool) -> Result<Step, String> {
         let tail = self.partition.mirror_tail(self.copy.epoch).map_err(local)?;
         if let Some(common_end) = self.partition.uncopied_tail() {
             return Ok(self.fail(Fault::UncopiedTail { common_end, end: tail.end }));
@@ -120,7 +129,7 @@ impl Receiver<'_> {
             {
                 return Err(format!("the source ends at offset {end}, below this copy's end {}", tail.end));
             }
-            return Ok(self.fail(Fault::Diverged { end: tail.end }));
+            return Ok(if is_confirmed { self.fail(Fault::Diverged { end: tail.end }) } else { Step::Confirm });
         }
         self.cursor.shorter_since = None;
         self.cursor.phase = match tail.last_batch {
