@@ -90,8 +90,9 @@ async fn repair(site: &Site, client: &Client, partition: &Partition, skip: &mut 
 /// Checks invariant 12: no replica has the records that a repair has skipped.
 fn check_lost(site: &Site, partition: &Partition, skipped: &TierRange) {
     report::count("offsets skipped by a repair", (skipped.end - skipped.start) as usize);
-    // A replica gives no records from a damaged range of its log, and a former replica is not asked.
-    if site.run.plan.has_fault(FaultKind::Flip)
+    // A replica gives no records from a damaged range of its log, or from dropped segments that a power cut has
+    // brought back. A former replica is not asked.
+    if [FaultKind::Flip, FaultKind::PowerCut, FaultKind::PowerCutInStart].iter().any(|it| site.run.plan.has_fault(*it))
         || ["operator", "balancer"].iter().any(|it| site.run.plan.has_workload(it))
     {
         return;
