@@ -86,8 +86,15 @@ impl PrefixWriter {
         for found in batch::batches(batches).map_while(Result::ok) {
             let header = &found.header;
             let is_wanted = header.end_offset() > self.target.new_start && header.base_offset < self.target.old_start;
-            if is_wanted && (header.is_control() || !aborted.contains(header)) {
+            if !is_wanted {
+                continue;
+            }
+            if header.is_control() || !aborted.contains(header) {
                 self.write(header, found.of(batches))?;
+            } else if self.epochs.latest().is_none_or(|(latest, _)| latest < header.leader_epoch) {
+                // Followers compare their logs with this one by the offsets at which the epochs begin.
+                let (empty, batch) = empty_batch(header.base_offset.max(self.target.new_start), header.leader_epoch);
+                self.write(&empty, &batch)?;
             }
         }
         Ok(())

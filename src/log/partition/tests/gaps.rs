@@ -6,6 +6,7 @@ use crate::error::AppendError;
 use crate::partition::log::PartitionLog;
 use crate::partition::patch::PatchOutcome;
 use crate::partition::scrub::ScrubCursor;
+use crate::partition::transactions::types::AbortedTransaction;
 use crate::testing::{Batch, KeyedRecord, compact, config, flush, keyed, new_folder, open, records_of, valid};
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
@@ -235,4 +236,20 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_prefix_keeps_the_start_of_an_epoch_whose_records_were_aborted() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    log.restart_at(Offset(6)).unwrap();
+    log.append_as_follower(&valid(Batch::at(6).epoch(5).bytes()), 0).unwrap();
+    let aborted = Batch::at(2).epoch(4).records(4).producer(7, 0, 0).transactional();
+    let transaction = AbortedTransaction { producer: ProducerId(7), first_offset: Offset(2), marker_offset: Offset(7) };
+
+    let mut writer = log.begin_prefix(Offset(0), Offset(7)).unwrap().unwrap();
+    writer.add(&[Batch::at(0).epoch(3).records(2).bytes(), aborted.bytes()].concat(), &[transaction]).unwrap();
+    assert!(log.prepend(writer.finish(Offset(0)).unwrap().unwrap()).unwrap());
+    let epochs = [1, 2, 5, 6].map(|offset| log.epoch_at(Offset(offset)).unwrap().0);
+    assert_eq!(epochs, [3, 4, 4, 5]);
 }
