@@ -10,6 +10,8 @@
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
 //! | `ranges` | ranges of offsets, as messages and in words |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
 pub mod access;
 pub mod can_stop;
 pub mod messages;
