@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use highwater::metadata::command::{BrokerRegistration, Command};
 use highwater::metadata::image::Image;
+use highwater::metadata::image::layout::{decode_image, encode_image};
 use highwater::metadata::intent::{Intent, IntentAnswer};
 use highwater::metadata::raft::election_state::{PreVote, PreVoteAnswer};
-use highwater::metadata::raft::snapshot::{decode_image, encode_image};
 use highwater::metadata::raft::types::{RaftNodeId, Types, decode_message, encode_message};
 use highwater::wire::compaction::{FollowerCompaction, LeaderCompaction};
 use highwater::wire::markers::{self, MarkerFacts};

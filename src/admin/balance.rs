@@ -57,7 +57,6 @@ impl Balance for BalanceService {
 
     async fn set_pinned(&self, request: Request<SetTopicPinnedRequest>) -> Reply<SetTopicPinnedResponse> {
         let SetTopicPinnedRequest { topic, pinned } = request.into_inner();
-        self.check_controller_release()?;
         let set = [(PINNED.to_string(), pinned.then(|| "true".to_string()))].into();
         let changes = vec![ConfigChange { resource: ConfigResource::Topic(topic.clone()), set }];
         let intent = Intent::SetConfigs { changes, validate_only: false };
@@ -73,23 +72,9 @@ impl Balance for BalanceService {
 
 impl BalanceService {
     async fn submit(&self, request: BalanceRequest) -> Result<BalanceReport, Status> {
-        self.check_controller_release()?;
         match self.parts.submit(Intent::Balance(request)).await? {
             IntentAnswer::Balance(report) => Ok(*report),
             _ => Err(errors::of_mismatch()),
-        }
-    }
-
-    /// An older controller could only say that it cannot decode the intent.
-    fn check_controller_release(&self) -> Result<(), Status> {
-        let (image, leader) = (self.parts.image(), self.parts.quorum.leadership().borrow().leader);
-        let other = leader.filter(|leader| *leader != self.parts.quorum.me());
-        match other.and_then(|leader| image.brokers.get(&leader.node)).map(|broker| &broker.registration) {
-            Some(old) if !old.knows_balance() => Err(Status::failed_precondition(format!(
-                "the controller, node {}, runs release {}, which has no balancer; upgrade all nodes first",
-                old.broker, old.version
-            ))),
-            _ => Ok(()),
         }
     }
 }

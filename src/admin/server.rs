@@ -23,14 +23,17 @@ use super::quorum::QuorumService;
 use super::quotas::QuotasService;
 use super::reassignments::ReassignmentsService;
 use super::records::service::RecordsService;
+use super::recovery::RecoveryService;
 use super::router::{AdminRouter, Page, Routes};
 use super::stop_check::StopCheck;
 use super::topics::TopicsService;
 use super::transactions::TransactionsService;
+use super::upgrade::UpgradeService;
 use futures::StreamExt;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::AdminParts;
 use highwater_backup::service::TierService;
+use highwater_cluster::recovery::recoverer::Recoverer;
 use highwater_config::node::ListenerConfig;
 use highwater_doctor::examiner::Examiner;
 use highwater_platform::network;
@@ -128,9 +131,9 @@ impl AdminPort {
 
     /// Starts the services. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics`
     /// are counted from this call on.
-    pub fn serve(self, parts: AdminParts) -> BoxFuture<(), io::Error> {
+    pub fn serve(self, parts: AdminParts, recoverer: Recoverer) -> BoxFuture<(), io::Error> {
         Box::pin(async move {
-            let router = services(Arc::new(parts), self.stop, self.ready).await?;
+            let router = services(Arc::new(parts), recoverer, self.stop, self.ready).await?;
             self.router.get_or_init(|| router);
             Ok(())
         })
@@ -139,6 +142,7 @@ impl AdminPort {
 
 async fn services(
     parts: Arc<AdminParts>,
+    recoverer: Recoverer,
     stop: watch::Receiver<bool>,
     ready: watch::Receiver<HealthState>,
 ) -> io::Result<AdminRouter> {
@@ -158,6 +162,8 @@ async fn services(
     let routes = Routes::new()
         .with(api::cluster_server::ClusterServer::new(ClusterService { parts: shared() }))
         .with(api::quorum_server::QuorumServer::new(QuorumService { parts: shared() }))
+        .with(api::recovery_server::RecoveryServer::new(RecoveryService(recoverer)))
+        .with(api::upgrade_server::UpgradeServer::new(UpgradeService { parts: shared() }))
         .with(api::topics_server::TopicsServer::new(TopicsService { parts: shared() }))
         .with(api::configs_server::ConfigsServer::new(ConfigsService { parts: shared() }))
         .with(api::quotas_server::QuotasServer::new(QuotasService { parts: shared() }))

@@ -31,7 +31,7 @@ pub fn of_submit(error: &SubmitError) -> Status {
         }
         SubmitError::Timeout(_) => Code::DeadlineExceeded,
         SubmitError::Unreachable(_) => Code::Unknown,
-        SubmitError::Refused(_) => Code::FailedPrecondition,
+        SubmitError::Refused(_) | SubmitError::NeedsLevel(_) => Code::FailedPrecondition,
     };
     Status::new(code, error.to_string())
 }

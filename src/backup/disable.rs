@@ -12,6 +12,7 @@ use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::Feature;
 use highwater_proto::admin::{DescribeCopiesRequest, DisableTierRequest, DisableTierResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(crate) async fn run(
             if has_asked {
                 return Err(refused(format!("{DOWNLOAD} was unset meanwhile, so topic {name} stays tiered")));
             }
-            check_releases(&image)?;
+            check_level(&image)?;
             configure(&cluster, &name, &[(DOWNLOAD.name(), Some("true"))]).await?;
         }
         has_asked = true;
@@ -63,11 +64,8 @@ pub(crate) async fn run(
     }
 }
 
-fn check_releases(image: &Image) -> Result<(), Status> {
-    match image.brokers.iter().find(|(_, broker)| broker.registration.release() < Some((0, 5))) {
-        Some((id, _)) => Err(refused(format!("broker {id} runs a release before 0.5; upgrade all nodes first"))),
-        None => Ok(()),
-    }
+fn check_level(image: &Image) -> Result<(), Status> {
+    image.require(Feature::TierDownload).map_err(refused)
 }
 
 /// Asks each replica whether its log begins at the partition's log start.

@@ -18,6 +18,7 @@ use highwater_ids::TopicId;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::topic_names::{SimilarNames, check_name};
 use highwater_platform::{clock, random};
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
@@ -157,7 +158,8 @@ async fn find_topic(
 
 /// Checks that this cluster can create the one topic of `contents`.
 async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) -> Result<(), Status> {
-    let (image, peers, topic) = (cluster.parts.image(), cluster.local.peers()?, &contents.topics[0]);
+    let (image, topic) = (cluster.parts.image(), &contents.topics[0]);
+    image.require(Feature::TopicRestore).map_err(refused)?;
     let not_owner =
         |status: Status| format!("only the bucket's owner can restore a single topic: {}", status.message());
     cluster.until_writable().await.map_err(not_owner).map_err(refused)?;
@@ -173,22 +175,6 @@ async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) 
         None => SimilarNames::new(&image).check(&topic.name).map_err(refused)?,
     }
     restore::partitions(contents, &image, replicas_max).map_err(refused)?;
-
-    // A node of release 0.4 could not read the command, and as the controller it would ignore the hold.
-    let members = cluster.parts.quorum.status().members;
-    for node in cluster.parts.nodes.all() {
-        let release = image.brokers.get(&node).map(|broker| broker.registration.release());
-        let is_voter = members.iter().any(|member| member.node.node == node && member.voter);
-        if release.map_or(!is_voter, |release| release >= Some((0, 5))) {
-            continue;
-        }
-        let problem = match peers.saved_configs(node).await {
-            Ok(Some(_)) => continue,
-            Ok(None) => "runs a release before 0.5; upgrade all nodes first".to_string(),
-            Err(error) => format!("does not tell its release ({error}); start it, or remove it"),
-        };
-        return Err(refused(format!("cannot restore a single topic while node {node} {problem}")));
-    }
     Ok(())
 }
 

@@ -36,6 +36,12 @@ pub enum BrokerError {
          forgotten. Move the whole data folder aside; the node then joins again under a new identity"
     )]
     MetadataLost { path: PathBuf, cluster: ClusterId },
+    #[error(
+        "this node was called lost: {why}. It must neither vote nor serve with {path} again. Its logs are kept, and may \
+         hold records that the cluster lacks; `highwater log dump` reads them. Move the whole data folder aside, and \
+         those of log_dirs; the node then joins again, empty"
+    )]
+    Retired { path: PathBuf, why: String },
     #[error("the {listener} listener cannot bind {address}: {cause}; is another process (or node) using the port?")]
     Port { listener: String, address: String, cause: io::Error },
     #[error("'{address}' of the {listener} listener is not host:port with a port from 1 to 65535")]

@@ -8,14 +8,19 @@
 //!            clean-stop   exists only between a clean stop and the next start
 //!            running      exists from the opening of the logs until a stop is asked for
 //!            crashes      the times of recent starts that found `running`
+//!            retired      a recovery has called this node lost, so no node starts here again
+//!            dissolved    the next start forgets the empty cluster that this controller has formed by mistake
 //! ```
 
 use super::error::BrokerError;
 use super::format::Format;
 use highwater_ids::*;
+use highwater_log::disk::folder_set::known;
 use highwater_log::error::FolderError;
+use highwater_metadata::levels::Level;
 use highwater_platform::{disk, random};
 use highwater_telemetry::health::Health;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,6 +28,8 @@ use std::time::Duration;
 
 const IDENTITY: &str = "meta.json";
 const CLEAN_STOP: &str = "clean-stop";
+const RETIRED: &str = "retired";
+const DISSOLVED: &str = "dissolved";
 const FULL_DISK_RETRY_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +48,8 @@ struct FormatOnly {
 /// The locked data folder. The lock is released when this value is dropped.
 pub(crate) struct DataFolder {
     path: PathBuf,
-    identity: Identity,
+    /// The identity as it is stored, and whether a journal may hold records.
+    stored: Mutex<(Identity, bool)>,
     /// Whether the marker of a clean stop existed when this process started.
     clean_stop: bool,
     _lock: disk::FolderLock,
@@ -60,13 +68,26 @@ impl DataFolder {
             Some(bytes) => read_identity(path, node, &bytes)?,
             None => {
                 let directory_id = DirectoryId(random::uuid());
-                let fresh = Identity { version: Format::PLAIN, node_id: node, directory_id, cluster_id: None };
+                let fresh =
+                    Identity { version: Format::of_new_directory(), node_id: node, directory_id, cluster_id: None };
                 write_identity(path, &fresh).map_err(failed)?;
                 fresh
             }
         };
+        if let Some(why) = disk::read_file(&path.join(RETIRED)).map_err(failed)? {
+            return Err(BrokerError::Retired {
+                path: path.to_path_buf(),
+                why: String::from_utf8_lossy(&why).trim().to_string(),
+            });
+        }
+        let has_journal = identity.version != Format::Number(1);
         let clean_stop = disk::read_file(&path.join(CLEAN_STOP)).map_err(failed)?.is_some();
-        Ok(DataFolder { path: path.to_path_buf(), identity, clean_stop, _lock: lock })
+        Ok(DataFolder {
+            path: path.to_path_buf(),
+            stored: Mutex::new((identity, has_journal)),
+            clean_stop,
+            _lock: lock,
+        })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -78,11 +99,11 @@ impl DataFolder {
     }
 
     pub(crate) fn directory_id(&self) -> DirectoryId {
-        self.identity.directory_id
+        self.stored.lock().0.directory_id
     }
 
     pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
-        self.identity.cluster_id
+        self.stored.lock().0.cluster_id
     }
 
     pub(crate) fn was_clean(&self) -> bool {
@@ -91,21 +112,66 @@ impl DataFolder {
 
     /// Stores the id of the cluster that the folder belongs to. Call this only once the quorum holds metadata, because
     /// a folder with a cluster id and no metadata counts as having lost it.
-    pub(crate) fn remember_cluster(&mut self, cluster: ClusterId) -> Result<(), BrokerError> {
-        self.store(Identity { cluster_id: Some(cluster), ..self.identity.clone() })
+    pub(crate) fn remember_cluster(&self, cluster: ClusterId) -> Result<(), BrokerError> {
+        self.store(|identity, _| identity.cluster_id = Some(cluster))
     }
 
-    /// Stores the folder's format, durably.
-    pub(crate) fn set_format(&mut self, version: Format) -> Result<(), BrokerError> {
-        self.store(Identity { version, ..self.identity.clone() })
+    /// Stores in the format whether a journal may hold records.
+    pub(crate) fn set_journal(&self, has_journal: bool) -> Result<(), BrokerError> {
+        self.store(|identity, stored| {
+            *stored = has_journal;
+            identity.version = Format::of(identity.version.needed_level(), has_journal);
+        })
     }
 
-    fn store(&mut self, identity: Identity) -> Result<(), BrokerError> {
-        if identity != self.identity {
+    pub(crate) fn needed_level(&self) -> Level {
+        self.stored.lock().0.version.needed_level()
+    }
+
+    /// Stores in the format which feature level a release needs to open the folder.
+    pub(crate) fn set_needed_level(&self, level: Level) -> Result<(), BrokerError> {
+        self.store(|identity, has_journal| identity.version = Format::of(level, *has_journal))
+    }
+
+    /// Changes the identity, durably.
+    fn store(&self, change: impl FnOnce(&mut Identity, &mut bool)) -> Result<(), BrokerError> {
+        let mut stored = self.stored.lock();
+        let (mut identity, mut has_journal) = stored.clone();
+        change(&mut identity, &mut has_journal);
+        if identity != stored.0 {
             write_identity(&self.path, &identity).map_err(|source| self.failed(source))?;
-            self.identity = identity;
         }
+        *stored = (identity, has_journal);
         Ok(())
+    }
+
+    /// Keeps every later process from using the folder. Returns the error that they end with.
+    pub(crate) fn retire(&self, why: String) -> BrokerError {
+        if let Err(error) = disk::write_atomic(&self.path.join(RETIRED), format!("{why}\n").as_bytes()) {
+            logging::warn!(%error, "cannot mark the data folder as retired; the next start asks the other nodes again");
+        }
+        BrokerError::Retired { path: self.path.clone(), why }
+    }
+
+    /// Makes the next start begin as an empty node.
+    pub(crate) fn dissolve(&self) -> Result<(), BrokerError> {
+        disk::write_atomic(&self.path.join(DISSOLVED), b"").map_err(|source| self.failed(source))
+    }
+
+    /// Forgets the cluster if the last process asked for that. The marker goes last, so a crash repeats the work.
+    pub(crate) fn finish_dissolving(&self, log_folders: &[PathBuf]) -> Result<(), BrokerError> {
+        let marker = self.path.join(DISSOLVED);
+        if !disk::exists(&marker) {
+            return Ok(());
+        }
+        let forgotten =
+            disk::remove_dir_all(&self.metadata()).and_then(|()| known::forget_all(&self.path, log_folders));
+        forgotten.map_err(|source| self.failed(source))?;
+        self.store(|identity, _| {
+            (identity.directory_id, identity.cluster_id) = (DirectoryId(random::uuid()), None);
+            identity.version = Format::of_new_directory();
+        })?;
+        disk::remove_file(&marker).and_then(|()| disk::sync_dir(&self.path)).map_err(|source| self.failed(source))
     }
 
     /// Removes the marker of a clean stop, so that a crash from now on counts as an unclean one. This is durable before
@@ -172,7 +238,7 @@ mod tests {
     fn an_identity_outlives_the_process_and_a_wiped_folder_has_another() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("data");
-        let mut folder = DataFolder::open(&path, BrokerId(1)).unwrap();
+        let folder = DataFolder::open(&path, BrokerId(1)).unwrap();
         let first = folder.directory_id();
         assert!(matches!(DataFolder::open(&path, BrokerId(1)), Err(BrokerError::FolderInUse { .. })));
         let cluster = ClusterId(random::uuid());
@@ -191,7 +257,7 @@ mod tests {
     #[test]
     fn a_failed_write_is_repeated_by_the_next_call() {
         let root = tempfile::tempdir().unwrap();
-        let mut folder = DataFolder::open(root.path(), BrokerId(1)).unwrap();
+        let folder = DataFolder::open(root.path(), BrokerId(1)).unwrap();
         let (cluster, identity) = (ClusterId(random::uuid()), root.path().join(IDENTITY));
         disk::remove_file(&identity).unwrap();
         disk::create_dir_all_durable(&identity.join("in the way")).unwrap();
@@ -239,7 +305,7 @@ mod tests {
     #[test]
     fn a_newer_format_is_refused_with_its_advice() {
         let root = tempfile::tempdir().unwrap();
-        for (version, advice) in [("9", "start the release that wrote it"), (r#""3: stop it twice""#, "stop it twice")]
+        for (version, advice) in [("9", "start the release that wrote it"), (r#""8: stop it twice""#, "stop it twice")]
         {
             disk::write_atomic(&root.path().join(IDENTITY), format!(r#"{{"version":{version}}}"#).as_bytes()).unwrap();
             let refusal = DataFolder::open(root.path(), BrokerId(1)).err().unwrap().to_string();

@@ -5,6 +5,7 @@
 //!            ├→ starting: quorum ─→ cluster port ─→ form or join ─→ logs ─→ admin port ─→ registration ─→ session
 //!            │             ─→ groups ─→ replica port ─→ unfenced ─→ Kafka ports ─→ ready
 //!            ├→ node::supervise: the disk, the quorum and the session, until a signal
+//!            │             a node with the order of a recovery stops before the registration, and takes part in that
 //!            └→ stopping: hand over leaders ─→ close ports ─→ close logs ─→ fence self ─→ quorum ─→ clean-stop marker
 //! ```
 //!
@@ -15,6 +16,7 @@
 mod client_ports;
 mod crashes;
 mod declared_topics;
+mod directory_format;
 mod durability;
 mod error;
 mod folder;
@@ -27,4 +29,5 @@ mod registration;
 mod starting;
 mod stopping;
 
-pub use node::run;
+pub use error::BrokerError;
+pub use node::{Ended, run};

@@ -3,6 +3,7 @@
 use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::parts::StartedParts;
+use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_telemetry::health::Health;
@@ -16,42 +17,60 @@ use tokio::sync::watch;
 /// and its leaders move to replicas on working disks.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How a node has ended without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    Stopped,
+    /// A step of a recovery from a lost majority. The caller must run the node again, in a fresh process.
+    ForRestart,
+}
+
 /// Runs one node until `stop` resolves (on SIGTERM, for example), then stops it cleanly. An error means that the node
 /// did not start or must not go on, and that the process should end.
 pub fn run(
     config: NodeConfig,
     health: Health,
     stop: LocalBoxFuture<'_, ()>,
-) -> LocalBoxFuture<'_, Result<(), BrokerError>> {
+) -> LocalBoxFuture<'_, Result<Ended, BrokerError>> {
     Box::pin(run_node(config, health, stop))
 }
 
-async fn run_node(config: NodeConfig, health: Health, stop: LocalBoxFuture<'_, ()>) -> Result<(), BrokerError> {
+async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'_, ()>) -> Result<Ended, BrokerError> {
     let config = Arc::new(config);
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
+    folder.finish_dissolving(config.log_folders())?;
     let mut parts = StartedParts::new(config, folder, health)?;
-    let fatal = parts.fatal.subscribe();
+    let (fatal, ending) = (parts.fatal.subscribe(), parts.ending.subscribe());
     let result = {
         let serving = async {
             parts.start().await?;
             supervise(&mut parts).await
         };
         tokio::select! {
-            result = serving => result,
-            why = quorum_failure(fatal) => Err(BrokerError::QuorumFailed(why)),
-            () = stop => Ok(()),
+            biased;
+            () = &mut stop => Ok(None),
+            ending = once_set(ending) => Ok(Some(ending)),
+            why = once_set(fatal) => Err(BrokerError::QuorumFailed(why)),
+            result = serving => result.map(|()| None),
         }
     };
-    match &result {
-        Ok(()) => parts.stop().await,
+    match result {
+        Ok(None) => {
+            parts.stop().await;
+            Ok(Ended::Stopped)
+        }
+        Ok(Some(ending)) => {
+            parts.end_for_recovery(ending).await?;
+            Ok(if stop.now_or_never().is_some() { Ended::Stopped } else { Ended::ForRestart })
+        }
         // End at once, uncleanly: a failed quorum cannot hand leaders over, and a node that failed to start leads
         // nothing.
         Err(error) => {
             parts.health.stopping(error.to_string());
             parts.abandon().await;
+            Err(error)
         }
     }
-    result
 }
 
 /// Keeps the node's health up to date while the node runs: ready, out of touch or fenced. Returns when the disk or the
@@ -81,10 +100,10 @@ async fn supervise(parts: &mut StartedParts) -> Result<(), BrokerError> {
     }
 }
 
-/// Resolves with the reason when the quorum fails.
-async fn quorum_failure(mut fatal: watch::Receiver<Option<String>>) -> String {
-    match fatal.wait_for(Option::is_some).await.map(|why| why.clone()) {
-        Ok(why) => why.unwrap_or_default(),
-        Err(_) => std::future::pending().await,
+/// Resolves with the value once there is one.
+async fn once_set<T: Clone>(mut watched: watch::Receiver<Option<T>>) -> T {
+    match watched.wait_for(Option::is_some).await.ok().and_then(|value| value.clone()) {
+        Some(value) => value,
+        None => std::future::pending().await,
     }
 }

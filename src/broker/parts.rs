@@ -3,8 +3,8 @@
 use super::client_ports::ClientPorts;
 use super::error::BrokerError;
 use super::folder::DataFolder;
-use super::format::Format;
 use highwater_cluster::node::ClusterMember;
+use highwater_cluster::recovery::recoverer::Ending;
 use highwater_cluster::session;
 use highwater_cluster::states::LocalReplicas;
 use highwater_config::node::NodeConfig;
@@ -30,7 +30,7 @@ use tokio::task::JoinHandle;
 pub(crate) struct StartedParts {
     pub config: Arc<NodeConfig>,
     pub tls: Arc<NodeTls>,
-    pub folder: DataFolder,
+    pub folder: Arc<DataFolder>,
     /// Free space on the file system of the data folder.
     pub free_space: Arc<FreeSpace>,
     pub health: Health,
@@ -51,6 +51,8 @@ pub(crate) struct StartedParts {
     pub epoch: watch::Sender<BrokerEpoch>,
     /// The reason why the quorum failed, if it did.
     pub fatal: watch::Sender<Option<String>>,
+    /// The reason why a recovery from a lost majority ends this process.
+    pub ending: watch::Sender<Option<Ending>>,
     pub cluster: Option<ClusterParts>,
     /// The same partitions as `local_partitions`, for requests from other nodes.
     pub replicas: LocalReplicas,
@@ -86,7 +88,7 @@ impl StartedParts {
             replicas: LocalReplicas::new(&config.kafka),
             config,
             free_space: FreeSpace::of(folder.path()),
-            folder,
+            folder: Arc::new(folder),
             health,
             control: SideRuntime::start("control").map_err(BrokerError::Runtime)?,
             control_stop: watch::Sender::new(false),
@@ -96,6 +98,7 @@ impl StartedParts {
             logs_open: watch::Sender::new(false),
             epoch: watch::Sender::new(session::NOT_REGISTERED),
             fatal: watch::Sender::new(None),
+            ending: watch::Sender::new(None),
             cluster: None,
             local_partitions: None,
             log_folders: None,
@@ -111,7 +114,7 @@ impl StartedParts {
     /// because the node must serve meanwhile. Flushes then sync their segments, until a later call succeeds.
     pub(crate) fn start_journals(&mut self) -> Result<(), BrokerError> {
         let Some(folders) = self.log_folders.as_ref().filter(|_| !self.are_journals_started) else { return Ok(()) };
-        match self.folder.set_format(Format::with_journal()) {
+        match self.folder.set_journal(true) {
             Err(BrokerError::Folder { source, .. }) if disk::is_transient(&source) => return Ok(()),
             stored => stored?,
         }

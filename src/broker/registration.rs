@@ -6,6 +6,7 @@ use highwater_config::node::{ListenerConfig, NodeConfig};
 use highwater_ids::*;
 use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::command::{BrokerRegistration, Endpoint};
+use highwater_metadata::levels;
 use highwater_platform::{disk, random};
 
 /// A registration that lacks one fact: whether the log folder has lost data. It can be sent only after
@@ -13,6 +14,10 @@ use highwater_platform::{disk, random};
 pub(crate) struct UnfinishedRegistration(BrokerRegistration);
 
 impl UnfinishedRegistration {
+    pub(crate) fn boot_id(&self) -> String {
+        self.0.boot_id.clone()
+    }
+
     /// Completes the registration. It reports a loss of all replicas (replication.md, rule 19). If only some log
     /// folders are lost, their replicas are reported one by one afterwards.
     pub(crate) fn complete(self, logs: &FolderSet) -> BrokerRegistration {
@@ -36,7 +41,7 @@ pub(crate) fn registration(config: &NodeConfig, folder: &DataFolder) -> Result<U
         cluster_endpoint: endpoint(&config.cluster_listener)?,
         admin_endpoint: endpoint(&config.admin_listener)?,
         rack: config.rack.clone(),
-        version: env!("CARGO_PKG_VERSION").to_string(),
+        version: levels::own_version(),
     }))
 }
 

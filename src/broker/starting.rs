@@ -1,6 +1,7 @@
 //! Starts the parts of a node, from the lowest floor up.
 
 use super::client_ports::ClientPorts;
+use super::directory_format::StoredFormat;
 use super::error::{BrokerError, port_error};
 use super::mirrored_groups::CoordinatedGroups;
 use super::parts::{ClusterParts, StartedParts};
@@ -13,8 +14,10 @@ use highwater_admin_context::parts::{AdminParts, LocalTransactions, TransactionP
 use highwater_client::peers;
 use highwater_client_metrics::collector::Collector;
 use highwater_cluster::channel::Channel;
+use highwater_cluster::format_guard::FormatGuard;
 use highwater_cluster::isolation::IsolationWatch;
 use highwater_cluster::node::ClusterMember;
+use highwater_cluster::recovery::recoverer::{Recoverer, RecovererParts};
 use highwater_cluster::session::{self, SessionParts};
 use highwater_cluster::states::ReplicaClient;
 use highwater_cluster::{formation, joining, refill, server, share_loads};
@@ -77,7 +80,8 @@ impl StartedParts {
         let protection = Protection::load(&self.config, self.tls.clone())?;
         let audit = protection.audit_log();
         let admin_port = self.open_admin_port(protection).await?;
-        let (node, controller, replica_client) = self.start_quorum().await?;
+        let (recoverer, controller, replica_client) = self.start_quorum(registration.boot_id()).await?;
+        let node = recoverer.node.clone();
         let (log_ends, share_leaders) = (replica_client.clone(), ReplicaClient::clone(&replica_client));
         let (watched, fatal) = (node.quorum.clone(), self.fatal.clone());
         self.control.handle().spawn(async move { fatal.send_replace(Some(watched.fatal().await)) });
@@ -91,7 +95,11 @@ impl StartedParts {
         self.cluster = Some(ClusterParts { node: node.clone(), channel: channel.clone() });
 
         self.health.starting("forming or joining the cluster");
+        recoverer.greet_members().await;
         self.form(&node).await?;
+        let guarding =
+            recoverer.format.clone().run(node.quorum.clone(), channel.clone(), self.control_stop.subscribe());
+        self.control.handle().spawn(guarding);
         let bucket_keeper = self.start_bucket(&node.quorum, replica_client.clone());
 
         self.health.starting("opening the logs");
@@ -125,7 +133,14 @@ impl StartedParts {
             tls: self.tls.clone(),
             config: self.config.clone(),
         };
-        admin_port.serve(parts).await.map_err(|source| port_error(&self.config.admin_listener, source))?;
+        admin_port
+            .serve(parts, recoverer.clone())
+            .await
+            .map_err(|source| port_error(&self.config.admin_listener, source))?;
+        if node.quorum.is_frozen() {
+            self.health.starting("recovering from a lost majority");
+            match recoverer.run_frozen().await {}
+        }
         if !self.config.is_broker {
             self.health.ready();
             return Ok(());
@@ -249,7 +264,10 @@ impl StartedParts {
     }
 
     /// Starts the quorum and the cluster port on the control runtime.
-    async fn start_quorum(&self) -> Result<(ClusterMember, Arc<Controller>, Arc<ReplicaClient>), BrokerError> {
+    async fn start_quorum(
+        &self,
+        boot_id: String,
+    ) -> Result<(Recoverer, Arc<Controller>, Arc<ReplicaClient>), BrokerError> {
         let me = RaftNodeId { node: self.config.node_id, directory: self.folder.directory_id() };
         let (dir, cluster_id, free_space) = (self.folder.metadata(), self.folder.cluster_id(), self.free_space.clone());
         let quorum_config = QuorumConfig { dir, me, cluster_id, free_space, connector: self.tls.node_connector() };
@@ -258,6 +276,8 @@ impl StartedParts {
         let remembered = self.folder.cluster_id();
         let replicas = self.replicas.clone();
         let path = self.folder.path().to_path_buf();
+        let format = FormatGuard::new(Arc::new(StoredFormat::new(self.folder.clone())));
+        let (health, ending, clean_stop) = (self.health.clone(), self.ending.clone(), self.folder.was_clean());
         let started = self.control.run(async move {
             let (quorum, raft) = Quorum::start(quorum_config).await?;
             let initialized = quorum.is_initialized().await.map_err(|e| BrokerError::QuorumFailed(e.to_string()))?;
@@ -271,19 +291,22 @@ impl StartedParts {
             let listener = &config.cluster_listener;
             let failed = |source| port_error(listener, source);
             let socket = network::listen(&listener.bind).await.map_err(failed)?;
-            server::start((socket, acceptor), raft, node.clone(), controller.clone(), replicas, timing, stop)
+            let parts =
+                RecovererParts { node, config: config.clone(), replicas, format, health, boot_id, clean_stop, ending };
+            let recoverer = Recoverer::new(parts);
+            server::start((socket, acceptor), raft, recoverer.clone(), controller.clone(), timing, stop)
                 .map_err(failed)?;
-            Ok((node, controller, replica_client))
+            Ok((recoverer, controller, replica_client))
         });
         started.await.ok_or_else(stopped_early)?
     }
 
     /// Forms a cluster or joins the existing one, and stores its id in the folder.
     async fn form(&mut self, node: &ClusterMember) -> Result<(), BrokerError> {
-        let (forming, config) = (node.clone(), self.config.clone());
-        let formed = self.control.run(async move { formation::form(&forming, &config).await });
+        let (forming, config, health) = (node.clone(), self.config.clone(), self.health.clone());
+        let formed = self.control.run(async move { formation::form(&forming, &config, &health).await });
         let (cluster, lost) = formed.await.ok_or_else(stopped_early)??;
-        let (folder, health) = (&mut self.folder, &self.health);
+        let (folder, health) = (&self.folder, &self.health);
         folder::retry_while_full(health, async || folder.remember_cluster(cluster)).await?;
         let stop = || self.control_stop.subscribe();
         self.control.handle().spawn(joining::announce(node.clone(), self.config.clone(), stop()));
@@ -308,7 +331,11 @@ impl StartedParts {
     ) -> Result<(LocalPartitions, FolderSet), BrokerError> {
         let crashes_ms = super::crashes::note_start(self.folder.path());
         self.folder.begin_use()?;
+        let image = quorum.image();
+        let registered = image.brokers.get(&self.config.node_id).map(|broker| broker.registration.directory);
         let config = FolderSetConfig {
+            recovery: image.lineage().recovery,
+            is_registered: registered == Some(self.folder.directory_id()),
             data_dir: self.folder.path().to_path_buf(),
             folders: self.config.log_folders().to_vec(),
             node: self.config.node_id,

@@ -2,9 +2,10 @@
 //! clean stop is written last (replication.md, rule 17).
 
 use super::client_ports::close_ports;
+use super::error::BrokerError;
 use super::folder::DataFolder;
-use super::format::Format;
 use super::parts::StartedParts;
+use highwater_cluster::recovery::recoverer::Ending;
 use highwater_cluster::session;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -12,8 +13,10 @@ use highwater_log::disk::flusher_set::FlusherSet;
 use highwater_log::disk::folder::LogFolder;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{ControllerChannel, Intent};
+use highwater_metadata::levels::Level;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::threads;
+use highwater_replica::survey::LogUse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
@@ -26,16 +29,35 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl StartedParts {
     /// Stops the started parts in reverse order.
-    pub(crate) async fn stop(mut self) {
+    pub(crate) async fn stop(self) {
         self.health.stopping("handing over leaders");
         self.wants_shutdown.send_replace(true);
-        let me = self.config.node_id;
-        let epoch = *self.epoch.borrow();
-        let registered = epoch != session::NOT_REGISTERED;
-        if let (Some(cluster), true) = (&self.cluster, registered) {
-            hand_over(&cluster.node.quorum, &cluster.channel, me, epoch).await;
+        let epoch = Some(*self.epoch.borrow()).filter(|epoch| *epoch != session::NOT_REGISTERED);
+        if let (Some(cluster), Some(epoch)) = (&self.cluster, epoch) {
+            hand_over(&cluster.node.quorum, &cluster.channel, self.config.node_id, epoch).await;
         }
         self.health.stopping("closing ports and logs");
+        self.close(epoch, false).await;
+    }
+
+    /// Stops without a word to the controller, because there is none that this node may talk to.
+    pub(crate) async fn end_for_recovery(self, ending: Ending) -> Result<(), BrokerError> {
+        let outcome = match ending.clone() {
+            Ending::Restart { .. } => Ok(()),
+            Ending::Dissolve => self.folder.dissolve(),
+            Ending::Retire(why) => Err(self.folder.retire(why)),
+        };
+        match outcome {
+            // A service manager that heard of a stop would end the restarted process too.
+            Ok(()) => self.health.starting("restarting, for a recovery of the cluster"),
+            Err(_) => self.health.stopping("this node must not go on; closing ports and logs"),
+        }
+        self.close(None, ending == Ending::Restart { has_recovered: true }).await;
+        outcome
+    }
+
+    /// `epoch` is the registration to fence. `has_recovered` says that a recovery has judged the logs as they are now.
+    async fn close(self, epoch: Option<BrokerEpoch>, has_recovered: bool) {
         super::crashes::note_stop(self.folder.path());
         self.ports_stop.send_replace(true);
         close_ports(self.client_ports.map(|mut ports| ports.stop()).unwrap_or_default()).await;
@@ -44,12 +66,21 @@ impl StartedParts {
         if let Some(task) = self.local_partitions_task {
             let _ = task.await;
         }
-        // A log that was never opened is still in the state that the last run left. In that case write no marker.
+        // A log that was never opened is still in the state that the last run left. It needs the marker only if it had one.
         let mut closed = false;
         if let Some(local_partitions) = self.local_partitions {
-            let flusher = self.flusher;
+            let (flusher, was_clean, log_use) =
+                (self.flusher, self.folder.was_clean(), local_partitions.end_surveys().await);
             let closing = threads::spawn_blocking(move || {
-                let closed = local_partitions.close();
+                let closed = match log_use {
+                    LogUse::Served => local_partitions.close(),
+                    LogUse::Untouched => was_clean,
+                    // Until a recovery has taken note of a lost page cache or disk, the next start must tell of it too.
+                    LogUse::Surveyed { are_closed, .. } if has_recovered => {
+                        are_closed && local_partitions.folders().forget_loss()
+                    }
+                    LogUse::Surveyed { are_closed, .. } => are_closed && was_clean,
+                };
                 flusher.inspect(FlusherSet::stop);
                 for error in local_partitions.folders().online().filter_map(|folder| folder.stop_journal().err()) {
                     logging::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
@@ -58,8 +89,8 @@ impl StartedParts {
             });
             closed = closing.await.unwrap_or(false);
         }
-        if let (Some(cluster), true) = (&self.cluster, registered) {
-            fence_self(&cluster.channel, me, epoch).await;
+        if let (Some(cluster), Some(epoch)) = (&self.cluster, epoch) {
+            fence_self(&cluster.channel, self.config.node_id, epoch).await;
         }
         self.control_stop.send_replace(true);
         if let Some(cluster) = self.cluster {
@@ -67,7 +98,7 @@ impl StartedParts {
             let _ = self.control.run(async move { quorum.shutdown().await }).await;
         }
         self.control.stop().await;
-        admit_older_releases(&self.config, &mut self.folder);
+        admit_older_releases(&self.config, &self.folder);
         if closed && let Err(error) = self.folder.end_use() {
             logging::warn!(%error, "cannot mark this stop as clean; the next start will recover the logs");
         }
@@ -85,13 +116,15 @@ impl StartedParts {
 }
 
 /// Lowers the format of the data folder, unless a journal is left.
-fn admit_older_releases(config: &NodeConfig, folder: &mut DataFolder) {
+fn admit_older_releases(config: &NodeConfig, folder: &DataFolder) {
     if let Some(directory) = config.log_folders().iter().find(|path| LogFolder::has_journal(path)) {
-        logging::warn!(
-            directory = %directory.display(),
-            "a journal is left, so older releases refuse this node's data; before a rollback, start and stop it again"
-        );
-    } else if let Err(error) = folder.set_format(Format::PLAIN) {
+        if folder.needed_level() <= Level::UNANNOUNCED_MAX {
+            logging::warn!(
+                directory = %directory.display(),
+                "a journal is left, so older releases refuse this node's data; before a rollback, start and stop it again"
+            );
+        }
+    } else if let Err(error) = folder.set_journal(false) {
         logging::warn!(%error, "older releases refuse this node's data; before a rollback, start and stop it again");
     }
 }

@@ -13,7 +13,7 @@ use highwater_proto::admin::{
 };
 use serde_json::json;
 use std::io::IsTerminal;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// After this many failed calls in a row, `apply` stops watching.
 const FAILURES_MAX: u32 = 10;
@@ -77,10 +77,6 @@ pub async fn run(balance: Balance, access: &ClusterAccess, format: Format) -> an
 }
 
 fn balance_error(status: Status) -> anyhow::Error {
-    // An older controller cannot decode the request. One without a broker has registered no release to tell by.
-    if status.code() == Code::FailedPrecondition && status.message().starts_with("malformed data") {
-        return anyhow::anyhow!("the controller runs a release without a balancer; upgrade all nodes first");
-    }
     call_error_or_upgrade(status, "the node runs a release without a balancer; upgrade all nodes first")
 }
 

@@ -1,5 +1,6 @@
 //! Sends requests to the replica ports of brokers, in a version that the broker has said it serves.
 
+use super::broker_name;
 use super::connection::{ClientError, Connection, Pool};
 use highwater_ids::{BrokerEpoch, BrokerId};
 use highwater_metadata::image::Image;
@@ -13,7 +14,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-const CLIENT_ID: &str = "highwater-broker";
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another broker may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,7 +69,8 @@ impl Peers {
                     Err(_) => drop(self.idle.lock().remove(&broker)),
                 }
             }
-            let mut connection = Connection::open_with(&self.connector, &address, CLIENT_ID, DIAL_TIMEOUT).await?;
+            let client_id = broker_name::of(broker_name::COORDINATOR, &self.image());
+            let mut connection = Connection::open_with(&self.connector, &address, &client_id, DIAL_TIMEOUT).await?;
             connection.negotiate(DIAL_TIMEOUT).await?;
             self.call_on(broker, connection, &versions, request).await
         };

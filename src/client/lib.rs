@@ -15,6 +15,7 @@
 
 pub mod any_broker;
 pub mod batcher;
+pub mod broker_name;
 pub mod connection;
 pub mod consumer;
 mod dialer;

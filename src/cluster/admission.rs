@@ -3,9 +3,12 @@
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use highwater_client::peers::{self, is_from};
+use highwater_controller::controller::Controller;
+use highwater_controller::error::ControllerError;
 use highwater_ids::*;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Level;
 use highwater_metadata::quorum::error::MembershipError;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::raft::types::RaftNodeId;
@@ -18,7 +21,7 @@ use tonic::Status;
 /// Admits a node as a learner, or updates the address of a member. Safe to repeat.
 pub(crate) async fn join(
     node: &ClusterMember,
-    sessions: &Sessions,
+    (controller, sessions): (&Controller, &Sessions),
     request: JoinRequest,
 ) -> Result<JoinAnswer, Status> {
     let joiner =
@@ -26,7 +29,12 @@ pub(crate) async fn join(
     // Read the earlier folders of this node id before anything changes.
     let (lost_voter, lost_broker) = lost_folders(&node.quorum.status().members, &node.quorum.image(), joiner);
     let text = |directory: Option<DirectoryId>| directory.map(|id| id.to_string()).unwrap_or_default();
-    let outcome = admit(node, sessions, request, joiner).await?;
+    // The level of a broker that announces none is checked again when it registers.
+    let outcome = match controller.admit_release(joiner.node, request.levels, Level::UNANNOUNCED_MAX).await {
+        Ok(_level_stays) => admit(node, sessions, request, joiner).await?,
+        Err(ControllerError::NotController(_)) => Outcome::NotController(node.not_controller()),
+        Err(error) => Outcome::Refused(error.to_string()),
+    };
     Ok(JoinAnswer {
         cluster_id: node.cluster.text(),
         outcome: Some(outcome),

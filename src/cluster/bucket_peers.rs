@@ -1,5 +1,5 @@
-//! Exchanges the facts that the controller needs for the bucket: the offsets of groups, log ends, and the releases
-//! and configs of nodes.
+//! Exchanges the facts that the controller needs for the bucket: the offsets of groups, log ends, and the configs
+//! of nodes.
 
 use super::states::{LocalReplicas, ReplicaClient};
 use futures::future::BoxFuture;
@@ -121,14 +121,6 @@ impl BucketPeers for ReplicaClient {
                 Ok(Err(status)) => Err(grpc_error::reason(&status)),
                 Err(_) => Err("no response".to_string()),
             }
-        })
-    }
-
-    fn knows_tiers(&self, address: String) -> BoxFuture<'static, Result<bool, String>> {
-        let (connector, cluster_id) = (self.connector(), self.cluster_id());
-        Box::pin(async move {
-            let described = peers::describe(&connector, &address, cluster_id).await;
-            described.map(|node| !node.version.is_empty()).map_err(|status| grpc_error::reason(&status))
         })
     }
 

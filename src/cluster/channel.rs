@@ -4,11 +4,9 @@ use super::confirmation::{CONFIRMATION_WAIT, Change, Confirmation};
 use super::node::ClusterMember;
 use super::split;
 use super::states::LocalReplicas;
-use super::upgrade_gate;
 use highwater_client::peers;
 use highwater_controller::controller::Controller;
 use highwater_controller::error::{ControllerError, PROPOSE_TIMEOUT};
-use highwater_controller::releases;
 use highwater_ids::RaftIndex;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
 use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message};
@@ -63,7 +61,7 @@ fn next(attempt: Attempt, idempotent: bool) -> Next {
 /// whole intent.
 fn after_committed_parts(error: SubmitError) -> SubmitError {
     match error {
-        SubmitError::NoController | SubmitError::Refused(_) => {
+        SubmitError::NoController | SubmitError::Refused(_) | SubmitError::NeedsLevel(_) => {
             SubmitError::Unreachable(format!("a part of the request was carried out before this error: {error}"))
         }
         error @ (SubmitError::Timeout(_) | SubmitError::Unreachable(_) | SubmitError::Stopping) => error,
@@ -88,6 +86,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::DescribeQuorum
         | Intent::Barrier
         | Intent::EnableGroups(_)
+        | Intent::Upgrade(_)
         | Intent::ChangeMirrors(_)
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
@@ -148,12 +147,8 @@ impl ControllerChannel for Channel {
 impl Inner {
     async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
         let (change, deadline) = (Change::of(&intent), clock::now() + timeout);
-        // The controller checks this too, but one of an older release could not even decode the intent.
-        if change == Some(Change::Access) {
-            releases::check_all_know_access(&self.node.quorum.image())
-                .map_err(|error| SubmitError::Refused(error.to_string()))?;
-        }
-        upgrade_gate::check(&self.node, &intent).await?;
+        // The controller checks this too, but one of an older release does not.
+        intent.feature().map_or(Ok(()), |feature| self.node.quorum.image().require(feature))?;
         let mut stop = self.stop.clone();
         let (index, answer) = tokio::select! {
             () = stopped(&mut stop) => return Err(SubmitError::Stopping),
@@ -273,9 +268,11 @@ impl Inner {
                 match status.code() {
                     _ if peers::never_sent(&status) => Attempt::NoEffect,
                     // These errors are returned before the controller handles the intent.
-                    tonic::Code::FailedPrecondition | tonic::Code::InvalidArgument => {
-                        Attempt::Refused(grpc_error::reason(&status))
-                    }
+                    tonic::Code::FailedPrecondition => Attempt::Refused(grpc_error::reason(&status)),
+                    tonic::Code::InvalidArgument => Attempt::Refused(format!(
+                        "the controller, node {}, runs an older release that lacks this request; upgrade all nodes first",
+                        leader.node
+                    )),
                     _ => Attempt::Unknown(grpc_error::reason(&status)),
                 }
             }

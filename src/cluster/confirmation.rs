@@ -9,6 +9,7 @@ use futures::future::join_all;
 use highwater_client::peers;
 use highwater_ids::{BrokerId, RaftIndex};
 use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::UpgradeRequest;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::address::host_and_port;
 use highwater_platform::tls::grpc::ChannelPool;
@@ -24,7 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The kind of a change that every broker confirms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Users, delegation tokens, ACLs or quotas. The image is enough for them.
+    /// Users, delegation tokens, ACLs, quotas or the feature level. The image is enough for them.
     Access,
     /// Topics or configs. The broker's replicas must have followed the image too.
     Topics,
@@ -33,7 +34,7 @@ pub(crate) enum Change {
 impl Change {
     pub(crate) fn of(intent: &Intent) -> Option<Change> {
         match intent {
-            Intent::ChangeAccess(_) => Some(Change::Access),
+            Intent::ChangeAccess(_) | Intent::Upgrade(UpgradeRequest::Finalize) => Some(Change::Access),
             Intent::CreateTopics { validate_only: false, .. }
             | Intent::CreatePartitions { validate_only: false, .. }
             | Intent::SetConfigs { validate_only: false, .. }

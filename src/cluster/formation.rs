@@ -3,6 +3,7 @@
 //! ```text
 //! metadata in the folder? ─ yes ─→ start
 //!      no: ask every listed controller
+//!        a member of a cluster has called one of them → join that cluster, once it has a controller
 //!        one belongs to a cluster ───────────────────→ join it (by its controller)
 //!        all answer, all empty, mine is the lowest id → initialize with all of them as voters
 //!        anything else ───────────────────────────────→ wait, and log the reason
@@ -17,7 +18,8 @@ use highwater_client::peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
 use highwater_metadata::raft::types::RaftNodeId;
-use highwater_platform::random;
+use highwater_platform::{clock, random};
+use highwater_telemetry::health::Health;
 use highwater_wire::grpc_error;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +30,8 @@ mod decision;
 
 /// Pause between two attempts.
 const LOOK_EVERY_MS: std::ops::Range<u64> = 150..300;
+/// The time in which the members of a cluster that has lost its controllers find a new one; see `recovery/greetings.rs`.
+const CALLS_COME_WITHIN: Duration = Duration::from_millis(400);
 /// Times that a node asks for its earlier folders, if it was admitted but never got the answer.
 const ASKED_AGAIN_MAX: u32 = 10;
 /// Looks without the cluster's metadata after which a node asks to join again.
@@ -45,16 +49,26 @@ pub enum FormationError {
     NoControllers,
 }
 
+/// The time after which a node reports why it cannot join.
+const JOINS_WITHIN: Duration = Duration::from_secs(2);
+
 /// Returns once this node belongs to a cluster and its image has the cluster's id. If the folder is new, also returns
 /// the earlier folders of this node id.
-pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterId, LostFolder), FormationError> {
+pub async fn form(
+    node: &ClusterMember,
+    config: &NodeConfig,
+    health: &Health,
+) -> Result<(ClusterId, LostFolder), FormationError> {
     if config.controllers.is_empty() && config.bootstrap_controllers.is_empty() {
         return Err(FormationError::NoControllers);
     }
     let mut addresses: BTreeMap<BrokerId, String> = config.controllers.iter().cloned().collect();
     let mut report = WaitLogger::default();
-    let mut lost = LostFolder::default();
+    let (mut lost, mut failing_since) = (LostFolder::default(), None);
     let (mut ask_again, mut empty_looks) = (AskAgain::default(), 0u32);
+    if config.is_controller && node.cluster.known().is_none() {
+        wait_for_calls(node).await;
+    }
     loop {
         let initialized = node.quorum.is_initialized().await.map_err(|e| FormationError::Quorum(e.to_string()))?;
         if initialized {
@@ -83,23 +97,26 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
             }
         } else {
             let decision = match bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await {
+                _ if let Some(caller) = node.caller() => Decision::JoinCaller(caller),
                 Ok(()) => decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await),
                 Err(reason) => Decision::Wait(reason),
             };
             match decision {
                 Decision::Conflict(clusters) => return Err(FormationError::TwoClusters(clusters)),
                 Decision::Wait(reason) => report.log_reason(&reason),
-                Decision::Join(members) => {
-                    let via = members.iter().filter_map(|id| addresses.get(id)).cloned().collect();
-                    match join(node, config, via).await {
+                Decision::Join(_) | Decision::JoinCaller(_) => {
+                    match join(node, config, decision.addresses(&addresses)).await {
                         Ok(found) => {
                             lost = found;
                             ask_again = AskAgain::default();
-                            report.log_reason("joined; waiting for the cluster's metadata");
+                            health.starting("joined; waiting for the cluster's metadata");
                         }
                         Err(why) => {
                             ask_again = AskAgain { left: ASKED_AGAIN_MAX };
-                            report.log_reason(&format!("cannot join yet: {why}"));
+                            // A cluster that is just being formed has no controller either.
+                            if clock::now() >= *failing_since.get_or_insert_with(clock::now) + JOINS_WITHIN {
+                                health.starting(format!("cannot join the cluster yet: {why}"));
+                            }
                         }
                     }
                 }
@@ -109,7 +126,7 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
                         .filter_map(|id| addresses.get(&id.node).map(|address| (id, address.clone())))
                         .collect();
                     // A kill between storing the id and starting Raft leaves the id in the folder. Use it again.
-                    let cluster = node.cluster.known().unwrap_or_else(|| ClusterId(random::uuid()));
+                    let cluster = node.cluster.known().map_or_else(|| ClusterId(random::uuid()), |known| known.cluster);
                     logging::info!(%cluster, voters = voters.len(), "forming a new cluster");
                     if let Err(error) = node.quorum.initialize(cluster, voters).await {
                         report.log_reason(&format!("cannot form the cluster yet: {error}"));
@@ -119,6 +136,17 @@ pub async fn form(node: &ClusterMember, config: &NodeConfig) -> Result<(ClusterI
         }
         tokio::time::sleep(Duration::from_millis(random::between(LOOK_EVERY_MS))).await;
     }
+}
+
+/// Keeps wiped controllers from forming a second cluster beside the brokers of the first. Ends early once a cluster has
+/// shown itself.
+async fn wait_for_calls(node: &ClusterMember) {
+    let shown = async {
+        while node.caller().is_none() && node.cluster.known().is_none() {
+            tokio::time::sleep(CALLS_COME_WITHIN / 20).await;
+        }
+    };
+    let _shown_or_not = tokio::time::timeout(CALLS_COME_WITHIN, shown).await;
 }
 
 /// Counts the repetitions of a join whose answer was lost. The join may have succeeded, and then the log arrives, but
@@ -153,6 +181,7 @@ async fn ask(node: &ClusterMember, id: BrokerId, address: &str) -> PeerState {
     let directory = Uuid::parse_str(&answer.directory_id).map(DirectoryId);
     match (answer.initialized, parse_cluster(&answer.cluster_id), directory) {
         (true, Ok(cluster), _) => PeerState::Member(cluster),
+        (false, _, _) if !answer.called_by.is_empty() => PeerState::Called(answer.called_by),
         (false, _, Ok(directory)) => PeerState::Empty(directory),
         _ => PeerState::Silent(format!("{address} answers in a way this version does not know")),
     }

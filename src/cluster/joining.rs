@@ -6,6 +6,7 @@ use super::wait_logger::WaitLogger;
 use highwater_client::peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
+use highwater_metadata::levels;
 use highwater_platform::stop::stopped;
 use highwater_proto::cluster::join_answer::Outcome;
 use highwater_proto::cluster::{JoinAnswer, JoinRequest};
@@ -57,6 +58,7 @@ pub(crate) async fn join(node: &ClusterMember, config: &NodeConfig, via: Vec<Str
         address: config.cluster_listener.advertised.clone(),
         is_broker: config.is_broker,
         is_controller: config.is_controller,
+        levels: levels::own_range(),
     };
     let mut last = "no member of the cluster answers".to_string();
     for first in via {
@@ -73,7 +75,8 @@ pub(crate) async fn join(node: &ClusterMember, config: &NodeConfig, via: Vec<Str
                 Ok((Outcome::NotController(hint), _)) => match hint.controller.map(|c| c.address) {
                     Some(next) if !next.is_empty() && next != address => address = next,
                     _ => {
-                        last = "the cluster has no controller: a majority of its voters must run, so start them first"
+                        last = "the cluster has no controller. Start a majority of its voters. Only if their data is lost \
+                                for good, run `highwater cluster recover` on a node that has kept its data"
                             .to_string();
                         break;
                     }

@@ -12,6 +12,8 @@
 //! a coordinator ─→ share_loads ─→ LoadShares, at the leaders whose share partitions have work without a fetch
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
 //! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
+//! a node, when the level rises ─→ format_guard: older releases must refuse its data directory
+//! the survivors of a lost majority ─→ recovery: a new history, from the newest of their metadata
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
 //! ```
 //!
@@ -25,6 +27,7 @@ mod bucket_peers;
 pub mod channel;
 pub mod confirmation;
 mod disk_space;
+pub mod format_guard;
 pub mod formation;
 mod handicaps;
 mod handover;
@@ -34,6 +37,7 @@ pub mod joining;
 mod log_ends;
 mod membership;
 pub mod node;
+pub mod recovery;
 pub mod refill;
 pub mod server;
 mod service;
@@ -42,7 +46,6 @@ mod sessions;
 pub mod share_loads;
 mod split;
 pub mod states;
-mod upgrade_gate;
 mod wait_logger;
 
 #[cfg(test)]

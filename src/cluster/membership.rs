@@ -3,6 +3,7 @@
 
 use super::handover;
 use super::node::ClusterMember;
+use super::recovery::votes;
 use highwater_client::peers::{self, is_from};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
@@ -59,6 +60,7 @@ pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
         if handover::hand_over(&node).await {
             continue;
         }
+        votes::restore(&node).await;
         let status = node.quorum.status();
         let forgotten = match status.half_way {
             None => superseded_learners(&status.members, &node.quorum.image()),

@@ -1,13 +1,20 @@
 //! This node as other nodes know it: its Raft identity, its cluster, and the current leader.
 
 use highwater_ids::*;
+use highwater_metadata::lineage::Lineage;
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::quorum::status::Leadership;
 use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::clock;
 use highwater_proto::cluster as proto;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tonic::Status;
 use uuid::Uuid;
+
+/// Callers repeat their calls many times in a second.
+const CALL_COUNTS_FOR: Duration = Duration::from_secs(5);
 
 /// The Raft identity, quorum and cluster of this node. Cheap to clone.
 #[derive(Clone)]
@@ -15,12 +22,22 @@ pub struct ClusterMember {
     pub me: RaftNodeId,
     pub quorum: Quorum,
     pub cluster: ClusterIdentity,
+    /// While this node is empty: the address of the last member of a cluster that missed it as a voter, and when.
+    caller: Arc<Mutex<Option<(String, Instant)>>>,
 }
 
 impl ClusterMember {
     pub fn new(me: RaftNodeId, quorum: Quorum) -> ClusterMember {
-        let cluster = ClusterIdentity::new(quorum.cluster_id());
-        ClusterMember { me, quorum, cluster }
+        ClusterMember { me, cluster: ClusterIdentity { quorum: quorum.clone() }, quorum, caller: Arc::default() }
+    }
+
+    pub(crate) fn note_caller(&self, address: String) {
+        *self.caller.lock() = Some((address, clock::now()));
+    }
+
+    /// Returns the address of a member of an existing cluster that waits for this empty node.
+    pub(crate) fn caller(&self) -> Option<String> {
+        self.caller.lock().clone().filter(|(_, at)| clock::now() < *at + CALL_COUNTS_FOR).map(|(address, _)| address)
     }
 
     pub(crate) fn leadership(&self) -> Leadership {
@@ -46,49 +63,53 @@ impl ClusterMember {
     }
 }
 
-/// The id of the cluster that this node belongs to; unknown until it has formed or joined one. Once known, it never
-/// changes.
+/// The cluster and history that this node belongs to; unknown until it has formed or joined one. Once known, they never
+/// change.
 #[derive(Clone)]
 pub struct ClusterIdentity {
-    known: watch::Receiver<Option<ClusterId>>,
+    quorum: Quorum,
 }
 
 impl ClusterIdentity {
-    fn new(known: watch::Receiver<Option<ClusterId>>) -> Self {
-        Self { known }
-    }
-
-    pub(crate) fn known(&self) -> Option<ClusterId> {
-        *self.known.borrow()
+    pub(crate) fn known(&self) -> Option<Lineage> {
+        self.quorum.lineage()
     }
 
     /// Returns the id as messages carry it: empty while unknown.
     pub(crate) fn text(&self) -> String {
-        self.known().map(|id| id.to_string()).unwrap_or_default()
+        self.quorum.lineage_text()
     }
 
     /// Checks the cluster id of a message that a node without a cluster may send, too.
     pub(crate) fn check_if_given(&self, given: &str) -> Result<(), Status> {
-        match (self.known(), given) {
-            (None, _) | (Some(_), "") => Ok(()),
-            (Some(mine), given) if mine.to_string() == given => Ok(()),
-            (Some(mine), given) => Err(Status::failed_precondition(format!(
-                "this node belongs to cluster {mine}, the caller to {given}: a data folder or an address of another \
-                 cluster is in use"
-            ))),
-        }
+        check_if_given(self.known(), given)
     }
 
     /// Checks the cluster id of a message between members of one cluster.
     pub(crate) fn check(&self, given: &str) -> Result<(), Status> {
-        if self.known().is_none() {
-            return Err(Status::unavailable("this node has not joined a cluster yet"));
-        }
-        if given.is_empty() {
-            return Err(Status::failed_precondition("the message carries no cluster id"));
-        }
-        self.check_if_given(given)
+        check(self.known(), given)
     }
+}
+
+fn check_if_given(known: Option<Lineage>, given: &str) -> Result<(), Status> {
+    match (known, given) {
+        (None, _) | (Some(_), "") => Ok(()),
+        (Some(mine), given) if mine.to_string() == given => Ok(()),
+        (Some(mine), given) => Err(Status::failed_precondition(format!(
+            "this node belongs to cluster {mine}, the caller to {given}: a data folder or an address of another \
+                 cluster is in use, or one of the two was called lost in a recovery"
+        ))),
+    }
+}
+
+fn check(known: Option<Lineage>, given: &str) -> Result<(), Status> {
+    if known.is_none() {
+        return Err(Status::unavailable("this node has not joined a cluster yet"));
+    }
+    if given.is_empty() {
+        return Err(Status::failed_precondition("the message carries no cluster id"));
+    }
+    check_if_given(known, given)
 }
 
 /// Parses an id, which messages carry as text. A malformed one is the sender's mistake.
@@ -107,17 +128,16 @@ mod tests {
 
     #[test]
     fn another_clusters_message_is_refused() {
-        let mine = ClusterId(Uuid::from_u128(1));
-        let other = ClusterId(Uuid::from_u128(2));
-        let (known, receiver) = watch::channel(None);
-        let identity = ClusterIdentity::new(receiver);
-        assert!(identity.check(&mine.to_string()).is_err(), "nothing within a cluster before there is one");
-        assert!(identity.check_if_given(&other.to_string()).is_ok());
-        known.send_replace(Some(mine));
-        assert!(identity.check(&mine.to_string()).is_ok());
-        assert!(identity.check(&other.to_string()).is_err());
-        assert!(identity.check("").is_err());
-        assert!(identity.check_if_given("").is_ok());
-        assert!(identity.check_if_given(&other.to_string()).is_err());
+        let mine = Lineage { cluster: ClusterId(Uuid::from_u128(1)), recovery: None };
+        let recovered = Lineage { recovery: Some(highwater_ids::RecoveryId(Uuid::max())), ..mine };
+        let other = Uuid::from_u128(2).to_string();
+        assert!(check(None, &mine.to_string()).is_err(), "nothing within a cluster before there is one");
+        assert!(check_if_given(None, &other).is_ok() && check_if_given(Some(mine), "").is_ok());
+        assert!(check(Some(mine), &mine.to_string()).is_ok());
+        assert!(check(Some(mine), &other).is_err() && check(Some(mine), "").is_err());
+        assert!(
+            check(Some(mine), &recovered.to_string()).is_err() && check(Some(recovered), &mine.to_string()).is_err()
+        );
+        assert!(check_if_given(Some(mine), &other).is_err());
     }
 }

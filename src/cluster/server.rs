@@ -1,10 +1,10 @@
-//! The cluster port: Raft and the cluster service on one listener, and the tasks behind them.
+//! The cluster port: Raft, the cluster service and the recovery service on one listener, and the tasks behind them.
 
 use super::membership;
-use super::node::ClusterMember;
+use super::recovery::recoverer::Recoverer;
+use super::recovery::service::RecoveryService;
 use super::service::ClusterService;
 use super::sessions::Sessions;
-use super::states::LocalReplicas;
 use highwater_client::peers::CALL_BYTES_MAX;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
@@ -39,13 +39,13 @@ fn builder() -> Server {
 pub fn start(
     (listener, acceptor): (TcpListener, Acceptor),
     raft: RaftService,
-    node: ClusterMember,
+    recoverer: Recoverer,
     controller: Arc<Controller>,
-    replicas: LocalReplicas,
     timing: Timing,
     stop: watch::Receiver<bool>,
 ) -> std::io::Result<(SocketAddr, JoinHandle<()>)> {
     let address = listener.local_addr()?;
+    let (node, replicas, format) = (recoverer.node.clone(), recoverer.replicas.clone(), recoverer.format.clone());
     let sessions = Sessions::start(node.clone(), controller.clone(), timing, stop.clone());
     tokio::spawn(membership::run(node.clone(), stop.clone()));
     let elections = controller.clone();
@@ -53,11 +53,16 @@ pub fn start(
     tokio::spawn(async move { elections.run_elections(elections_stop).await });
     let (balancing, balancing_stop) = (controller.clone(), stop.clone());
     tokio::spawn(async move { balancing.balancer.run(balancing_stop).await });
-    let cluster = ClusterServer::new(ClusterService::new(node, controller, sessions, replicas))
+    let (upgrading, upgrading_stop) = (controller.clone(), stop.clone());
+    tokio::spawn(async move { upgrading.run_upgrades(upgrading_stop).await });
+    tokio::spawn(super::recovery::greetings::run(recoverer.clone(), stop.clone()));
+    let cluster = ClusterServer::new(ClusterService::new(node, controller, sessions, replicas, format))
         .max_decoding_message_size(CALL_BYTES_MAX)
         .max_encoding_message_size(CALL_BYTES_MAX);
     let incoming = grpc::incoming(listener, acceptor)?;
-    let serving = builder().add_service(raft.server()).add_service(cluster).serve_with_incoming(incoming);
+    let recovery = RecoveryService::server(recoverer);
+    let serving =
+        builder().add_service(raft.server()).add_service(cluster).add_service(recovery).serve_with_incoming(incoming);
     let mut stop = stop;
     let task = tokio::spawn(async move {
         tokio::select! {

@@ -3,6 +3,7 @@
 use super::admission;
 use super::agreement::{Agreement, Finding};
 use super::confirmation::has_applied;
+use super::format_guard::FormatGuard;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
@@ -13,6 +14,7 @@ use highwater_controller::liveness::{self, Verdict};
 use highwater_ids::*;
 use highwater_metadata::command::{Answer, BrokerRegistration, MetadataError};
 use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::{self, Level};
 use highwater_metadata::raft::types::{decode_message, encode_message};
 use highwater_platform::tls::stream::Peer;
 use highwater_proto::cluster::*;
@@ -31,6 +33,7 @@ pub(crate) struct ClusterService {
     controller: Arc<Controller>,
     sessions: Sessions,
     replicas: LocalReplicas,
+    format: FormatGuard,
     connections: AtomicU64,
     agreement: Arc<Mutex<Agreement>>,
 }
@@ -41,12 +44,14 @@ impl ClusterService {
         controller: Arc<Controller>,
         sessions: Sessions,
         replicas: LocalReplicas,
+        format: FormatGuard,
     ) -> ClusterService {
         ClusterService {
             node,
             controller,
             sessions,
             replicas,
+            format,
             connections: AtomicU64::new(0),
             agreement: Arc::default(),
         }
@@ -56,7 +61,11 @@ impl ClusterService {
         self.node.quorum.is_initialized().await.map_err(|e| Status::internal(e.to_string()))
     }
 
-    async fn register_checked(&self, registration: BrokerRegistration) -> register_answer::Outcome {
+    async fn register_checked(
+        &self,
+        registration: BrokerRegistration,
+        levels: Option<LevelRange>,
+    ) -> register_answer::Outcome {
         use register_answer::Outcome;
         if !self.node.leadership().is_controller {
             return Outcome::NotController(self.node.not_controller());
@@ -71,6 +80,11 @@ impl ClusterService {
         if !self.sessions.may_register(broker, registration.incarnation).await {
             return duplicate();
         }
+        let _level_stays = match self.controller.admit_release(broker, levels, registration.level()).await {
+            Ok(guard) => guard,
+            Err(ControllerError::NotController(_)) => return Outcome::NotController(self.node.not_controller()),
+            Err(error) => return Outcome::Refused(error.to_string()),
+        };
         if let Err(error) = admission::readmit(&self.node, &registration).await {
             return Outcome::Refused(format!("cannot make the broker a member of the quorum again: {error}"));
         }
@@ -111,12 +125,14 @@ impl cluster_server::Cluster for ClusterService {
             applied_index: image.index.0,
             fenced_brokers: image.brokers.iter().filter(|(_, broker)| broker.fenced).map(|(id, _)| id.0).collect(),
             admin_address: self.controller.config.admin_listener.advertised.clone(),
-            cluster_id: self.node.cluster.text(),
+            cluster_id: self.node.cluster.known().map(|known| known.cluster.to_string()).unwrap_or_default(),
             node_id: self.node.me.node.0,
             directory_id: self.node.me.directory.to_string(),
             initialized: self.is_initialized().await?,
             controller: self.node.controller_hint(),
-            version: env!("CARGO_PKG_VERSION").to_string(),
+            version: levels::own_version(),
+            levels: levels::own_range(),
+            called_by: self.node.caller().unwrap_or_default(),
             saved_configs: (!request.get_ref().cluster_id.is_empty()).then(|| self.replicas.answer_saved_configs()),
         }))
     }
@@ -124,7 +140,7 @@ impl cluster_server::Cluster for ClusterService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinAnswer>, Status> {
         let request = request.into_inner();
         self.node.cluster.check_if_given(&request.cluster_id)?;
-        Ok(Response::new(admission::join(&self.node, &self.sessions, request).await?))
+        Ok(Response::new(admission::join(&self.node, (&self.controller, &self.sessions), request).await?))
     }
 
     async fn register(&self, request: Request<RegisterRequest>) -> Result<Response<RegisterAnswer>, Status> {
@@ -132,7 +148,7 @@ impl cluster_server::Cluster for ClusterService {
         self.node.cluster.check(&request.cluster_id)?;
         let registration =
             decode_message(&request.registration).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let outcome = Some(self.register_checked(registration).await);
+        let outcome = Some(self.register_checked(registration, request.levels).await);
         Ok(Response::new(RegisterAnswer { cluster_id: self.node.cluster.text(), outcome }))
     }
 
@@ -243,6 +259,20 @@ impl cluster_server::Cluster for ClusterService {
     async fn health_facts(&self, request: Request<HealthFactsRequest>) -> Result<Response<HealthFactsAnswer>, Status> {
         self.node.cluster.check(&request.get_ref().cluster_id)?;
         Ok(Response::new(self.replicas.answer_health_facts(request.into_inner().thorough).await?))
+    }
+
+    async fn prepare_level(
+        &self,
+        request: Request<PrepareLevelRequest>,
+    ) -> Result<Response<PrepareLevelAnswer>, Status> {
+        let request = request.into_inner();
+        self.node.cluster.check(&request.cluster_id)?;
+        let level = Level::of_field(request.level);
+        if DirectoryId(parse_uuid(&request.directory_id)?) != self.node.me.directory || level > Level::newest() {
+            return Err(Status::failed_precondition("it has another data directory or an older release now"));
+        }
+        self.format.prepare(level).await.map_err(Status::internal)?;
+        Ok(Response::new(PrepareLevelAnswer {}))
     }
 
     async fn await_applied(

@@ -7,6 +7,7 @@ use highwater_controller::error::PROPOSE_TIMEOUT;
 use highwater_ids::*;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::handicap::Handicaps;
+use highwater_metadata::levels;
 use highwater_metadata::raft::types::{RaftNodeId, encode_message};
 use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
@@ -235,7 +236,7 @@ impl Session {
 async fn register(parts: &SessionParts, client: &mut ClusterClient<Channel>) -> Result<BrokerEpoch, String> {
     use register_answer::Outcome;
     let registration = encode_message(&parts.registration).map_err(|e| e.to_string())?;
-    let request = RegisterRequest { cluster_id: parts.node.cluster.text(), registration };
+    let request = RegisterRequest { cluster_id: parts.node.cluster.text(), registration, levels: levels::own_range() };
     let answer = tokio::time::timeout(PROPOSE_TIMEOUT + Duration::from_secs(1), client.register(request))
         .await
         .map_err(|_| "the registration was not answered".to_string())?

@@ -63,6 +63,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::DescribeQuorum
         | Intent::Barrier
         | Intent::EnableGroups(_)
+        | Intent::Upgrade(_)
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
         | Intent::ChangeVoters(_)) => vec![whole],

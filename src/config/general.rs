@@ -28,6 +28,8 @@ configs! {
     DATA_THREADS: usize = define("highwater.data.threads", "0", int(0, 64));
     /// How long a broker that is cut off from most nodes closes its client listeners; 0 means that it never does.
     ISOLATED_CLOSE: Duration = define("highwater.isolated.close.ms", "10000", int(0, I32));
+    /// How long after the last node's upgrade the controller finalizes it by itself; -1 leaves that to an operator.
+    FINALIZE_AFTER: Option<Duration> = define("highwater.upgrade.finalize.after.ms", "-1", int(-1, 365 * 86_400_000));
     /// Clients that /metrics lists: those with the most recent traffic; the rest is counted together.
     METRICS_CLIENTS_MAX: usize = define("highwater.metrics.clients.max", "20", int(0, 1_000));
     /// Topics that /metrics lists: the busiest for traffic, the largest for size; the rest is counted together.

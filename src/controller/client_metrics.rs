@@ -1,6 +1,5 @@
 //! Checks changes of the subscriptions to client metrics.
 
-use super::releases;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::client_metrics::{self, SUBSCRIPTIONS_MAX};
 use highwater_metadata::command::{ConfigChange, ConfigResource};
@@ -17,8 +16,6 @@ pub(crate) fn check_subscription(
     mut change: ConfigChange,
     added: &mut usize,
 ) -> Result<ConfigChange, IntentError> {
-    releases::check_all_know_mirrors_and_tiers(image, "client metrics")
-        .map_err(|error| IntentError::InvalidRequest(error.to_string()))?;
     if !matches!(&change.resource, ConfigResource::ClientMetrics(name) if (1..=NAME_BYTES_MAX).contains(&name.len())) {
         return Err(IntentError::InvalidRequest(format!(
             "a subscription's name must have 1 to {NAME_BYTES_MAX} bytes"

@@ -14,6 +14,7 @@ use highwater_config::{broker, dynamic, group, topic};
 use highwater_metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::IntentError;
+use highwater_metadata::needed_features;
 use highwater_security::sasl::logins;
 use highwater_security::tls::algorithms;
 use highwater_telemetry::limits;
@@ -22,7 +23,8 @@ use highwater_telemetry::limits;
 pub(crate) fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
     let known = image.configs.of(&ConfigResource::BrokerDefault);
     let is_missing = |name: &str| dynamic::change_of(name) == Change::ClusterWide && !known.contains_key(name);
-    let missing = given.given.iter().filter(|(name, _)| is_missing(name));
+    let is_allowed = |name, value| needed_features::of_config(name, value).is_none_or(|feature| image.allows(feature));
+    let missing = given.given.iter().filter(|(name, value)| is_missing(name) && is_allowed(name, value));
     let set = missing.map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
     ConfigChange { resource: ConfigResource::BrokerDefault, set }
 }
@@ -36,7 +38,7 @@ pub(crate) fn plan(image: &Image, given: &BrokerConfigs, changes: Vec<ConfigChan
         .into_iter()
         .map(|change| match check(image, given, change, &mut new_subscriptions) {
             Err(error) => Item::Decided(Err(error)),
-            Ok(change) if validate_only || is_needless_unsubscription(image, &change) => Item::Decided(Ok(())),
+            Ok(_) if validate_only => Item::Decided(Ok(())),
             Ok(change) => match packer.add(change, 1) {
                 Ok((command, position)) => Item::Proposed { command, position, outcome: () },
                 Err(_) => Item::Decided(Err(IntentError::InvalidRequest("the configs are too large".to_string()))),
@@ -44,14 +46,6 @@ pub(crate) fn plan(image: &Image, given: &BrokerConfigs, changes: Vec<ConfigChan
         })
         .collect();
     Plan { commands: packer.into_commands(|changes| Command::SetConfigs { changes }), items }
-}
-
-/// Tells whether the change deletes a subscription in a cluster that never had one. Its command would change nothing, but
-/// end the way back to an earlier release.
-fn is_needless_unsubscription(image: &Image, change: &ConfigChange) -> bool {
-    matches!(change.resource, ConfigResource::ClientMetrics(_))
-        && change.set.values().all(Option::is_none)
-        && !image.needs_release_0_4()
 }
 
 /// Returns the change with its values in canonical form, or the reason why it is refused.
@@ -240,17 +234,6 @@ mod tests {
         assert_eq!(plan.commands.len(), 1);
         assert!(matches!(plan.items[0], Item::Proposed { .. }));
         assert!(plan.items[1..].iter().all(|item| matches!(item, Item::Decided(Err(_)))));
-    }
-
-    #[test]
-    fn deleting_a_subscription_that_never_existed_commits_nothing() {
-        let commands = |value: Option<&str>| {
-            let asked = vec![change(ConfigResource::ClientMetrics("all".into()), "metrics", value)];
-            let plan = plan(&Image::default(), &BrokerConfigs::default(), asked, false);
-            assert!(!matches!(plan.items[0], Item::Decided(Err(_))));
-            plan.commands.len()
-        };
-        assert_eq!((commands(None), commands(Some("*"))), (0, 1));
     }
 
     #[test]

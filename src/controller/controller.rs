@@ -3,7 +3,6 @@
 use super::assignments::TopicDefaults;
 use super::balance::balancer::Balancer;
 use super::balance::by_hand::PlacedByHand;
-use super::balance::notes;
 use super::election;
 use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::fitness::Fitness;
@@ -11,7 +10,7 @@ use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
 use super::voters::{VoterChanges, warn_of_remaining_vote};
-use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, releases, tiers, topics, unclean};
+use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, tiers, topics, unclean};
 use futures::future::join_all;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -48,6 +47,8 @@ pub struct Controller {
     replicas: Arc<dyn ReplicaStates>,
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,
+    /// Written while the level changes, and read while a node is admitted.
+    pub(super) level_change: tokio::sync::RwLock<()>,
     pub balancer: Balancer,
     pub fitness: Fitness,
 }
@@ -61,6 +62,7 @@ impl Controller {
             replicas,
             loads: Mutex::new(None),
             voter_changes: VoterChanges::default(),
+            level_change: Default::default(),
             balancer,
             fitness: Fitness::default(),
         }
@@ -70,6 +72,9 @@ impl Controller {
     /// at which the answer holds.
     pub async fn handle(&self, intent: Intent) -> Result<(RaftIndex, IntentAnswer), ControllerError> {
         self.check_controller()?;
+        if let Some(feature) = intent.feature() {
+            self.quorum.image().require(feature).map_err(|refusal| ControllerError::Refused(refusal.to_string()))?;
+        }
         let placed = PlacedByHand::of(&intent);
         let (index, answer) = self.carry_out(intent).await?;
         self.balancer.hold(placed.accepted_topics(&answer)).await;
@@ -108,19 +113,12 @@ impl Controller {
             }
             Intent::ChangeGroups(changes) => self.commit_results(&image, groups::plan(changes)).await,
             Intent::EnableGroups(feature) => {
-                releases::check_all_know_mirrors_and_tiers(&image, feature.words())?;
                 let command = Command::FinalizeFeature { name: feature.name().into(), level: feature.level() };
                 let (index, answer) = self.propose(command).await?;
                 Ok((index, one_result(answer)))
             }
-            Intent::ChangeAccess(changes) => {
-                releases::check_all_know_access(&image)?;
-                self.commit_results(&image, access::plan(changes)).await
-            }
-            Intent::ChangeMirrors(changes) => {
-                releases::check_all_know_mirrors_and_tiers(&image, "mirror links")?;
-                self.commit_results(&image, mirrors::plan(&image, changes)).await
-            }
+            Intent::ChangeAccess(changes) => self.commit_results(&image, access::plan(changes)).await,
+            Intent::ChangeMirrors(changes) => self.commit_results(&image, mirrors::plan(&image, changes)).await,
             Intent::CreateMirrorTopics { link, topics } => {
                 if !image.mirrors.links.contains_key(&link) {
                     return Err(ControllerError::Refused(MetadataError::UnknownLink(link).to_string()));
@@ -131,14 +129,10 @@ impl Controller {
                 self.commit_topics(&image, plan).await
             }
             Intent::GrowMirrorTopics { topics } => {
-                releases::check_all_know_mirrors_and_tiers(&image, "mirror links")?;
                 let plan = self.with_loads(&image, |loads, seed| topics::grow(&image, loads, seed, topics, false));
                 self.commit_topics(&image, mirrors::grow_topics(plan)).await
             }
-            Intent::CommitTier { broker, changes } => {
-                releases::check_all_know_mirrors_and_tiers(&image, tiers::FEATURE)?;
-                self.commit_results(&image, tiers::plan(broker, changes)).await
-            }
+            Intent::CommitTier { broker, changes } => self.commit_results(&image, tiers::plan(broker, changes)).await,
             Intent::BeginShutdown { broker, epoch } => {
                 let (index, answer) = self.propose(Command::BeginShutdown { broker, epoch }).await?;
                 Ok((index, one_result(answer)))
@@ -187,16 +181,12 @@ impl Controller {
                 Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
             },
             Intent::ChangeBucket(change) => {
-                releases::check_all_know_mirrors_and_tiers(&image, tiers::FEATURE)?;
                 let (index, answer) = self.propose(Command::ChangeBucket(change)).await?;
                 let result = if let Answer::Refused(error) = answer { Err(error.into()) } else { Ok(()) };
                 Ok((index, IntentAnswer::Results(vec![result])))
             }
-            Intent::Barrier => {
-                // Nodes of every release can apply this command.
-                let (index, _) = self.propose(Command::ChangeGroups { changes: Vec::new() }).await?;
-                Ok((index, IntentAnswer::Barrier(index)))
-            }
+            Intent::Barrier => self.barrier().await.map(|index| (index, IntentAnswer::Barrier(index))),
+            Intent::Upgrade(request) => self.upgrade(request).await.map(|index| (index, IntentAnswer::Barrier(index))),
             Intent::Balance(request) => {
                 let report = self.balancer.answer(request).await?;
                 Ok((self.quorum.image().index, IntentAnswer::Balance(Box::new(report))))
@@ -222,11 +212,6 @@ impl Controller {
 
     /// Commits a registration. The answer carries the new broker epoch.
     pub async fn register(&self, registration: BrokerRegistration) -> Result<(RaftIndex, Answer), ControllerError> {
-        releases::check(&self.quorum.image(), &registration)?;
-        if let Some(Command::SetConfigs { mut changes }) = notes::mark_new_cluster(&self.quorum.image()) {
-            changes.push(producer_ids::new_cluster_note());
-            self.propose(Command::SetConfigs { changes }).await?;
-        }
         self.propose(Command::RegisterBroker(registration)).await
     }
 
@@ -298,6 +283,11 @@ impl Controller {
                 unclean::choose(image, id, &brokers?, &states.collect())
             })
             .collect()
+    }
+
+    /// Commits an entry that changes nothing. Nodes of every release can apply it.
+    pub(super) async fn barrier(&self) -> Result<RaftIndex, ControllerError> {
+        Ok(self.propose(Command::ChangeGroups { changes: Vec::new() }).await?.0)
     }
 
     pub(super) fn check_controller(&self) -> Result<(), ControllerError> {

@@ -30,7 +30,9 @@ impl From<ProposeError> for ControllerError {
         match error {
             ProposeError::NotController(leader) => ControllerError::NotController(leader),
             ProposeError::Unknown(after) => ControllerError::Unknown(after),
-            error @ ProposeError::TooLarge { .. } => ControllerError::Refused(error.to_string()),
+            error @ (ProposeError::TooLarge { .. } | ProposeError::NeedsLevel(_)) => {
+                ControllerError::Refused(error.to_string())
+            }
             ProposeError::Fatal(why) => ControllerError::Stopped(why),
         }
     }

@@ -32,7 +32,8 @@
 //! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes.
 //!
 //! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
-//! checkpoints of tiered storage, and deletes its garbage.
+//! checkpoints of tiered storage, and deletes its garbage. `upgrade` raises the feature level, once `releases` finds
+//! every node upgraded. `recovery` plans the way out of a lost majority; it runs on a survivor, without a controller.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -56,12 +57,14 @@ pub mod moves;
 pub mod placement;
 pub mod plan;
 pub mod producer_ids;
+pub mod recovery;
 pub mod releases;
 pub mod replica_count;
 pub mod replica_states;
 mod tiers;
 pub mod topics;
 mod unclean;
+mod upgrade;
 mod voters;
 
 #[cfg(test)]

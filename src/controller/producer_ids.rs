@@ -4,43 +4,38 @@
 //! new batch would look like a retry: acknowledged, but never stored. So each cluster counts from a base of its own.
 
 use highwater_ids::{BrokerEpoch, BrokerId, ProducerId};
-use highwater_metadata::command::{Command, ConfigChange};
+use highwater_metadata::command::Command;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::configs::CONTROLLER_NOTES;
 use highwater_metadata::image::mirrors::{PRODUCER_ID_BASE_MAX, PRODUCER_ID_BASE_MIN};
 use highwater_platform::random;
 
 /// Ids in one block, as in Kafka. The unused rest of a block is lost when its broker restarts, and is never handed out
 /// again.
 const BLOCK: i64 = 1_000;
-/// Marks a cluster whose base is derived from its id. A note needs no new command, so older releases can still join.
-const DERIVED_BASE: &str = "producer.ids.derived";
 
 pub(crate) fn allocate(broker: BrokerId, epoch: BrokerEpoch) -> Command {
     Command::AllocateProducerIds { broker, epoch, count: BLOCK }
 }
 
-/// Returns the note that gives a new cluster its base.
-pub(crate) fn new_cluster_note() -> ConfigChange {
-    ConfigChange { resource: CONTROLLER_NOTES, set: [(DERIVED_BASE.to_string(), Some("on".to_string()))].into() }
-}
-
 /// Whether the cluster's new ids differ from those of every other cluster.
 pub(crate) fn has_own_base(image: &Image) -> bool {
-    image.mirrors.producer_id_base != 0 || has_derived_base(image)
-}
-
-fn has_derived_base(image: &Image) -> bool {
-    image.configs.overrides.get(&CONTROLLER_NOTES).is_some_and(|notes| notes.contains_key(DERIVED_BASE))
+    image.mirrors.producer_id_base != 0 || image.notes.derives_producer_ids
 }
 
 /// Returns the id that brokers hand out for one that the image has counted.
 pub(crate) fn with_base(image: &Image, counted: ProducerId) -> ProducerId {
-    if counted.0 >= PRODUCER_ID_BASE_MIN || !has_derived_base(image) {
+    if counted.0 >= PRODUCER_ID_BASE_MIN || !image.notes.derives_producer_ids {
         return counted;
     }
     let (high, low) = image.cluster_id.0.as_u64_pair();
     ProducerId(base_from(high ^ low) + counted.0)
+}
+
+/// Returns a base whose range holds none of the ids that the cluster has handed out lately.
+pub fn distant_base(image: &Image) -> i64 {
+    let next = with_base(image, ProducerId(image.next_producer_id)).0;
+    let bases = std::iter::repeat_with(random_base);
+    bases.into_iter().find(|base| base.abs_diff(next) > 2 * PRODUCER_ID_BASE_MIN.unsigned_abs()).unwrap_or_default()
 }
 
 pub fn random_base() -> i64 {
@@ -62,7 +57,7 @@ mod tests {
         let first_id = |cluster: u128, is_new: bool| {
             let mut image = Image { cluster_id: ClusterId(Uuid::from_u128(cluster << 30)), ..Image::default() };
             if is_new {
-                image.apply(RaftIndex(1), &Command::SetConfigs { changes: vec![new_cluster_note()] });
+                image.apply(RaftIndex(1), &crate::balance::notes::mark_new_cluster(&image));
             }
             with_base(&image, ProducerId(0)).0
         };

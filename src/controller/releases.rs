@@ -1,100 +1,146 @@
-//! Keeps brokers out whose release is too old for the data in the cluster.
+//! Asks the nodes for their releases, and decides which of them a feature level admits.
 
-use super::error::ControllerError;
-use highwater_metadata::command::BrokerRegistration;
-use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
-use highwater_metadata::image::Image;
+use futures::future::join_all;
+use highwater_client::peers;
+use highwater_ids::BrokerId;
+use highwater_metadata::levels::{FINALIZE_COMMAND, Level};
+use highwater_metadata::quorum::Quorum;
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::address::host_and_port;
+use highwater_proto::cluster::{DescribeAnswer, LevelRange};
+use highwater_wire::grpc_error;
+use std::collections::BTreeMap;
 
-/// Refuses a broker that would show aborted records to `read_committed` consumers, or would ignore ACLs.
-pub(crate) fn check(image: &Image, new: &BrokerRegistration) -> Result<(), ControllerError> {
-    let has_transactions = image.serves_transactions() && image.topic_by_name(TRANSACTIONS_TOPIC).is_some();
-    if has_transactions && !new.knows_transactions() {
-        return Err(ControllerError::Refused(format!(
-            "this cluster uses transactions, which release {} lacks; upgrade broker {} to 0.2 or later",
-            new.version, new.broker
-        )));
-    }
-    if !image.access.is_unused() && !new.knows_access() {
-        return Err(ControllerError::Refused(format!(
-            "this cluster has users, ACLs or quotas, which release {} lacks; upgrade broker {} to 0.2 or later",
-            new.version, new.broker
-        )));
-    }
-    if image.uses_mirrors_or_tiers() && !new.knows_mirrors_and_tiers() {
-        return Err(ControllerError::Refused(format!(
-            "this cluster uses mirror links or tiered storage, which release {} lacks; upgrade broker {} to 0.4 or later",
-            new.version, new.broker
-        )));
-    }
-    if image.needs_release_0_4() && !new.knows_mirrors_and_tiers() {
-        return Err(ControllerError::Refused(format!(
-            "this cluster uses share groups, streams groups or client metrics, which release {} lacks; upgrade broker {} \
-             to 0.4 or later",
-            new.version, new.broker
-        )));
-    }
-    Ok(())
+/// One member of the quorum or registered broker.
+#[derive(Clone, Debug)]
+pub struct NodeRelease {
+    pub id: RaftNodeId,
+    pub address: String,
+    /// The node votes, or is a registered broker. Other nodes began to join, and may never return.
+    pub is_needed: bool,
+    /// The reason why the node did not respond.
+    pub silence: Option<String>,
+    /// For a silent broker, the release of its last start.
+    pub version: Option<String>,
+    pub level: Option<Level>,
 }
 
-/// Refuses `feature`, such as "mirror links", while a broker could not read its commands in the metadata log.
-pub fn check_all_know_mirrors_and_tiers(image: &Image, feature: &str) -> Result<(), ControllerError> {
-    match image.brokers.values().map(|broker| &broker.registration).find(|broker| !broker.knows_mirrors_and_tiers()) {
-        None => Ok(()),
-        Some(old) => Err(ControllerError::Refused(format!(
-            "broker {} runs release {}, which lacks {feature}; upgrade all nodes first",
-            old.broker, old.version
-        ))),
+/// Asks all nodes at once. Takes less than two seconds.
+pub async fn ask_all(quorum: &Quorum) -> Vec<NodeRelease> {
+    let (image, mut nodes) = (quorum.image(), BTreeMap::new());
+    for broker in image.brokers.values().map(|broker| &broker.registration) {
+        let (id, endpoint) =
+            (RaftNodeId { node: broker.broker, directory: broker.directory }, &broker.cluster_endpoint);
+        let (address, version) = (host_and_port(&endpoint.host, endpoint.port), Some(broker.version.clone()));
+        nodes.insert(
+            id,
+            NodeRelease { id, address, is_needed: true, silence: None, version, level: Some(broker.level()) },
+        );
+    }
+    for member in quorum.status().members {
+        let (id, address, is_needed) = (member.node, member.address, member.voter);
+        let unknown = NodeRelease { id, address: String::new(), is_needed, silence: None, version: None, level: None };
+        nodes.entry(id).or_insert(unknown).address = address;
+    }
+    join_all(nodes.into_values().map(|node| ask(quorum, node))).await
+}
+
+async fn ask(quorum: &Quorum, mut node: NodeRelease) -> NodeRelease {
+    match peers::describe(quorum.connector(), &node.address, quorum.lineage_text()).await {
+        Ok(answer) if !peers::is_from(&answer, node.id) => node.silence = Some("it has another data directory".into()),
+        Ok(answer) => {
+            node.level = level_of(&answer).or(node.level).or(Some(Level(2)));
+            node.version = Some(answer.version).filter(|version| !version.is_empty()).or(node.version);
+        }
+        Err(status) => node.silence = Some(grpc_error::reason(&status)),
+    }
+    node
+}
+
+/// Returns `None` for the releases 0.1 and 0.2, whose descriptions are alike.
+fn level_of(answer: &DescribeAnswer) -> Option<Level> {
+    match answer.levels {
+        Some(range) => Some(Level::of_field(range.newest)),
+        None if !answer.version.is_empty() => Some(Level::of_release(&answer.version).min(Level::UNANNOUNCED_MAX)),
+        None => (!answer.admin_address.is_empty()).then_some(Level(3)),
     }
 }
 
-/// Refuses users, ACLs and quotas while a broker could not read them in the metadata log.
-pub fn check_all_know_access(image: &Image) -> Result<(), ControllerError> {
-    match image.brokers.values().map(|broker| &broker.registration).find(|broker| !broker.knows_access()) {
-        None => Ok(()),
-        Some(old) => Err(ControllerError::Refused(format!(
-            "broker {} runs release {}, which lacks users, ACLs and quotas; upgrade all nodes first",
-            old.broker, old.version
-        ))),
+/// Returns the reasons why the level cannot rise to `target`, for people.
+pub fn obstacles(nodes: &[NodeRelease], target: Level) -> Vec<String> {
+    let obstacle = |node: &NodeRelease| match (&node.silence, node.level) {
+        (Some(why), _) if node.is_needed => {
+            Some(format!("node {} does not respond ({why}); start it, or remove it", node.id.node))
+        }
+        (None, Some(level)) if level < target => {
+            let release = node.version.clone().unwrap_or_else(|| level.first_release());
+            Some(format!("node {} runs release {release}; upgrade it", node.id.node))
+        }
+        _ => None,
+    };
+    nodes.iter().filter_map(obstacle).collect()
+}
+
+/// Returns the message of a finalization that these reasons have stopped.
+pub fn refusal(reasons: &[String]) -> String {
+    format!("the upgrade is not finalized: {}", reasons.join(". Also, "))
+}
+
+/// Checks that a node can run at the cluster's level. `unannounced` is its level if it announces none.
+pub(crate) fn check_range(
+    level: Level,
+    node: BrokerId,
+    range: Option<LevelRange>,
+    unannounced: Level,
+) -> Result<(), String> {
+    let (oldest, newest) = match range {
+        Some(range) => (Level::of_field(range.oldest), Level::of_field(range.newest)),
+        None => (Level::OLDEST, unannounced.min(Level::UNANNOUNCED_MAX)),
+    };
+    if level > newest {
+        let release = level.first_release();
+        Err(format!("the cluster is at feature level {level}; upgrade node {node} to release {release} or later"))
+    } else if level < oldest {
+        Err(format!(
+            "the release of node {node} needs feature level {oldest}, and the cluster is at {level}; upgrade to release \
+             {} first, and run `{FINALIZE_COMMAND}`",
+            oldest.first_release()
+        ))
+    } else {
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{image_with, topic};
-    use highwater_ids::BrokerId;
 
     #[test]
-    fn an_old_broker_is_refused_once_transactions_were_used() {
-        let mut image = image_with(&[1]);
-        image.brokers.get_mut(&BrokerId(1)).unwrap().registration.version = "0.2.0".into();
-        let new = image.brokers[&BrokerId(1)].registration.clone();
-        let old = BrokerRegistration { version: "0.1.0".into(), ..new.clone() };
-        assert_eq!(check(&image, &old), Ok(()));
-        topic(&mut image, TRANSACTIONS_TOPIC, 1, &[&[1]]);
-        assert!(check(&image, &old).unwrap_err().to_string().contains("upgrade broker 1"));
-        assert_eq!(check(&image, &new), Ok(()));
+    fn a_node_is_admitted_only_within_its_range() {
+        let check = |level, range: Option<(i32, i32)>, unannounced| {
+            let range = range.map(|(oldest, newest)| LevelRange { oldest, newest });
+            check_range(Level(level), BrokerId(2), range, Level(unannounced))
+        };
+        assert_eq!((check(4, None, 4), check(4, Some((1, 5)), 5), check(5, Some((5, 9)), 5)), (Ok(()), Ok(()), Ok(())));
+        assert!(check(4, None, 3).unwrap_err().contains("upgrade node 2 to release 0.4"));
+        assert!(check(5, None, 5).is_err(), "a build that announces no level knows none");
+        assert!(check(4, Some((5, 9)), 5).unwrap_err().contains("upgrade to release 0.5 first"));
     }
 
     #[test]
-    fn an_old_broker_is_refused_once_share_groups_were_used() {
-        let mut image = image_with(&[1]);
-        let old = BrokerRegistration { version: "0.3.0".into(), ..image.brokers[&BrokerId(1)].registration.clone() };
-        assert_eq!(check(&image, &old), Ok(()));
-        image.features.insert("share.version".into(), 2);
-        assert!(check(&image, &old).unwrap_err().to_string().contains("share groups"));
-        assert_eq!(check(&image, &BrokerRegistration { version: "0.4.0".into(), ..old }), Ok(()));
-    }
-
-    #[test]
-    fn old_brokers_and_acls_exclude_each_other() {
-        let mut image = image_with(&[1]);
-        image.brokers.get_mut(&BrokerId(1)).unwrap().registration.version = "0.1.0".into();
-        let old = image.brokers[&BrokerId(1)].registration.clone();
-        assert!(check_all_know_access(&image).is_err());
-        image.brokers.get_mut(&BrokerId(1)).unwrap().registration.version = "0.2.0".into();
-        assert_eq!((check_all_know_access(&image), check(&image, &old)), (Ok(()), Ok(())));
-        image.access.revision = 1;
-        assert!(check(&image, &old).is_err());
+    fn old_nodes_and_silent_needed_ones_stand_in_the_way() {
+        let node = |id: u64, is_needed, is_silent: bool, level| NodeRelease {
+            id: id.into(),
+            address: String::new(),
+            is_needed,
+            silence: is_silent.then(|| "refused".into()),
+            version: None,
+            level: Some(Level(level)),
+        };
+        let nodes =
+            [node(1, true, false, 5), node(2, false, false, 4), node(3, true, true, 5), node(4, false, true, 4)];
+        let expected =
+            ["node 2 runs release 0.4; upgrade it", "node 3 does not respond (refused); start it, or remove it"];
+        assert_eq!(obstacles(&nodes, Level(5)), expected);
     }
 }

@@ -1,7 +1,6 @@
 //! Checks the configs of tiered topics, and packs the leaders' changes of tiered partitions into commands.
 
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
-use super::releases::check_all_know_mirrors_and_tiers;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::key::{Key, Topic};
 use highwater_config::topic_tiering::{self, COPY_DISABLE, DELETE_ON_DISABLE, ENABLE};
@@ -14,8 +13,6 @@ use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::intent::IntentError;
 use highwater_metadata::tier_change::TierChange;
 use highwater_tier::bucket::BucketError;
-
-pub(crate) const FEATURE: &str = "tiered storage";
 
 /// The settings of the controller's own node that the checks need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +74,6 @@ pub(crate) fn check_configs<'a>(
         if let Ownership::Foreign { owner } = image.tiers.bucket.ownership {
             return refuse(BucketError::Foreign(owner).to_string());
         }
-        check_all_know_mirrors_and_tiers(image, FEATURE).or_else(|error| refuse(error.to_string()))?;
     }
     let all_brokers = image.configs.own(&ConfigResource::BrokerDefault);
     let of_file = [(topic::RETENTION_MS, defaults.retention_ms), (topic::RETENTION_BYTES, defaults.retention_bytes)];

@@ -1,6 +1,6 @@
 //! Changes the set of voters, one change at a time: checks the change against this controller's view, then commits it.
 
-use super::error::{ControllerError, check_leads};
+use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::quorum::Quorum;
@@ -9,6 +9,7 @@ use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::request::{VoterChange, VoterError, VoterOutcome};
 use highwater_metadata::voters::rules::{self, NextVoters, REACHABLE_WITHIN};
 use highwater_platform::clock;
+use highwater_proto::metadata::change::Kind;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
@@ -32,6 +33,14 @@ impl VoterChanges {
         let Ok(_turn) = self.one_at_a_time.try_lock() else { return Ok(Err(VoterError::InProgress)) };
         if let Some(learner) = rules::learner_to_forget(&quorum.status(), &quorum.image(), &change) {
             return forget(quorum, learner).await;
+        }
+        if let VoterChange::Remove { node, .. } = change
+            && quorum.image().recoveries.awaited_voters.contains(&node.0)
+            && quorum.status().members.iter().all(|member| !member.voter || member.node.node != node)
+        {
+            quorum.propose(Kind::EndWaitForVoter(node.0).into(), PROPOSE_TIMEOUT).await?;
+            logging::info!(%node, "this lost voter does not get its vote back if it returns");
+            return Ok(Ok(unchanged(quorum)));
         }
         let next = match plan_change(quorum, &change).await {
             Ok(next) => next,
@@ -67,8 +76,12 @@ async fn forget(quorum: &Quorum, learner: RaftNodeId) -> Result<Result<VoterOutc
         return refusal(error).map(Err);
     }
     logging::info!(%learner, "removed a learner from the quorum; it joins again if it is started");
+    Ok(Ok(unchanged(quorum)))
+}
+
+fn unchanged(quorum: &Quorum) -> VoterOutcome {
     let voters = quorum.status().members.into_iter().filter(|m| m.voter).map(|m| m.node).collect();
-    Ok(Ok(VoterOutcome { voters, warning: None }))
+    VoterOutcome { voters, warning: None }
 }
 
 /// Warns if a broker that was unregistered leaves its vote behind.

@@ -3,6 +3,7 @@
 use highwater_ids::BrokerId;
 use highwater_metadata::event::IndexedEvent;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::address::is_loopback;
@@ -18,6 +19,8 @@ pub(crate) struct Facts {
     pub image: Arc<Image>,
     /// The age of the image, if this node has no quorum.
     pub stale_ms: Option<u64>,
+    /// This node takes part in a recovery from a lost majority.
+    pub is_recovering: bool,
     pub members: Vec<QuorumMember>,
     /// `None` if no controller has responded.
     pub report: Option<QuorumReport>,
@@ -72,9 +75,11 @@ impl Facts {
         match self.nodes.get(&broker) {
             Some(NodeState::Examined(examined)) => !examined.facts.directories.iter().any(DirectoryFacts::is_failing),
             // An older release tells nothing over its cluster port, and must not hold up its own upgrade.
-            Some(NodeState::Older | NodeState::Silent { .. }) => {
-                self.image.brokers.get(&broker).is_some_and(|broker| broker.registration.release() < Some((0, 5)))
-            }
+            Some(NodeState::Older | NodeState::Silent { .. }) => self
+                .image
+                .brokers
+                .get(&broker)
+                .is_some_and(|broker| !broker.registration.level().has(Feature::HealthFacts)),
             Some(NodeState::Fenced | NodeState::Blocked) | None => false,
         }
     }

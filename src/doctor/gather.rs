@@ -58,6 +58,7 @@ impl Gatherer {
             image: self.quorum.image(),
             // A controller that has just stepped down follows nobody for a moment.
             stale_ms: self.quorum.stale_ms().filter(|ms| Duration::from_millis(*ms) >= CUT_OFF_AFTER),
+            is_recovering: self.quorum.pending_order().is_some(),
             members: self.quorum.status().members,
             report,
             unsettled: unsettled.or_else(|| self.unsettled()),
@@ -68,7 +69,7 @@ impl Gatherer {
 
     fn unsettled(&self) -> Option<String> {
         let state = self.state.borrow();
-        let is_new = !state.is_ready() && clock::now() - self.started < SETTLES_WITHIN;
+        let is_new = !state.is_ready() && !self.quorum.is_frozen() && clock::now() - self.started < SETTLES_WITHIN;
         (is_new || matches!(*state, HealthState::Stopping(_))).then(|| state.to_string())
     }
 

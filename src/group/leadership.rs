@@ -10,6 +10,7 @@ use super::offsets::loaded::LoadedOffsets;
 use super::offsets::log::OffsetsLog;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
+use crate::offsets::caps::PositionCaps;
 use highwater_ids::{LeaderEpoch, TopicPartition};
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
@@ -48,11 +49,12 @@ impl GroupRuntime {
 
     async fn load(self: Arc<Self>, partition: Arc<OffsetsPartition>, begun: Arc<Image>) {
         let started = self.timers.now();
-        let LoadedOffsets { groups: mut offsets, transactions, published, end } = loop {
+        let LoadedOffsets { groups: mut offsets, transactions, published, end, .. } = loop {
             if partition.is_gone() {
                 return;
             }
-            match partition.log.clone().load(partition.epoch, self.names.clone()).await {
+            let caps = PositionCaps::new(&begun, partition.id);
+            match partition.log.clone().load(partition.epoch, self.names.clone(), caps).await {
                 Ok(offsets) => break offsets,
                 Err(error) => {
                     logging::debug!(

@@ -8,6 +8,7 @@ use super::machine::Machine;
 use super::streams::Description;
 use super::streams::requests::{Heartbeat, HeartbeatResponse};
 use highwater_metadata::group_change::GroupFeature;
+use highwater_metadata::levels::Feature;
 use highwater_wire::streams::topology_description::TopologyDescription;
 use tokio::sync::oneshot;
 
@@ -18,10 +19,13 @@ impl Coordinator {
         self.check_group_id(&beat.group)?;
         let partition = runtime.partition_of(&beat.group)?;
         beat.check(&rules.limits)?;
+        if beat.instance.is_some() {
+            runtime.require(Feature::StaticStreamsMembers)?;
+        }
         let joins = beat.epoch == JOIN;
         self.check_memory(&beat.group, beat.member_bytes() + beat.topology_bytes(), joins)?;
         let handle = if joins {
-            // Enabling ends the way back to an earlier release, so a join that is refused must not do it.
+            // Enabling makes release 0.4 refuse older brokers, so a join that is refused must not do it.
             if let Some(known) = partition.group(&beat.group)? {
                 known.lock().machine.check_streams_join()?;
             }

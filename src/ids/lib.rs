@@ -96,6 +96,10 @@ identity!(
     /// Names the cluster, fixed when it forms.
     ClusterId
 );
+identity!(
+    /// Names one recovery from a lost majority, and the history that begins with it.
+    RecoveryId
+);
 
 impl Offset {
     pub const ZERO: Offset = Offset(0);

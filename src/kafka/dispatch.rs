@@ -13,6 +13,7 @@ use super::outcome::{CloseReason, Outcome, Started};
 use super::reply::{HandlerTiming, Reply};
 use super::wording::responses::KafkaWording;
 use bytes::Bytes;
+use highwater_client::broker_name;
 use highwater_telemetry::traffic::requests::Api as CountedApi;
 use highwater_wire::apis::{self, *};
 use highwater_wire::codec::{Header, decode_request as decode, encode_reply};
@@ -29,6 +30,12 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
     let mut context = context.clone();
     (context.api_key, context.version) = (key, version);
     context.client_id = header.client_id.as_ref().map(ToString::to_string).unwrap_or_default();
+    if context.is_replica_listener {
+        if broker_name::is_foreign(&context.client_id, &context.services.quorum.image()) {
+            return Err(CloseReason::ForeignBroker(context.client_id));
+        }
+        context.client_id.truncate(context.client_id.find('@').unwrap_or(usize::MAX));
+    }
     let header = Header { client_id: None, ..*header };
     if matches!(key, PRODUCE | INIT_PRODUCER_ID) {
         context.is_producers.store(true, Ordering::Relaxed);

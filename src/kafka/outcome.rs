@@ -74,6 +74,8 @@ pub(crate) enum CloseReason {
     Unacknowledged(String),
     #[error("an EndTxn on this old connection may be a delayed one; a waiting producer sends it again")]
     LateEndTxn,
+    #[error("{0:?} is a broker of another cluster, or was lost in a recovery; check its addresses, or stop it")]
+    ForeignBroker(String),
 }
 
 impl CloseReason {

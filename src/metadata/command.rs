@@ -10,13 +10,15 @@ use super::bucket_change::BucketChange;
 use super::mirror_change::{MirrorChange, TopicOrigin};
 use super::tier_change::TierChange;
 use highwater_ids::*;
+use highwater_proto::metadata as stored;
+use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub use super::group_change::GroupChange;
 
 /// One change of the cluster's metadata. An encoded command has at most 256 KiB; the controller splits larger changes.
-/// Old log entries must stay readable, so variants are only ever added at the end, and never change their fields.
+/// Old log entries must stay readable, so variants never change their fields. New commands are kinds of `Change`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "a command is on its own, and a registration is the first of many")]
 pub enum Command {
@@ -123,6 +125,14 @@ pub enum Command {
     },
     /// Changes the ownership of the bucket, or restores partitions from it. Known since 0.4.0.
     ChangeBucket(BucketChange),
+    /// An encoded [`stored::Change`].
+    Change(Vec<u8>),
+}
+
+impl From<stored::change::Kind> for Command {
+    fn from(kind: stored::change::Kind) -> Command {
+        Command::Change(stored::Change { kind: Some(kind) }.encode_to_vec())
+    }
 }
 
 /// A new target for one partition's replicas.

@@ -16,6 +16,8 @@ pub enum CodecError {
     Empty,
     #[error("encoding version {0} is not known to this release; run the release that wrote it, or a newer one")]
     UnknownVersion(u8),
+    #[error("section {0} is not known to this release; run the release that wrote it, or a newer one")]
+    UnknownSection(u32),
     #[error("malformed data: {0}")]
     Malformed(String),
 }

@@ -7,6 +7,7 @@
 //! A write that is larger than a command is split into several changes. All but the last have a header that is not
 //! whole. A write whose last part is missing is *torn*; no member has been told of it.
 
+use super::levels::Feature;
 use super::streams_group::StreamsMember;
 use bytes::Bytes;
 use highwater_ids::*;
@@ -111,10 +112,10 @@ impl GroupFeature {
         }
     }
 
-    pub fn words(self) -> &'static str {
+    pub fn feature(self) -> Feature {
         match self {
-            GroupFeature::Share => "share groups",
-            GroupFeature::Streams => "streams groups",
+            GroupFeature::Share => Feature::ShareGroups,
+            GroupFeature::Streams => Feature::StreamsGroups,
         }
     }
 }

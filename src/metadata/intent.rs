@@ -9,6 +9,7 @@ use super::balance::{BalanceReport, BalanceRequest};
 use super::bucket_change::BucketChange;
 use super::command::*;
 use super::group_change::GroupFeature;
+use super::levels::{NeedsLevel, UpgradeRequest};
 use super::mirror_change::{MirrorChange, TopicOrigin};
 use super::tier_change::TierChange;
 use super::voters::report::QuorumReport;
@@ -130,8 +131,10 @@ pub enum Intent {
     },
     /// Answers one result. Known since 0.4.0.
     ChangeBucket(BucketChange),
-    /// Allows a type of group, and keeps brokers of older releases out from then on. Known since 0.4.0.
+    /// Marks the first use of a type of group, by which release 0.4 keeps older brokers out. Known since 0.4.0.
     EnableGroups(GroupFeature),
+    /// Answers with a barrier. Known since 0.5.0.
+    Upgrade(UpgradeRequest),
 }
 
 /// A requested move of one partition.
@@ -233,6 +236,9 @@ pub enum SubmitError {
     /// The controller refused the whole intent. Nothing changed, and a repetition would be refused, too.
     #[error("{0}")]
     Refused(String),
+    /// The intent was not sent.
+    #[error(transparent)]
+    NeedsLevel(#[from] NeedsLevel),
     #[error("this node is stopping")]
     Stopping,
 }

@@ -10,8 +10,9 @@
 //! If the controller fails, `raft/failover` elects another one, and `quorum` tells this node who leads. If a broker
 //! fails, the controller proposes `FenceBrokers`, and `image/apply/transition` chooses the new leaders.
 //!
-//! `voters` has the rules for changing the voters of the Raft group. `config_view` and `config_edit` describe and
-//! change configs, for the Kafka APIs and the admin API alike.
+//! `levels` says what may be stored before an upgrade is finalized. `voters` has the rules for changing the voters of
+//! the Raft group. `config_view` and `config_edit` describe and change configs, for the Kafka APIs and the admin API
+//! alike.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -31,7 +32,10 @@ pub mod image;
 pub mod intent;
 pub mod internal_topic;
 pub mod leadership_proof;
+pub mod levels;
+pub mod lineage;
 pub mod mirror_change;
+pub mod needed_features;
 mod publisher;
 pub mod quorum;
 pub mod raft;

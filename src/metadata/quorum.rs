@@ -10,6 +10,7 @@ mod describe;
 pub mod error;
 mod membership;
 mod raft_config;
+pub mod recovery;
 mod snapshot_timing;
 pub mod status;
 
@@ -20,14 +21,17 @@ use super::command::{Answer, Command};
 use super::event::{Event, IndexedEvent};
 use super::history::HistoryGone;
 use super::image::Image;
+use super::lineage::Lineage;
 use super::publisher::Publisher;
 use super::raft::applied_times::AppliedTimes;
 use super::raft::client::Transport;
-use super::raft::contacts::Contacts;
+use super::raft::contacts::{CUT_OFF_AFTER, Contacts};
 use super::raft::election_state::SILENCE;
 use super::raft::failover::Failover;
 use super::raft::identity::ClusterIdentity;
-use super::raft::log_store::{LogStore, LogStoreError, SyncFile};
+use super::raft::last_contact::LastContact;
+use super::raft::log_store::{LogReader, LogStore, LogStoreError, SyncFile};
+use super::raft::recovery_files;
 use super::raft::reserve::Reserve;
 use super::raft::server::RaftService;
 use super::raft::state_machine::StateMachine;
@@ -39,9 +43,12 @@ use highwater_platform::disk::File;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{clock, threads};
+use highwater_proto::cluster::Order;
 use highwater_telemetry::timings;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, Fatal, RaftError};
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -53,6 +60,9 @@ use tokio::time::timeout as within;
 const PROPOSED_KIB_MAX: usize = 16 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(2);
 const FORM_RETRY: Duration = Duration::from_millis(50);
+const NOTE_CONTACT_EVERY: Duration = Duration::from_secs(1);
+/// The time of the last contact reaches its file once in this many notes.
+const NOTES_PER_STORE: u64 = 5;
 
 #[derive(Clone, Debug)]
 pub struct QuorumConfig {
@@ -89,6 +99,12 @@ struct Core {
     log_end_at_start: Option<LogId>,
     /// Permits for commands inside the Raft core, one for each KiB.
     proposed: Arc<Semaphore>,
+    dir: PathBuf,
+    reader: LogReader,
+    reserve: Arc<Reserve>,
+    last_contact: Arc<LastContact>,
+    /// The recovery that this node takes part in.
+    order: Mutex<Option<Order>>,
 }
 
 impl Quorum {
@@ -108,25 +124,31 @@ impl Quorum {
         let opening = publisher.clone();
         let opened = threads::spawn_blocking(move || {
             let reserve = Reserve::open(&dir, free_space).map_err(LogStoreError::Io)?;
+            recovery_files::install_staged(&dir)?;
+            let order = recovery_files::load_order(&dir)?;
             let log = LogStore::open_with(&dir, reserve.clone(), sync)?;
             let log_end_at_start = log.reader().last_log_id()?.map_or(0, |last| last.index);
             let times = Arc::new(AppliedTimes::open(&dir, RaftIndex(log_end_at_start)));
-            let machine = StateMachine::open(&dir, reserve, opening, times.clone())?;
+            let machine = StateMachine::open(&dir, reserve.clone(), opening, times.clone())?;
             let log = log.purging_behind(machine.stored_end());
-            Ok::<_, StartError>((log, machine, times, Arc::new(ClusterIdentity::load(dir)?)))
+            let last_contact = Arc::new(LastContact::open(&dir));
+            let cluster = Arc::new(ClusterIdentity::load(dir, order.is_some())?);
+            Ok::<_, StartError>((log, machine, times, cluster, reserve, last_contact, order))
         });
         let opened = opened.await.map_err(|e| StartError::Raft(e.to_string()))?;
-        let (log, machine, times, cluster) = opened.map_err(|error| match error {
-            StartError::Log(why @ LogStoreError::Lossy(_)) => {
-                StartError::Lossy { dir: config.dir.clone(), node: config.me.node, why }
-            }
-            other => other,
-        })?;
-        let named = publisher.image().cluster_id;
-        let named = (named != ClusterId::default()).then_some(named);
-        for known in config.cluster_id.into_iter().chain(named) {
+        let (mut log, mut machine, times, cluster, reserve, last_contact, order) =
+            opened.map_err(|error| match error {
+                StartError::Log(why @ LogStoreError::Lossy(_)) => {
+                    StartError::Lossy { dir: config.dir.clone(), node: config.me.node, why }
+                }
+                other => other,
+            })?;
+        let named = Some(publisher.image().lineage()).filter(|named| named.cluster != ClusterId::default());
+        let recovery = cluster.get().or(named).and_then(|known| known.recovery);
+        for known in config.cluster_id.map(|cluster| Lineage { cluster, recovery }).into_iter().chain(named) {
             cluster.adopt(known)?;
         }
+        continue_snapshots_term(&mut log, &mut machine).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let contacts = Arc::new(Contacts::default());
         let transport = Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone());
         let reader = log.reader();
@@ -136,8 +158,9 @@ impl Quorum {
         let raft = Raft::new(config.me, Arc::new(raft_config()?), transport.clone(), log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
-        let failover = Failover::start(raft.clone(), config.me, transport, reader, silence);
-        let service = RaftService::new(raft.clone(), failover.clone(), config.me, cluster.clone(), times);
+        let failover = Failover::start(raft.clone(), config.me, transport, reader.clone(), silence);
+        let service =
+            RaftService::new(raft.clone(), failover.clone(), config.me, cluster.clone(), times, last_contact.clone());
         let (leadership, stopping) = (watch::Sender::new(Leadership::default()), AtomicBool::new(false));
         let (me, proposed) = (config.me, Arc::new(Semaphore::new(PROPOSED_KIB_MAX)));
         let core = Arc::new(Core {
@@ -153,7 +176,13 @@ impl Quorum {
             started: clock::now(),
             log_end_at_start,
             proposed,
+            dir: config.dir,
+            reader,
+            reserve,
+            last_contact,
+            order: Mutex::new(order),
         });
+        tokio::spawn(keep_last_contact(Arc::downgrade(&core)));
         tokio::spawn(follow_leadership(core.clone()));
         tokio::spawn(snapshot_when_due(Arc::downgrade(&core), updates));
         Ok((Quorum { core }, service))
@@ -188,9 +217,14 @@ impl Quorum {
         self.core.me
     }
 
-    /// The cluster that this node belongs to. It is known here before the image carries it.
-    pub fn cluster_id(&self) -> watch::Receiver<Option<ClusterId>> {
-        self.core.cluster.watch()
+    /// The cluster and history that this node belongs to. They are known here before the image carries them.
+    pub fn lineage(&self) -> Option<Lineage> {
+        self.core.cluster.get()
+    }
+
+    /// Returns the lineage as messages carry it: empty while it is unknown.
+    pub fn lineage_text(&self) -> String {
+        self.lineage().map(|lineage| lineage.to_string()).unwrap_or_default()
     }
 
     /// Events after `index`, from the kept history.
@@ -208,6 +242,7 @@ impl Quorum {
     /// While the disk hangs, the Raft core takes nothing from its queue, and the queue has no bound. So commands beyond
     /// `PROPOSED_KIB_MAX` wait here. A command is dropped if its caller gives up before the core has it.
     pub async fn propose(&self, command: Command, timeout: Duration) -> Result<(RaftIndex, Answer), ProposeError> {
+        command.feature().map_or(Ok(()), |feature| self.image().require(feature))?;
         let bytes = encoded_size(&command).unwrap_or(u64::MAX);
         if bytes > COMMAND_BYTES_MAX as u64 {
             return Err(ProposeError::TooLarge { bytes, bound: COMMAND_BYTES_MAX });
@@ -316,6 +351,33 @@ impl Quorum {
     }
 }
 
+/// Gives a node that begins with a recovered snapshot the term of that snapshot. Every other node has stored a vote before
+/// its first entry.
+async fn continue_snapshots_term(log: &mut LogStore, machine: &mut StateMachine) -> Result<(), StorageError> {
+    match (log.read_vote().await?, machine.applied_state().await?.0) {
+        (None, Some(LogId { leader_id, .. })) => log.save_vote(&Vote::new(leader_id.term, leader_id.node_id)).await,
+        _ => Ok(()),
+    }
+}
+
+/// Notes the leader's own contact with a majority, and stores the last contact of any node now and then.
+async fn keep_last_contact(core: Weak<Core>) {
+    let mut stored = None;
+    for round in 1u64.. {
+        tokio::time::sleep(NOTE_CONTACT_EVERY).await;
+        let Some(core) = core.upgrade().filter(|core| !core.stopping.load(Ordering::Acquire)) else { return };
+        let is_in_touch = core.contacts.quorum_age(clock::now()).is_some_and(|age| age < CUT_OFF_AFTER / 2);
+        if is_in_touch && core.leadership.borrow().is_controller {
+            core.last_contact.note(core.contacts.confirmed_at_ms().unwrap_or_default());
+        }
+        let last_contact = core.last_contact.clone();
+        drop(core);
+        if round.is_multiple_of(NOTES_PER_STORE) && std::mem::replace(&mut stored, last_contact.get()) != stored {
+            let _only_a_hint = threads::spawn_blocking(move || last_contact.store()).await;
+        }
+    }
+}
+
 async fn snapshot_when_due(core: Weak<Core>, mut updates: broadcast::Receiver<Update>) {
     while snapshot_timing::until_due(&mut updates).await {
         let Some(core) = core.upgrade() else { return };
@@ -370,7 +432,7 @@ fn note_caught_up(contacts: &Contacts, metrics: &openraft::RaftMetrics<RaftNodeI
 /// initialized, and travels in every call.
 async fn name_cluster(core: Arc<Core>) {
     let quorum = Quorum { core };
-    while let Some(cluster_id) = quorum.core.cluster.get() {
+    while let Some(Lineage { cluster: cluster_id, .. }) = quorum.lineage() {
         let unnamed = quorum.image().cluster_id == ClusterId::default();
         if !unnamed || !quorum.core.leadership.borrow().is_controller {
             return;

@@ -2,6 +2,7 @@
 
 use crate::log_output;
 use clap::Args;
+use highwater_broker::{BrokerError, Ended};
 use highwater_cli::options::name_and_value;
 use highwater_config::findings::Severity;
 use highwater_config::general::{DATA_THREADS, DATA_THREADS_MAX};
@@ -9,6 +10,7 @@ use highwater_config::node::NodeConfig;
 use highwater_config::sources::Loaded;
 use highwater_telemetry::health::Health;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -103,15 +105,31 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
     // All data is flushed by now, so tasks that still run may be dropped.
     runtime.shutdown_background();
     match served {
-        Ok(()) => {
+        Ok(Ended::Stopped) => {
             logging::info!(%node, "stopped cleanly");
             ExitCode::SUCCESS
         }
-        Err(error) => {
-            logging::error!(%node, "stopped: {error:#}");
+        Ok(Ended::ForRestart) => {
+            logging::error!(%node, "cannot restart by itself: {}; start the node again", restart());
             ExitCode::FAILURE
         }
+        Err(error) => {
+            logging::error!(%node, "stopped: {error:#}");
+            // With this code systemd does not start the node again, which would not help.
+            let is_retired = matches!(error.downcast_ref(), Some(BrokerError::Retired { .. }));
+            if is_retired { ExitCode::from(EXIT_CONFIGURATION) } else { ExitCode::FAILURE }
+        }
     }
+}
+
+/// Replaces this process by a fresh one with the same id, so that no container, service or shell in it ends. Returns only
+/// after a failure.
+fn restart() -> std::io::Error {
+    // The file may have been replaced or removed since the start.
+    let program = std::env::current_exe().ok().filter(|path| highwater_platform::disk::exists(path));
+    let mut arguments = std::env::args_os();
+    let mut command = std::process::Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments).exec()
 }
 
 /// Logs the problems of the configuration, and returns it if none is an error.

@@ -5,7 +5,8 @@
 use std::path::PathBuf;
 
 const SOURCES: &str = "../../proto";
-const PACKAGES: [&str; 3] = ["highwater.raft.v1", "highwater.cluster.v1", ADMIN];
+const PACKAGES: [&str; 4] = ["highwater.raft.v1", "highwater.cluster.v1", METADATA, ADMIN];
+const METADATA: &str = "highwater.metadata.v1";
 const ADMIN: &str = "highwater.admin.v1";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,7 +23,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(files, [SOURCES])?;
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     std::fs::write(out.join("admin_rpcs.rs"), admin_rpcs(&descriptors))?;
-    tonic_prost_build::configure().compile_fds(descriptors)?;
+    // Equal metadata must have equal bytes on every node.
+    tonic_prost_build::configure().btree_map(format!(".{METADATA}")).compile_fds(descriptors)?;
     for package in PACKAGES {
         let path = out.join(format!("{package}.rs"));
         let code = with_native_async(&std::fs::read_to_string(&path)?).ok_or("tonic's traits have another form")?;

@@ -4,6 +4,7 @@ pub mod admin;
 pub mod cluster;
 mod directories;
 pub mod finding;
+pub mod metadata;
 pub mod raft;
 pub mod rpc;
 mod verdict;

@@ -14,6 +14,7 @@ use highwater_ids::*;
 use highwater_log::partition::compaction::error::CompactionError;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::levels::Feature;
 use highwater_platform::{clock, simulated, threads};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -27,8 +28,6 @@ const REST_AFTER_ERROR: Duration = Duration::from_secs(60);
 const REST_AFTER_CHANGE: Duration = Duration::from_secs(1);
 /// Time for the check that confirms the damage that a pass has met.
 const REST_AFTER_DAMAGE: Duration = Duration::from_secs(5);
-/// The first release whose followers can copy a log with gaps.
-const KNOWS_GAPS: (u64, u64) = (0, 2);
 /// The least memory for the keys of one pass. With less, a log would need very many passes.
 const MAP_BYTES_MIN: usize = 1 << 20;
 /// The longest sleep of a throttled pass, so that it soon sees that the node stops.
@@ -59,12 +58,6 @@ impl Settings {
             bytes_per_second: layers.get(storage::CLEANER_RATE) as i64,
         }
     }
-}
-
-/// Returns the brokers that cannot copy a compacted log. They still wait for their upgrade.
-pub(super) fn old_brokers(image: &Image) -> Vec<BrokerId> {
-    let old = image.brokers.iter().filter(|(_, broker)| broker.registration.release() < Some(KNOWS_GAPS));
-    old.map(|(id, _)| *id).collect()
 }
 
 /// Limits how fast all passes together read and write.
@@ -112,22 +105,19 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
     let mut busy: BTreeMap<TopicPartition, Option<Instant>> = BTreeMap::new();
     // Logs that were due at the last search, the dirtiest first.
     let mut waiting = VecDeque::new();
-    let mut old = Vec::new();
+    let mut refusal = None;
     loop {
         let image = registry.node.image.load_full();
         let settings = Settings::of(&registry, &image);
         limit.0.bytes_per_second.store(settings.bytes_per_second, Ordering::Relaxed);
         limit.0.is_stopped.store(!settings.is_enabled, Ordering::Relaxed);
-        let old_before = std::mem::replace(&mut old, old_brokers(&image));
-        if !old.is_empty() && old != old_before {
-            logging::info!(
-                brokers = ?old,
-                "compacted topics wait until these brokers are upgraded; remove those that will not come back"
-            );
+        let before = std::mem::replace(&mut refusal, image.require(Feature::Compaction).err());
+        if let (None, Some(refusal)) = (before, refusal) {
+            logging::info!("compacted topics wait: {refusal}");
         }
         let now = clock::now();
         busy.retain(|_, rests_until| rests_until.is_none_or(|until| until > now));
-        if !settings.is_enabled || !old.is_empty() {
+        if !settings.is_enabled || refusal.is_some() {
             waiting.clear();
         } else if passes.len() < settings.threads {
             if waiting.is_empty() {
@@ -229,29 +219,6 @@ fn rest_after(partition: &Partition, outcome: Result<(), CompactionError>) -> Op
                 "this log could not be compacted, and keeps its old segments; check the disk and its free space"
             );
             Some(REST_AFTER_ERROR)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::image;
-
-    #[test]
-    fn no_log_is_compacted_before_every_broker_can_copy_it() {
-        let mut image = image(1, &[1, 2, 3], 0, 0, None);
-        let mut with = |version: &str| {
-            for (id, version) in [(1, "0.2.0"), (2, "0.3.0"), (3, version)] {
-                image.brokers.get_mut(&BrokerId(id)).unwrap().registration.version = version.to_string();
-            }
-            old_brokers(&image)
-        };
-        for version in ["0.2.0", "0.2.1-rc.1", "1.0.0"] {
-            assert_eq!(with(version), []);
-        }
-        for version in ["0.1.9", "", "latest"] {
-            assert_eq!(with(version), [BrokerId(3)]);
         }
     }
 }

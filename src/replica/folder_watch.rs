@@ -1,13 +1,13 @@
 //! Watches the log folders, and tells the controller of replicas that were lost with one (replication.md, rules 11 and
 //! 19).
 
-use super::compaction::old_brokers;
 use super::registry::PartitionRegistry;
 use highwater_config::storage::DISK_RESERVE_BYTES;
 use highwater_ids::*;
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError};
+use highwater_metadata::levels::Feature;
 use highwater_platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,9 +92,9 @@ pub(super) async fn report_lost(registry: Arc<PartitionRegistry>, reports: Vec<D
         "the last in-sync replica was lost with its log folder: the partition stays offline until an eligible replica \
          returns, or until `highwater topic elect --unclean`"
     );
-    match old_brokers(&registry.quorum.image()).as_slice() {
-        [] => drop(submit(&registry, Intent::ReportLoss { broker, epoch, reports }).await),
-        old => logging::error!(brokers = ?old, "the loss cannot be reported until these brokers are upgraded"),
+    match registry.quorum.image().require(Feature::LossReports) {
+        Ok(()) => drop(submit(&registry, Intent::ReportLoss { broker, epoch, reports }).await),
+        Err(refusal) => logging::error!("the loss cannot be reported: {refusal}"),
     }
 }
 

@@ -55,6 +55,7 @@ pub mod registry;
 pub mod replay;
 pub mod request;
 pub mod status;
+pub mod survey;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod throttle;

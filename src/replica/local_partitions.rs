@@ -11,6 +11,7 @@ use super::partition::{Partition, TaskQueues, TaskReceivers};
 use super::proposals::send_proposals;
 use super::reconcile::Reconciler;
 use super::registry::{LeadershipListener, PartitionRegistry};
+use super::survey::{self, LogUse, SurveyedLogs};
 use super::tiering;
 use super::upkeep;
 use super::{folder_moves, folder_watch};
@@ -24,7 +25,7 @@ use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::quorum::Quorum;
-use highwater_platform::clock;
+use highwater_platform::{clock, threads};
 use highwater_tier::remote::Remote;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -52,6 +53,8 @@ pub struct LocalPartitions {
     registry: Arc<PartitionRegistry>,
     /// Taken by `run`.
     receivers: Arc<Mutex<Option<TaskReceivers>>>,
+    /// Locked while a survey has the logs open.
+    log_use: Arc<tokio::sync::Mutex<LogUse>>,
 }
 
 impl LocalPartitions {
@@ -60,7 +63,11 @@ impl LocalPartitions {
         let node = ReplicaContext::new(parts.broker, parts.config, parts.flusher, image);
         let (queues, receivers) = TaskQueues::new();
         let registry = PartitionRegistry::new(node, queues, parts.quorum, parts.folders, parts.controller, parts.node);
-        LocalPartitions { registry: Arc::new(registry), receivers: Arc::new(Mutex::new(Some(receivers))) }
+        LocalPartitions {
+            registry: Arc::new(registry),
+            receivers: Arc::new(Mutex::new(Some(receivers))),
+            log_use: Arc::default(),
+        }
     }
 
     pub fn add_listener(&self, listener: Arc<dyn LeadershipListener>) {
@@ -100,6 +107,7 @@ impl LocalPartitions {
     async fn run_tasks(&self, mut stop: watch::Receiver<bool>) {
         let registry = &self.registry;
         let Some(TaskReceivers { proposals, integrity_events }) = self.receivers.lock().take() else { return };
+        *self.log_use.lock().await = LogUse::Served;
         let mut tasks = JoinSet::new();
         tasks.spawn(send_proposals(registry.node.clone(), registry.controller.clone(), proposals));
         tasks.spawn(upkeep::tick(registry.clone()));
@@ -122,6 +130,17 @@ impl LocalPartitions {
         }
         tasks.shutdown().await;
         reconciler.stop().await;
+    }
+
+    /// Returns the ends of the logs that `image` assigns to this node; `None` while they are being opened.
+    pub async fn survey(&self, image: Image) -> Option<Arc<SurveyedLogs>> {
+        let (registry, mut log_use) = (self.registry.clone(), self.log_use.clone().lock_owned().await);
+        threads::spawn_blocking(move || survey::take(&registry, &image, &mut log_use)).await.ok().flatten()
+    }
+
+    /// Waits for a survey under way, and keeps further ones from opening logs. Returns the use of the logs until now.
+    pub async fn end_surveys(&self) -> LogUse {
+        std::mem::replace(&mut *self.log_use.lock().await, LogUse::Served)
     }
 
     pub fn get(&self, id: TopicPartition) -> Option<Arc<Partition>> {

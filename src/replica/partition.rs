@@ -9,6 +9,7 @@
 //! records on followers. `roles` makes leaders and followers. The events change the parts in `state/`, which keep the
 //! rules.
 
+use self::ends::LogEnds;
 use self::state::actions::PendingActions;
 use self::state::tier::visible_start;
 use self::state::{PartitionState, epoch_before};
@@ -34,6 +35,7 @@ use tokio::sync::{Notify, mpsc};
 mod append;
 mod check;
 mod cleanup;
+pub mod ends;
 pub(super) mod flush;
 mod follow;
 pub(crate) mod mirror;
@@ -252,6 +254,12 @@ impl Partition {
             last_epoch: log.map_or(LeaderEpoch::NONE, |log| epoch_before(log, log.log_end())),
             followers: leader.map_or(Vec::new(), |leader| leader.followers().map(|f| (f.broker, f.end)).collect()),
         }
+    }
+
+    /// Returns `None` once the log is closed, or its disk has failed.
+    pub(crate) fn log_ends(&self) -> Option<LogEnds> {
+        let state = self.state.lock();
+        state.log.as_ref().filter(|log| !log.is_offline()).map(|log| LogEnds::of(log, state.watermarks.high()))
     }
 
     /// Returns the size of the log, and on a leader reports each follower's lag. `None` if the partition is busy.

@@ -276,7 +276,8 @@ impl Reconciler {
             let Some(topic) = self.image.topic(id.topic) else { continue };
             let known = self.registry.previous_high_watermarks.lock().get(&id).copied().unwrap_or(Offset::ZERO);
             let config = configs.of(&topic.name);
-            self.opener.open(Job { id, topic: topic.name.as_str().into(), config, known });
+            let recovered_end = self.image.recovered_end_on(self.registry.node.broker, id).unwrap_or_default();
+            self.opener.open(Job { id, topic: topic.name.as_str().into(), config, known, recovered_end });
         }
     }
 

@@ -4,6 +4,7 @@ use super::history::History;
 use super::local::LocalTraffic;
 use highwater_admin_context::nodes::{BRIEF_WAIT, CallError, CallTerms, Cause, Nodes, join_each};
 use highwater_ids::{BrokerEpoch, BrokerId};
+use highwater_metadata::levels::Feature;
 use highwater_proto::admin::{HistoryRequest, NodeReport, NodeReportRequest};
 use highwater_proto::rpc;
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ impl FanOut {
     ) -> Result<NodeReport, CallError> {
         let image = self.local.quorum.image();
         let epoch = match image.brokers.get(&node) {
-            Some(broker) if broker.registration.release() >= Some((0, 3)) => broker.epoch,
+            Some(broker) if broker.registration.level().has(Feature::Traffic) => broker.epoch,
             // An older release has no figures, so not even its cluster port is asked each second.
             Some(_) => return Err(CallError { node, cause: Cause::Failed(Status::unimplemented("")) }),
             None => return Err(CallError { node, cause: Cause::Fenced }),

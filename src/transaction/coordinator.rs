@@ -17,6 +17,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::internal_topic::TopicCreator;
 use highwater_metadata::leadership_proof::LeadershipProof;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_replica::local_partitions::LocalPartitions;
 use std::sync::Arc;
@@ -86,7 +87,7 @@ impl Coordinator {
     pub async fn locate(&self, id: &str) -> Result<BrokerId, TransactionError> {
         let image = self.peers.image();
         if image.topic_by_name(TRANSACTIONS_TOPIC).is_none() {
-            if !image.serves_transactions() {
+            if !image.allows(Feature::Transactions) {
                 return Err(TransactionError::OldBrokers);
             }
             self.topic_creator.create(&self.shared.settings.topic, &image).await;
@@ -105,7 +106,7 @@ impl Coordinator {
             return Err(TransactionError::InvalidTimeout);
         }
         let image = self.peers.image();
-        if !image.serves_transactions() {
+        if !image.allows(Feature::Transactions) {
             return Err(TransactionError::OldBrokers);
         }
         let outcome = self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await;

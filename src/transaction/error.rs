@@ -8,7 +8,7 @@ pub enum TransactionError {
     Loading,
     #[error("the transaction coordinator is not available; try again, and check the replicas of __transaction_state")]
     NotAvailable,
-    #[error("transactions need release 0.2 on every broker; upgrade the others, or remove those that are gone")]
+    #[error("transactions need feature level 2; upgrade all nodes, and run `highwater cluster upgrade finalize`")]
     OldBrokers,
     #[error("the producer's previous transaction is still completing; try again")]
     Concurrent,
@@ -16,6 +16,8 @@ pub enum TransactionError {
     Fenced,
     #[error("the producer id does not belong to this transactional id, which may have expired; start a new producer")]
     UnknownProducer,
+    #[error("a recovery from a lost majority has aborted the transaction; abort it, and go on with a new producer id")]
+    Recovered,
     #[error("the transaction is not open, or has ended the other way")]
     InvalidState,
     #[error("the partition is not part of an open transaction of this producer")]
@@ -58,6 +60,9 @@ impl TransactionError {
     /// Whether the refusal is final, and a coordinator with a newer table might not give it.
     pub(crate) fn rests_on_state(self) -> bool {
         use TransactionError::*;
-        matches!(self, Fenced | UnknownProducer | InvalidState | NotInTransaction | OldConnection | TooLarge)
+        matches!(
+            self,
+            Fenced | UnknownProducer | Recovered | InvalidState | NotInTransaction | OldConnection | TooLarge
+        )
     }
 }

@@ -34,6 +34,8 @@ const REPLICATION_WAIT: Duration = Duration::from_secs(5);
 /// How long a search waits for partitions that this broker is just taking over, and the pause between its attempts.
 const TAKEOVER_WAIT: Duration = Duration::from_secs(3);
 const TAKEOVER_PAUSE: Duration = Duration::from_millis(50);
+/// How often a recovered cluster looks for transactions that the lost nodes have left open.
+const INHERITED_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HangingTransaction {
@@ -111,10 +113,12 @@ impl Hanging {
         let interval = configs.get(HANGING_CHECK_INTERVAL);
         let suspects = Suspects::new(configs.get(HANGING_ABORT_AFTER));
         let hanging = Hanging { coordinator, partitions, count: Arc::default(), aborted_total: Arc::default() };
-        let checks = hanging.clone().keep_checking(interval, suspects);
+        let (checks, inherited) =
+            (hanging.clone().keep_checking(interval, suspects), hanging.clone().abort_inherited());
         tokio::spawn(async move {
             tokio::select! {
                 () = checks => {}
+                () = inherited => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -166,6 +170,27 @@ impl Hanging {
                 logging::warn!(%error, "cannot check whether long transactions hang");
             }
             self.count.store(suspects.hanging_count() as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// Aborts the hanging transactions from before a recovery at once, whatever the policy is. Their coordinator has lost
+    /// its record of them, or their partition its marker.
+    async fn abort_inherited(self) {
+        let mut searched_at = None;
+        loop {
+            tokio::time::sleep(INHERITED_INTERVAL).await;
+            let image = self.coordinator.peers().image();
+            if image.last_recovery().is_none() || searched_at == Some(image.index) {
+                continue;
+            }
+            let (mut open, unsearched) = self.search_all_led().await;
+            open.retain(|open| image.is_from_before_recovery(open.producer.id));
+            searched_at = (open.is_empty() && unsearched.is_empty()).then_some(image.index);
+            for open in self.hanging_among(open).await.unwrap_or_default() {
+                if let Err(error) = self.abort(open.partition.id, open.first_offset).await {
+                    logging::debug!(partition = ?open.partition, %error, "cannot abort a hanging transaction now");
+                }
+            }
         }
     }
 

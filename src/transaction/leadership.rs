@@ -197,6 +197,10 @@ impl Environment for Leader {
         Box::pin(self.shared.producer_ids.next())
     }
 
+    fn is_from_before_recovery(&self, producer: ProducerId) -> bool {
+        self.shared.quorum.image().is_from_before_recovery(producer)
+    }
+
     fn write_markers(&self, transaction: Transaction, decision: Offset) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.shared.markers.write(&transaction, decision, self.term).await;

@@ -44,6 +44,8 @@ pub(crate) enum Change {
     Ended = 1,
     /// The coordinator aborted the transaction, but no other producer has taken the id.
     Aborted = 2,
+    /// As `Aborted`, by a recovery from a lost majority. The lost nodes may have given the producer a higher epoch.
+    Recovered = 3,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -76,7 +78,7 @@ pub(crate) fn init(stored: Option<&Transaction>, caller: Option<Producer>, timeo
             (Some(caller), Some((former, Change::Initialized))) if caller == former => {
                 return Ok(Step::Answer(stored.producer));
             }
-            (Some(caller), Some((former, _))) if caller == former => {}
+            (Some(caller), Some((former, _))) if caller == former || stored.was_recovered_from(caller) => {}
             (Some(caller), _) => stored.check_owner(caller).map_err(|_| TransactionError::Fenced)?,
             (None, _) => {}
         }
@@ -151,6 +153,7 @@ impl Transaction {
             Some((_, Change::Ended)) => return self.repeat(end),
             // The producer accepts the coordinator's abort, and gets an epoch to go on with.
             Some((_, Change::Aborted)) if end.raises_epoch && !end.commits => {}
+            _ if self.was_recovered_from(end.producer) && end.raises_epoch && !end.commits => {}
             _ => self.check_owner(end.producer)?,
         }
         let state = if end.commits { State::PrepareCommit } else { State::PrepareAbort };
@@ -184,6 +187,18 @@ impl Transaction {
     pub(crate) fn timed_out(&self, open_ms: i64, now_ms: i64) -> Option<Transaction> {
         let is_due = self.state == State::Ongoing && open_ms > i64::from(self.timeout_ms);
         is_due.then(|| self.aborted(Some(self.producer), now_ms))
+    }
+
+    /// Returns the record that ends a producer id from before a recovery, unless that is done or has to wait.
+    ///
+    /// An open transaction may have lost records, so it is aborted. The markers get the last epoch, which fences all that
+    /// the lost nodes may have given out. The producer goes on with a new id.
+    pub(crate) fn retired(&self, now_ms: i64) -> Option<Transaction> {
+        (self.producer.epoch != MARKERS_ONLY && !self.state.is_completing()).then(|| Transaction {
+            producer: Producer { epoch: MARKERS_ONLY, ..self.producer },
+            former: Some((self.former_after_abort().unwrap_or(self.producer), Change::Recovered)),
+            ..self.aborted(None, now_ms)
+        })
     }
 
     /// Returns the record that follows once all markers are written.
@@ -227,9 +242,20 @@ impl Transaction {
         }
     }
 
+    /// Returns the producer that may still go on, although it has not learned of an abort by the coordinator.
+    fn former_after_abort(&self) -> Option<Producer> {
+        self.former.filter(|(_, change)| *change == Change::Aborted).map(|(former, _)| former)
+    }
+
+    fn was_recovered_from(&self, caller: Producer) -> bool {
+        matches!(self.former, Some((former, Change::Recovered)) if caller.id == former.id && caller.epoch >= former.epoch)
+    }
+
     fn check_owner(&self, producer: Producer) -> Result<(), TransactionError> {
         if producer == self.owner() && producer.epoch != MARKERS_ONLY {
             Ok(())
+        } else if self.was_recovered_from(producer) {
+            Err(TransactionError::Recovered)
         } else if [Some(self.producer.id), self.previous_id, self.next_id].contains(&Some(producer.id)) {
             Err(TransactionError::Fenced)
         } else {

@@ -18,6 +18,8 @@ pub fn code_of(error: TransactionError) -> ErrorCode {
         Concurrent => ErrorCode::ConcurrentTransactions,
         Fenced => ErrorCode::ProducerFenced,
         UnknownProducer => ErrorCode::InvalidProducerIdMapping,
+        // Java's client and librdkafka abort after this code, and ask for a new epoch.
+        Recovered => ErrorCode::UnknownProducerId,
         InvalidState => ErrorCode::InvalidTxnState,
         NotInTransaction => ErrorCode::TransactionAbortable,
         InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -35,7 +37,8 @@ pub(super) fn result_of(code: i16) -> Result<(), TransactionError> {
     if code == 0 {
         return Ok(());
     }
-    let known = [Concurrent, Fenced, UnknownProducer, InvalidState, NotInTransaction, InvalidId, TooLarge, NotFound];
+    let known =
+        [Concurrent, Fenced, UnknownProducer, Recovered, InvalidState, NotInTransaction, InvalidId, TooLarge, NotFound];
     Err(known.into_iter().find(|error| code_of(*error).code() == code).unwrap_or(NotAvailable))
 }
 

@@ -105,7 +105,8 @@ pub fn decode_value(mut bytes: &[u8]) -> Option<Transaction> {
             TRANSACTION_VERSION_TAG => transaction.is_epoch_raised = value.try_get_i16().ok()? >= 2,
             FORMER_TAG => {
                 let (former, number) = (take_producer(&mut value)?, value.try_get_u8().ok()?);
-                let change = [Change::Initialized, Change::Ended, Change::Aborted].get(usize::from(number));
+                let change =
+                    [Change::Initialized, Change::Ended, Change::Aborted, Change::Recovered].get(usize::from(number));
                 transaction.former = change.map(|change| (former, *change));
             }
             _ => {}
@@ -197,7 +198,7 @@ mod tests {
         fn a_record_is_read_as_written_and_never_from_a_part(
             (id, epoch, timeout_ms, start_ms, update_ms, is_epoch_raised) in any::<(i64, i16, i32, i64, i64, bool)>(),
             ids in vec(option::of((0..i64::MAX).prop_map(ProducerId)), 2),
-            change in option::of(proptest::sample::select(vec![Change::Initialized, Change::Ended, Change::Aborted])),
+            change in option::of(proptest::sample::select(vec![Change::Initialized, Change::Ended, Change::Aborted, Change::Recovered])),
             names in btree_set((1..4usize, any::<i32>()), 0..9),
             state in 1..6usize,
             cut: proptest::sample::Index,

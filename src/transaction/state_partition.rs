@@ -29,6 +29,8 @@ pub(crate) trait Environment: Send + Sync + 'static {
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
+    /// Tells whether the id was handed out before the last recovery from a lost majority.
+    fn is_from_before_recovery(&self, producer: ProducerId) -> bool;
     /// Resolves once every partition has its marker. `decision` is the offset of the transaction's record.
     fn write_markers(&self, transaction: Transaction, decision: Offset) -> BoxFuture<'_, ()>;
 }
@@ -168,7 +170,8 @@ impl StatePartition {
         limits::TRANSACTIONAL_IDS.note_usage(table.bytes, self.bounds.table_bytes);
         let monotonic_ms = self.environment.monotonic_ms();
         let due = table.unfinished().filter_map(|(id, entry)| {
-            Some((id.clone(), entry.transaction.timed_out(monotonic_ms.saturating_sub(entry.opened_ms), now_ms)?))
+            let timed_out = || entry.transaction.timed_out(monotonic_ms.saturating_sub(entry.opened_ms), now_ms);
+            Some((id.clone(), self.retired(entry, now_ms).or_else(timed_out)?))
         });
         let due: Vec<_> = due.collect();
         let mut count = 0;
@@ -177,7 +180,11 @@ impl StatePartition {
             if self.write(&mut table, &id, aborted).is_err() {
                 break;
             }
-            logging::info!(transactional_id = &*id, timeout_ms, "aborting a transaction that timed out");
+            logging::info!(
+                transactional_id = &*id,
+                timeout_ms,
+                "aborting a transaction that timed out, or that a recovery has ended"
+            );
             count += 1;
         }
         count
@@ -256,7 +263,15 @@ impl StatePartition {
             let completion = self.completions.notified();
             let needs_id = {
                 let mut table = self.table.lock();
-                match decide(&mut table, Given { now_ms: self.environment.now_ms(), unused_id }) {
+                let now_ms = self.environment.now_ms();
+                let decision = decide(&mut table, Given { now_ms, unused_id });
+                // A repeated commit must still learn that it has succeeded.
+                let is_repeat = |entry: &&Entry| {
+                    entry.transaction.state != State::Ongoing && matches!(decision, Ok(Step::Answer(_)))
+                };
+                let retired =
+                    table.get(id).filter(|entry| !is_repeat(entry)).and_then(|entry| self.retired(entry, now_ms));
+                match retired.map_or(decision, |retired| Ok(Step::WriteFirst(retired))) {
                     Err(error) => break (Err(error), table.end_of(id)),
                     Ok(Step::Answer(producer)) => break (Ok(producer), table.end_of(id)),
                     Ok(Step::Write(next)) => {
@@ -282,6 +297,12 @@ impl StatePartition {
         };
         self.committed(end).await?;
         answer
+    }
+
+    /// Returns the record that must come before any other, if the entry's producer id is from before a recovery.
+    fn retired(&self, entry: &Entry, now_ms: i64) -> Option<Transaction> {
+        let is_inherited = self.environment.is_from_before_recovery(entry.transaction.producer.id);
+        is_inherited.then(|| entry.transaction.retired(now_ms)).flatten()
     }
 
     fn write(self: &Arc<Self>, table: &mut Table, id: &str, next: Transaction) -> Result<(), TransactionError> {

@@ -234,20 +234,3 @@ fn a_journal_that_is_older_than_the_last_run_is_not_replayed() {
         assert_eq!(powered.log(1).matches("the journal is older than the last run").count(), round);
     }
 }
-
-#[test]
-fn older_releases_refuse_the_data_until_a_clean_stop() {
-    // Releases up to 0.2.0 read the format as a number, need it to be 1, and print the error of this reading.
-    let format_for_older_releases = |powered: &PowerCutCluster| {
-        let identity = fs::read(powered.data(1).join("meta.json")).expect("an identity");
-        let identity: serde_json::Value = serde_json::from_slice(&identity).expect("JSON");
-        serde_json::from_value::<u32>(identity["version"].clone()).map_err(|error| error.to_string())
-    };
-    let (mut powered, _) = after_power_cut("format");
-    let refusal = format_for_older_releases(&powered).expect_err("the journal needs a replay");
-    assert!(refusal.contains("stop it with SIGTERM"), "{refusal}");
-    assert!(comes_up(&mut powered, Under::Shim));
-    powered.stop(1);
-    powered.cut(1, Policy::DropAll);
-    assert_eq!(format_for_older_releases(&powered), Ok(1));
-}

@@ -77,6 +77,12 @@ pub const ALL: &[(&str, &str)] = &[
     ("balancer's change not committed", "a change of the balancer was not committed"),
     ("balancer cancels", "the balancer cancels its moves"),
     ("lost vote replaced", "this data folder votes now, in place of the lost one"),
+    // Upgrades and recoveries.
+    ("a node was not prepared for a level", ""),
+    ("format lowered after a failed finalization", ""),
+    ("recovery given up", ""),
+    ("a lost node retired", ""),
+    ("a second cluster dissolved", ""),
 ];
 
 #[cfg(test)]

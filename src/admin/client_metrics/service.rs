@@ -7,6 +7,7 @@ use highwater_admin_context::nodes::{BRIEF_WAIT, CallTerms};
 use highwater_admin_context::parts::AdminParts;
 use highwater_ids::BrokerId;
 use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::Feature;
 use highwater_platform::{clock, threads};
 use highwater_proto::admin::client_metrics_server::ClientMetrics;
 use highwater_proto::admin::*;
@@ -30,7 +31,7 @@ impl ClientMetrics for ClientMetricsService {
         let image = self.parts.image();
         // Older releases have no client metrics, and would write each call into their audit log.
         let asked = image.brokers.iter().filter(|(id, broker)| {
-            **id == self.parts.me() || (!broker.fenced && broker.registration.release() >= Some((0, 4)))
+            **id == self.parts.me() || (!broker.fenced && broker.registration.level().has(Feature::ClientMetrics))
         });
         let requests =
             asked.map(|(id, _)| (*id, ListClientInstancesRequest { only_node: Some(id.0), ..request.clone() }));

@@ -117,6 +117,7 @@ fn listed(path: &str) -> Option<Method> {
         "ClientMetrics/ListSubscriptions" => read(Viewer, None),
         "Groups/DescribeQueues" => routine,
         "Balance/Describe" => read(Viewer, None),
+        "Upgrade/Describe" | "Recovery/DescribeLast" => read(Viewer, None),
         "Mirrors/Describe" | "Mirrors/DescribeNode" => routine,
         "Topics/List" | "Groups/List" | "Transactions/List" | "Transactions/FindHanging" => read(Viewer, None),
         "Topics/Describe" => read(Viewer, fields!(DescribeTopicRequest: name)),
@@ -179,6 +180,8 @@ fn listed(path: &str) -> Option<Method> {
 
         // These decide which nodes and clients are trusted, so an operator could raise its own rights with them.
         "Brokers/Unregister" => change(Admin, fields!(UnregisterBrokerRequest: broker, force)),
+        "Upgrade/Finalize" => change(Admin, NO_FIELDS),
+        "Recovery/Recover" => change(Admin, fields!(RecoverRequest: lost, token)),
         "Brokers/Stop" => change(Admin, fields!(StopBrokerRequest: broker)),
         "Moves/StopBroker" | "Moves/FinishRemoval" => change(Admin, fields!(RemovalRequest: broker)),
         "Quorum/Add" => change(Admin, fields!(AddVoterRequest: node)),

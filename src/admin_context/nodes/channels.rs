@@ -2,6 +2,7 @@
 
 use super::error::Cause;
 use highwater_ids::{BrokerEpoch, BrokerId};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::address::host_and_port;
 use highwater_platform::tls::connector::Connector;
@@ -89,7 +90,7 @@ impl Channels {
             let (admin, cluster) = (&broker.registration.admin_endpoint, &broker.registration.cluster_endpoint);
             // The admin port of an older release would refuse the new methods, and audit each attempt. Its cluster port
             // shows whether it runs.
-            return Some(match any_release || broker.registration.release() >= Some((0, 3)) {
+            return Some(match any_release || broker.registration.level().has(Feature::Traffic) {
                 true => KnownAddress::Admin(host_and_port(&admin.host, admin.port), broker.epoch),
                 false => KnownAddress::Cluster(host_and_port(&cluster.host, cluster.port)),
             });

@@ -10,6 +10,8 @@ pub(crate) enum PeerState {
     /// No valid answer, with the reason.
     Silent(String),
     Empty(DirectoryId),
+    /// The node is empty, and the member of a cluster at this address misses it as a voter.
+    Called(String),
     /// The node holds metadata. The cluster id is `None` until the first commit.
     Member(Option<ClusterId>),
 }
@@ -18,9 +20,22 @@ pub(crate) enum PeerState {
 pub(crate) enum Decision {
     /// Ask these nodes, in this order, to join.
     Join(Vec<BrokerId>),
+    /// Ask the node at this address to join.
+    JoinCaller(String),
     Initialize(Vec<RaftNodeId>),
     Wait(String),
     Conflict(String),
+}
+
+impl Decision {
+    /// Returns the addresses to ask for a join, given those of the listed controllers.
+    pub(crate) fn addresses(&self, listed: &BTreeMap<BrokerId, String>) -> Vec<String> {
+        match self {
+            Decision::Join(members) => members.iter().filter_map(|id| listed.get(id)).cloned().collect(),
+            Decision::JoinCaller(address) => vec![address.clone()],
+            Decision::Initialize(_) | Decision::Wait(_) | Decision::Conflict(_) => Vec::new(),
+        }
+    }
 }
 
 /// Decides for a node whose folder has no metadata. `peers` holds every listed controller except this node.
@@ -45,6 +60,9 @@ pub(crate) fn decide(me: RaftNodeId, listed: bool, peers: &BTreeMap<BrokerId, Pe
         peers.iter().filter(|(_, state)| matches!(state, PeerState::Member(_))).map(|(id, _)| *id).collect();
     if !members.is_empty() {
         return Decision::Join(members);
+    }
+    if let Some(PeerState::Called(caller)) = peers.values().find(|state| matches!(state, PeerState::Called(_))) {
+        return Decision::JoinCaller(caller.clone());
     }
     let silent: Vec<String> = peers
         .iter()

@@ -2,7 +2,9 @@
 //! other addresses.
 
 use crate::channel::Channel;
+use crate::format_guard::{DirectoryFormat, FormatGuard};
 use crate::node::ClusterMember;
+use crate::recovery::recoverer::{Recoverer, RecovererParts};
 use crate::session::{self, SessionParts};
 use crate::states::{LocalReplicas, ReplicaClient};
 use crate::{formation, joining, server};
@@ -14,6 +16,7 @@ use highwater_ids::*;
 use highwater_metadata::command::{BrokerRegistration, Endpoint};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::*;
+use highwater_metadata::levels::Level;
 use highwater_metadata::quorum::{Quorum, QuorumConfig};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters;
@@ -172,6 +175,18 @@ impl Cluster {
     }
 }
 
+struct NewestFormat;
+
+impl DirectoryFormat for NewestFormat {
+    fn needed_level(&self) -> Level {
+        Level::newest()
+    }
+
+    fn set_needed_level(&self, _: Level) -> futures::future::BoxFuture<'static, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
 /// Starts the parts of a node that this room needs: quorum, cluster port, formation, session.
 async fn start_node(
     me: RaftNodeId,
@@ -188,20 +203,21 @@ async fn start_node(
     let controller = Arc::new(Controller::new(quorum, config.clone(), replica_client));
     let socket = network::listen(&config.cluster_listener.bind).await.unwrap();
     let timing = Timing::with_session(session);
-    server::start(
-        (socket, Default::default()),
-        raft,
-        node.clone(),
-        controller.clone(),
-        replicas.clone(),
-        timing,
-        stop.clone(),
-    )
-    .unwrap();
+    let recoverer = Recoverer::new(RecovererParts {
+        node: node.clone(),
+        config: config.clone(),
+        replicas: replicas.clone(),
+        format: FormatGuard::new(Arc::new(NewestFormat)),
+        health: Default::default(),
+        boot_id: String::new(),
+        clean_stop: true,
+        ending: watch::Sender::new(None),
+    });
+    server::start((socket, Default::default()), raft, recoverer, controller.clone(), timing, stop.clone()).unwrap();
     let channel = Channel::new(node.clone(), controller, replicas, tokio::runtime::Handle::current(), stop.clone());
     let joining = node.clone();
     tokio::spawn(async move {
-        formation::form(&joining, &config).await.unwrap();
+        formation::form(&joining, &config, &Default::default()).await.unwrap();
         tokio::spawn(joining::announce(joining.clone(), config.clone(), stop.clone()));
         let (_ready, ready) = watch::channel(true);
         let (_wants_shutdown, wants_shutdown) = watch::channel(false);

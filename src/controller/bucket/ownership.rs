@@ -3,8 +3,6 @@
 use super::error::KeeperError;
 use super::peers::BucketPeers;
 use crate::error::{ControllerError, PROPOSE_TIMEOUT};
-use crate::releases::check_all_know_mirrors_and_tiers;
-use crate::tiers::FEATURE;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use highwater_ids::BrokerEpoch;
@@ -12,6 +10,7 @@ use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::command::{Answer, Command};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::store::StoreErrorKind;
 use highwater_tier::bucket::{Bucket, BucketError};
@@ -31,34 +30,12 @@ pub fn may_follow(image: &Image, number: u64, header: &Header) -> bool {
     number <= state.accepted_checkpoint || (state.writers.contains(&header.writer) && header.index <= image.index)
 }
 
-pub(super) fn check_brokers(image: &Image) -> Result<(), KeeperError> {
+/// Checks that the cluster may use a bucket yet.
+pub(super) fn check_level(image: &Image) -> Result<(), KeeperError> {
     if image.brokers.is_empty() {
         return Err(KeeperError::Waiting("no broker has registered".to_string()));
     }
-    check_all_know_mirrors_and_tiers(image, FEATURE).map_err(|error| KeeperError::Waiting(error.to_string()))
-}
-
-/// Checks the releases of all nodes before the first command. The image knows only those of brokers.
-pub(super) async fn check_releases(quorum: &Quorum, peers: &dyn BucketPeers) -> Result<(), KeeperError> {
-    let image = quorum.image();
-    if image.uses_mirrors_or_tiers() {
-        return Ok(());
-    }
-    check_brokers(&image)?;
-    for member in quorum.status().members {
-        let node = member.node.node;
-        if member.node == quorum.me() || image.brokers.contains_key(&node) {
-            continue;
-        }
-        let reason = match peers.knows_tiers(member.address).await {
-            Ok(true) => continue,
-            Ok(false) => format!("node {node} runs a release before 0.4; upgrade all nodes first"),
-            Err(_) if !member.voter => continue,
-            Err(error) => format!("node {node} does not tell its release ({error}); start it, or remove it"),
-        };
-        return Err(KeeperError::Waiting(reason));
-    }
-    Ok(())
+    image.require(Feature::Tiering).map_err(|refusal| KeeperError::Waiting(refusal.to_string()))
 }
 
 /// Commits `writer` as the cluster's next writer, or else notes in the image that the bucket is another cluster's.
@@ -208,18 +185,6 @@ async fn commit(quorum: &Quorum, change: BucketChange) -> Result<(), KeeperError
 mod tests {
     use super::*;
     use highwater_ids::RaftIndex;
-
-    #[test]
-    fn the_first_claim_waits_for_the_last_old_broker() {
-        let mut image = crate::testing::image_with(&[1, 2]);
-        let mut upgrade = |broker, version: &str| {
-            image.brokers.get_mut(&highwater_ids::BrokerId(broker)).unwrap().registration.version = version.into();
-            check_brokers(&image).map_err(|error| error.to_string())
-        };
-        assert!(upgrade(2, "0.2.0").is_err());
-        assert!(upgrade(1, "0.4.0").unwrap_err().contains("broker 2 runs release 0.2.0"));
-        assert_eq!(upgrade(2, "0.4.0"), Ok(()));
-    }
 
     #[test]
     fn an_image_follows_only_its_own_older_checkpoints() {

@@ -19,9 +19,6 @@ pub trait BucketPeers: Send + Sync + 'static {
     /// has no bucket, or runs release 0.4.
     fn find_mark(&self, address: String, mark: String) -> BoxFuture<'static, Result<Option<bool>, String>>;
 
-    /// Tells whether the node at a cluster address can read the commands of tiered storage.
-    fn knows_tiers(&self, address: String) -> BoxFuture<'static, Result<bool, String>>;
-
     /// Returns the states of a broker's replicas. Those that it does not report are missing.
     fn replica_states(
         &self,

@@ -20,7 +20,7 @@ use std::ops::Range;
 const EPOCH_DISTANCE: i32 = 10_000;
 /// The old cluster may have uploaded after its last checkpoint. Its objects then lie below the revision, and so are
 /// collected as garbage.
-const REVISION_DISTANCE: u64 = 1_000_000;
+pub(crate) const REVISION_DISTANCE: u64 = 1_000_000;
 /// With a hundred replicas each, these still fit into one command.
 const PARTITIONS_PER_COMMAND: usize = 250;
 

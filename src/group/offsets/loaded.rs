@@ -1,5 +1,6 @@
 //! Rebuilds the offsets of all groups from the records of their partition. Reads nothing itself.
 
+use super::caps::PositionCaps;
 use super::committed::Offsets;
 use super::group_record;
 use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
@@ -53,6 +54,7 @@ pub(crate) struct LoadedOffsets {
     pub published: BTreeMap<String, Published>,
     /// The log is read up to this offset.
     pub end: Offset,
+    pub caps: PositionCaps,
 }
 
 impl LoadedOffsets {
@@ -73,10 +75,11 @@ impl LoadedOffsets {
                 Entry::Offset { at, .. } | Entry::Other { at, .. } if at < from => return,
                 Entry::Other { at, key, value } => {
                     self.note_group_record(key, value);
-                    return self.apply_share_state(key, value).unwrap_or_else(|error| skipped(at, error));
+                    return self.apply_share_state(at, key, value).unwrap_or_else(|error| skipped(at, error));
                 }
                 Entry::Offset { at, key, value, producer } => (at, key, value, producer),
             };
+            let value = value.map(|committed| self.caps.offset(at, name, partition, committed));
             // The tombstone without a topic is a proof of leadership, and belongs to no group.
             if value.is_none() && !name.is_empty() && !self.published.contains_key(group) {
                 self.published.insert(group.to_string(), Published::Offsets);
@@ -110,9 +113,10 @@ impl LoadedOffsets {
     }
 
     /// Applies a record if it is a share state.
-    fn apply_share_state(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), OffsetRecordError> {
+    fn apply_share_state(&mut self, at: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), OffsetRecordError> {
         let Some((group, partition)) = share_records::decode_key(key)? else { return Ok(()) };
         let state = value.map(share_records::decode_value).transpose()?;
+        let state = state.map(|state| self.caps.share_state(at, partition, state));
         let offsets = match self.groups.get_mut(group) {
             Some(offsets) => offsets,
             None => self.groups.entry(group.to_string()).or_default(),

@@ -1,5 +1,6 @@
 //! One offsets partition as a coordinator uses it: append records and wait for them, or read them.
 
+use super::caps::PositionCaps;
 use super::loaded::LoadedOffsets;
 use super::reading::{self, Markers};
 use super::records::{self, OffsetRecord, Pair};
@@ -56,6 +57,7 @@ pub(crate) trait OffsetsLog: Send + Sync + 'static {
         self: Arc<Self>,
         epoch: LeaderEpoch,
         names: Arc<Names>,
+        caps: PositionCaps,
     ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>>;
 }
 
@@ -95,8 +97,9 @@ impl OffsetsLog for Partition {
         self: Arc<Self>,
         epoch: LeaderEpoch,
         names: Arc<Names>,
+        caps: PositionCaps,
     ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
-        Box::pin(reading::load(self, epoch, names))
+        Box::pin(reading::load(self, epoch, names, caps))
     }
 }
 
@@ -162,7 +165,8 @@ mod tests {
     async fn loading_finds_committed_offsets_but_not_deleted_ones() {
         let alone = alone(Durability::PageCache);
         write(&alone, 0..3_000, 10).await;
-        let load = |epoch| OffsetsLog::load(alone.partition.clone(), LeaderEpoch(epoch), Arc::default());
+        let load =
+            |epoch| OffsetsLog::load(alone.partition.clone(), LeaderEpoch(epoch), Arc::default(), Default::default());
         let loaded = load(0).await.expect("loaded").groups;
         assert_eq!(loaded.len(), 10);
         assert!(loaded.values().all(|offsets| offsets.len() == 300));
@@ -187,8 +191,10 @@ mod tests {
         write(&alone, 0..MANY, 100).await;
         let resident = || process::usage().map_or(0, |usage| usage.resident_bytes);
         let (before, started) = (resident(), clock::now());
-        let loaded =
-            OffsetsLog::load(alone.partition.clone(), LeaderEpoch(0), Arc::default()).await.expect("loaded").groups;
+        let loaded = OffsetsLog::load(alone.partition.clone(), LeaderEpoch(0), Arc::default(), Default::default())
+            .await
+            .expect("loaded")
+            .groups;
         let took = clock::now().duration_since(started);
         assert_eq!(loaded.values().map(Offsets::len).sum::<usize>(), MANY);
         println!(

@@ -5,13 +5,14 @@
 //! OffsetFetch ─→ fetch ─→ committed
 //! TxnOffsetCommit ─→ transactional ─→ log ─→ undecided
 //! a transaction's marker, in the log ─→ reading ─→ markers ─→ undecided ─→ committed
-//! a new coordinator ─→ reading: the whole partition ─→ records ─→ loaded ─→ committed
+//! a new coordinator ─→ reading: the whole partition ─→ records ─→ caps, after a recovery ─→ loaded ─→ committed
 //! a group's members, in the image ─→ publisher ─→ group_record ─→ log, for other programs
 //! ```
 //!
 //! Three files delete offsets: `deletion` on request (OffsetDelete), `expirer` when they expire (rules in `expiry`),
 //! and `tombstones` when their topic is deleted (search in `stale`).
 
+pub(super) mod caps;
 mod commit;
 pub(super) mod committed;
 mod deletion;

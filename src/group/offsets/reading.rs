@@ -1,5 +1,6 @@
 //! Reads an offsets partition below its high watermark: all of it for a new coordinator, and later its new markers.
 
+use super::caps::PositionCaps;
 use super::committed::Offsets;
 use super::loaded::LoadedOffsets;
 use super::records::{self, TransactionEnd};
@@ -15,8 +16,10 @@ pub(crate) async fn load(
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     names: Arc<Names>,
+    caps: PositionCaps,
 ) -> Result<LoadedOffsets, GroupError> {
-    let mut loaded = replay(&partition, epoch, Load { names, loaded: LoadedOffsets::default() }).await?.loaded;
+    let loaded = LoadedOffsets { caps, ..LoadedOffsets::default() };
+    let mut loaded = replay(&partition, epoch, Load { names, loaded }).await?.loaded;
     loaded.groups.values_mut().for_each(Offsets::shrink);
     Ok(loaded)
 }
@@ -109,7 +112,7 @@ mod tests {
             let loaded =
                 match replay(&log.partition, LeaderEpoch(0), Disturbed(Load::default(), log.clone(), passes)).await {
                     Err(ReplayError::Overtaken) if passes == 2 => {
-                        load(log.partition.clone(), LeaderEpoch(0), Arc::default()).await.unwrap()
+                        load(log.partition.clone(), LeaderEpoch(0), Arc::default(), Default::default()).await.unwrap()
                     }
                     outcome => outcome.unwrap().0.loaded,
                 };

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 pub mod copy;
 mod failures;
-mod known;
+pub mod known;
 pub mod member;
 pub(crate) mod moves;
 pub mod opening;

@@ -20,6 +20,7 @@ mod power_stories;
 #[cfg(test)]
 mod properties;
 mod reassignments;
+mod sections;
 #[cfg(test)]
 mod stories;
 mod tiers;
@@ -76,6 +77,7 @@ impl Image {
             }
             Command::GrowMirrorTopics { topics } => Ok(change.grow_mirror_topics(topics)),
             Command::CommitTier { broker, changes } => Ok(change.commit_tier(*broker, changes)),
+            Command::Change(encoded) => change.change(encoded),
         };
         let events = change.events;
         Applied { answer: answer.unwrap_or_else(Answer::Refused), events }

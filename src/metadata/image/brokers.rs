@@ -1,6 +1,7 @@
 //! Registered brokers in the image.
 
 use crate::command::BrokerRegistration;
+use crate::levels::Level;
 use highwater_ids::*;
 use serde::{Deserialize, Serialize};
 
@@ -31,29 +32,8 @@ impl Broker {
 }
 
 impl BrokerRegistration {
-    /// Returns the first two numbers of the broker's version.
-    pub fn release(&self) -> Option<(u64, u64)> {
-        let mut numbers = self.version.split('.').map(|number| number.parse().ok());
-        Some((numbers.next()??, numbers.next()??))
-    }
-
-    /// Whether the broker can read users, ACLs and quotas in the metadata log.
-    pub fn knows_access(&self) -> bool {
-        self.release() >= Some((0, 2))
-    }
-
-    /// Whether the broker has a balancer, and reports its disks to one.
-    pub fn knows_balance(&self) -> bool {
-        self.release() >= Some((0, 3))
-    }
-
-    /// Whether the broker can read links and tiered partitions in the metadata log.
-    pub fn knows_mirrors_and_tiers(&self) -> bool {
-        self.release() >= Some((0, 4))
-    }
-
-    /// Whether the broker writes markers and hides open transactions.
-    pub fn knows_transactions(&self) -> bool {
-        self.release() >= Some((0, 2))
+    /// Returns the newest level of the broker's release.
+    pub fn level(&self) -> Level {
+        Level::of_release(&self.version)
     }
 }

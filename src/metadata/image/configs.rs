@@ -13,9 +13,6 @@ use serde::{Deserialize, Serialize};
 /// The feature that the first subscription to client metrics sets. It stays, as the metadata log may keep that command.
 pub(crate) const CLIENT_METRICS_FEATURE: &str = "highwater.client.metrics";
 
-/// The place of the controller's own notes. No broker has this id, so no client sees or changes them.
-pub const CONTROLLER_NOTES: ConfigResource = ConfigResource::Broker(BrokerId(-1));
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Configs {
     /// Invariant: no resource is kept with an empty map.

@@ -2,15 +2,14 @@
 
 use super::access::Access;
 use super::brokers::Broker;
-use super::configs::{CLIENT_METRICS_FEATURE, Configs};
+use super::configs::Configs;
 use super::groups::Groups;
 use super::mirrors::Mirrors;
 use super::tiers::Tiers;
 use super::topics::{Partition, Topic};
-use crate::group_change::GroupFeature;
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
-use crate::raft::types::digest;
 use highwater_ids::*;
+use highwater_proto::metadata::{Notes, Recoveries};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -19,6 +18,8 @@ use std::sync::Arc;
 /// The metadata of the whole cluster.
 ///
 /// Invariant: it depends on the applied commands alone (same commands, same image, same hash).
+///
+/// Its serialized form is only the core. `layout.rs` stores the other parts beside it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Stored")]
 pub struct Image {
@@ -33,15 +34,16 @@ pub struct Image {
     /// The next producer id to hand out.
     pub next_producer_id: i64,
     pub features: OrdMap<String, i16>,
-    /// Stored behind the rest, and only once it is used, so that release 0.1 can read snapshots until then.
     #[serde(skip_serializing)]
     pub access: Access,
-    /// Stored like `access`, so that releases before 0.4 can read snapshots until a link is created.
     #[serde(skip_serializing)]
     pub mirrors: Mirrors,
-    /// Stored like `access`, so that releases before 0.4 can read snapshots until a bucket is used.
     #[serde(skip_serializing)]
     pub tiers: Tiers,
+    #[serde(skip_serializing)]
+    pub notes: Arc<Notes>,
+    #[serde(skip_serializing)]
+    pub recoveries: Arc<Recoveries>,
     /// Index by name. Derived from `topics`, so it is not stored.
     #[serde(skip_serializing)]
     pub topic_ids: OrdMap<String, TopicId>,
@@ -60,37 +62,11 @@ impl Image {
         self.topics.get(&id)
     }
 
-    /// Whether all brokers know transactions. Fenced brokers count too, because they may come back and lead.
-    pub fn serves_transactions(&self) -> bool {
-        self.brokers.values().all(|broker| broker.registration.knows_transactions())
-    }
-
-    /// Whether all brokers know share groups, streams groups and client metrics.
-    pub fn serves_share_groups(&self) -> bool {
-        self.brokers.values().all(|broker| broker.registration.knows_mirrors_and_tiers())
-    }
-
-    /// Whether the image may hold state that releases before 0.4 cannot read.
-    pub fn needs_release_0_4(&self) -> bool {
-        let is_enabled = |feature: GroupFeature| self.features.contains_key(feature.name());
-        let has_client_metrics =
-            self.features.contains_key(CLIENT_METRICS_FEATURE) || self.configs.subscriptions().next().is_some();
-        self.uses_mirrors_or_tiers()
-            || has_client_metrics
-            || is_enabled(GroupFeature::Share)
-            || is_enabled(GroupFeature::Streams)
-    }
-
     /// Returns the broker that coordinates a group; `None` while there is none.
     pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
         let topic = self.topic_by_name(OFFSETS_TOPIC)?;
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         self.partition(TopicPartition::new(topic.id, partition_for(group, count.max(1))))?.leader
-    }
-
-    /// Whether the image has links or a bucket, which snapshots store behind the rest.
-    pub fn uses_mirrors_or_tiers(&self) -> bool {
-        !self.mirrors.is_unused() || !self.tiers.is_unused()
     }
 
     pub fn partition_by_name(&self, topic: &str, partition: i32) -> Option<&Partition> {
@@ -125,14 +101,6 @@ impl Image {
     /// 2). During a move `replicas` is [`counted_replicas`](super::topics::Partition::counted_replicas).
     pub fn effective_min_isr(&self, topic: &str, replicas: usize) -> usize {
         self.configs.min_insync_replicas(topic, replicas).min(replicas).max(1)
-    }
-
-    /// A hash of the whole image, equal on every node at the same index. Costs O(image).
-    pub fn hash(&self) -> u64 {
-        if self.uses_mirrors_or_tiers() {
-            return digest(&(self, &self.access, &self.mirrors, &self.tiers));
-        }
-        if self.access.is_unused() { digest(self) } else { digest(&(self, &self.access)) }
     }
 
     pub(super) fn index_replicas(&mut self, partition: TopicPartition, replicas: &[BrokerId]) {

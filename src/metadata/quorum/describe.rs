@@ -99,6 +99,11 @@ impl Quorum {
         Some(hint.to_string())
     }
 
+    /// Tells whether this node has followed a controller, or led a majority, within this time.
+    pub fn was_in_touch_within(&self, time: Duration) -> bool {
+        [self.core.failover.followed_age(), self.quorum_ack_age()].into_iter().flatten().any(|age| age <= time)
+    }
+
     /// Returns for how long this node has been without a quorum; `None` while it has one. Its metadata is at least that
     /// old. A node that never had a quorum counts from its start.
     pub fn stale_ms(&self) -> Option<u64> {

@@ -1,5 +1,6 @@
 //! The errors of the metadata quorum.
 
+use crate::levels::NeedsLevel;
 use crate::raft::identity::WrongCluster;
 use crate::raft::log_store::LogStoreError;
 use crate::raft::snapshot::SnapshotError;
@@ -18,6 +19,8 @@ pub enum ProposeError {
     Unknown(Duration),
     #[error("the request takes {bytes} bytes of metadata, {bound} are allowed; split it into several requests")]
     TooLarge { bytes: u64, bound: usize },
+    #[error(transparent)]
+    NeedsLevel(#[from] NeedsLevel),
     #[error("the Raft core stopped: {0}")]
     Fatal(String),
 }

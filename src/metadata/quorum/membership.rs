@@ -36,7 +36,7 @@ impl Quorum {
         if !members.contains_key(&self.core.me) {
             return Err(MembershipError::NotAMember(self.core.me));
         }
-        self.core.cluster.adopt(cluster_id)?;
+        self.core.cluster.adopt(cluster_id.into())?;
         let nodes: BTreeMap<_, _> = members.into_iter().map(|(id, address)| (id, RaftNode { address })).collect();
         match within(MEMBERSHIP_TIMEOUT, self.core.raft.initialize(nodes)).await {
             Err(_) => Err(MembershipError::Unknown(MEMBERSHIP_TIMEOUT)),

@@ -125,6 +125,8 @@ pub(crate) enum CallError {
     Address(String, tonic::transport::Error),
     #[error(transparent)]
     Codec(#[from] CodecError),
+    #[error("this node takes part in a recovery from a lost majority")]
+    Frozen,
     #[error("{0}: {1}")]
     Status(String, Box<Status>),
 }
@@ -176,6 +178,9 @@ impl Caller {
         payload: Vec<u8>,
         applied_at_ms: Vec<i64>,
     ) -> Result<A, CallError> {
+        if self.transport.cluster.is_frozen {
+            return Err(CallError::Frozen);
+        }
         let is_bulk = matches!(method, Method::InstallSnapshot) || payload.len() > BULK_BYTES;
         let lane = if is_bulk { &self.transport.bulk_lane } else { &self.transport.small_lane };
         let message = RaftMessage {
@@ -184,6 +189,7 @@ impl Caller {
             payload,
             cut_off: matches!(method, Method::Append) && self.is_cut_off(),
             applied_at_ms,
+            confirmed_at_ms: self.transport.contacts.confirmed_at_ms().unwrap_or_default(),
         };
         let channel = lane.get(&self.address).map_err(|e| CallError::Address(self.address.clone(), e))?;
         let mut client = RaftClient::new(channel)

@@ -2,6 +2,7 @@
 //! but not when the peer said so.
 
 use super::types::RaftNodeId;
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -76,6 +77,13 @@ impl Contacts {
         };
         let ages: Option<Vec<Duration>> = sets.iter().map(age_in).collect();
         ages?.into_iter().max()
+    }
+
+    /// Returns the time of [`Contacts::quorum_age`] on the wall clock. No later leader had been elected by then.
+    pub(crate) fn confirmed_at_ms(&self) -> Option<i64> {
+        // Read the wall clock first, so that a pause in between makes the time earlier.
+        let now_ms = clock::wall_ms();
+        Some(now_ms.saturating_sub(i64::try_from(self.quorum_age(clock::now())?.as_millis()).ok()?))
     }
 
     /// Whether no majority has answered this node lately.

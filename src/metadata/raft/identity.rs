@@ -1,20 +1,23 @@
 //! The cluster that this folder belongs to. Calls of other clusters are refused.
 
 use super::folder;
+use crate::lineage::Lineage;
 use highwater_ids::ClusterId;
 use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
-use tokio::sync::watch;
+use std::sync::OnceLock;
 
-const FILE: &str = "cluster";
+pub(super) const FILE: &str = "cluster";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WrongCluster {
     #[error("{0:?} is not a cluster id")]
     Malformed(String),
     #[error("this node belongs to cluster {mine}, the other to {theirs}; check its addresses and its data folder")]
-    Other { mine: ClusterId, theirs: ClusterId },
+    Other { mine: Lineage, theirs: Lineage },
+    #[error("this node takes part in a recovery from a lost majority")]
+    Frozen,
     #[error("the cluster id could not be stored: {0}")]
     NotStored(String),
 }
@@ -23,36 +26,39 @@ pub enum WrongCluster {
 /// That is safe, because the caller must have known this folder's random directory id. The id has a file of its own,
 /// because it is needed before the log holds the command that names the cluster.
 ///
-/// Invariant: once known, the id never changes.
+/// Invariant: once known, the lineage does not change while the process runs.
 pub(crate) struct ClusterIdentity {
     folder: PathBuf,
-    known: watch::Sender<Option<ClusterId>>,
+    known: OnceLock<Lineage>,
+    /// The node has started with the order of a recovery. It exchanges no Raft message, so its log stays as it is.
+    pub(crate) is_frozen: bool,
     storing: Mutex<()>,
 }
 
 impl ClusterIdentity {
-    pub(crate) fn load(folder: PathBuf) -> io::Result<ClusterIdentity> {
-        let known = match folder::read(&folder.join(FILE), 64)? {
+    pub(crate) fn load(folder: PathBuf, is_frozen: bool) -> io::Result<ClusterIdentity> {
+        let known = match folder::read(&folder.join(FILE), 128)? {
             None => None,
             Some(bytes) => {
                 let text = String::from_utf8_lossy(&bytes).into_owned();
                 Some(parse(&text).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?)
             }
         };
-        Ok(ClusterIdentity { folder, known: watch::Sender::new(known), storing: Mutex::new(()) })
+        Ok(ClusterIdentity {
+            folder,
+            known: known.map_or_else(OnceLock::new, OnceLock::from),
+            is_frozen,
+            storing: Mutex::new(()),
+        })
     }
 
-    pub(crate) fn get(&self) -> Option<ClusterId> {
-        *self.known.borrow()
-    }
-
-    pub(crate) fn watch(&self) -> watch::Receiver<Option<ClusterId>> {
-        self.known.subscribe()
+    pub(crate) fn get(&self) -> Option<Lineage> {
+        self.known.get().copied()
     }
 
     /// Notes that this node belongs to `cluster`. Refused if it belongs to another one.
-    pub(crate) fn adopt(&self, cluster: ClusterId) -> Result<(), WrongCluster> {
-        let refuse_other = |known: Option<ClusterId>| match known {
+    pub(crate) fn adopt(&self, cluster: Lineage) -> Result<(), WrongCluster> {
+        let refuse_other = |known: Option<Lineage>| match known {
             Some(mine) if mine != cluster => Err(WrongCluster::Other { mine, theirs: cluster }),
             known => Ok(known.is_some()),
         };
@@ -65,18 +71,18 @@ impl ClusterIdentity {
         }
         folder::replace(&self.folder, FILE, &[cluster.to_string().as_bytes()])
             .map_err(|e| WrongCluster::NotStored(e.to_string()))?;
-        self.known.send_replace(Some(cluster));
+        self.known.get_or_init(|| cluster);
         Ok(())
     }
 
     /// As [`adopt`](Self::adopt), with the text that a message carries.
     pub(crate) fn admit(&self, claimed: &str) -> Result<(), WrongCluster> {
-        self.adopt(parse(claimed)?)
+        if self.is_frozen { Err(WrongCluster::Frozen) } else { self.adopt(parse(claimed)?) }
     }
 }
 
-fn parse(text: &str) -> Result<ClusterId, WrongCluster> {
+fn parse(text: &str) -> Result<Lineage, WrongCluster> {
     let malformed = || WrongCluster::Malformed(text.chars().take(64).collect());
-    let id = text.parse().map(ClusterId).map_err(|_| malformed())?;
-    if id == ClusterId::default() { Err(malformed()) } else { Ok(id) }
+    let lineage: Lineage = text.parse().map_err(|_| malformed())?;
+    if lineage.cluster == ClusterId::default() { Err(malformed()) } else { Ok(lineage) }
 }

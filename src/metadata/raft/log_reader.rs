@@ -52,6 +52,11 @@ impl LogReader {
         Ok(Some(entry.log_id))
     }
 
+    /// Returns the entries from `start` on that are not purged.
+    pub(crate) fn entries_from(&self, start: u64) -> Result<Vec<Entry>, LogStoreError> {
+        self.scan(start, u64::MAX, usize::MAX).map(entries_of)
+    }
+
     /// Returns the entries in `start..end` that exist, with their encoded sizes. Stops before they exceed `bytes_max`
     /// together, but not before the first entry.
     fn scan(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<(usize, Entry)>, LogStoreError> {

@@ -24,7 +24,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const FILE: &str = "reserve";
+pub(super) const FILE: &str = "reserve";
 /// The size of the reserve on a large disk. On a small one it is a sixteenth of the disk, in whole pieces.
 const WHOLE_MAX: u64 = 16 << 20;
 const DISK_SHARE: u64 = 16;

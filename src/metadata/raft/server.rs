@@ -5,6 +5,7 @@ use super::election_state::PreVote;
 use super::failover::Failover;
 use super::gate::{Gate, Kind};
 use super::identity::ClusterIdentity;
+use super::last_contact::LastContact;
 use super::types::*;
 use highwater_ids::RaftIndex;
 use highwater_proto::raft::RaftMessage;
@@ -33,6 +34,7 @@ pub struct RaftService {
     receiving: Arc<Mutex<(String, u64)>>,
     gates: Arc<Gates>,
     times: Arc<AppliedTimes>,
+    last_contact: Arc<LastContact>,
 }
 
 #[derive(Default)]
@@ -49,8 +51,18 @@ impl RaftService {
         me: RaftNodeId,
         cluster: Arc<ClusterIdentity>,
         times: Arc<AppliedTimes>,
+        last_contact: Arc<LastContact>,
     ) -> RaftService {
-        RaftService { raft, failover, me, cluster, receiving: Arc::default(), gates: Arc::default(), times }
+        RaftService {
+            raft,
+            failover,
+            me,
+            cluster,
+            receiving: Arc::default(),
+            gates: Arc::default(),
+            times,
+            last_contact,
+        }
     }
 
     /// The tonic service, with its bounds of message sizes.
@@ -114,7 +126,7 @@ fn fatal(e: RaftError<RaftNodeId>) -> Status {
 
 impl raft_server::Raft for RaftService {
     async fn append(&self, mut request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let leader_is_cut_off = request.get_ref().cut_off;
+        let (leader_is_cut_off, confirmed_at_ms) = (request.get_ref().cut_off, request.get_ref().confirmed_at_ms);
         let times = std::mem::take(&mut request.get_mut().applied_at_ms);
         let request: AppendEntriesRequest<Types> = self.decode_request(request)?;
         // A leader that is cut off commits nothing. It is not counted as heard, so that the voters that hear each other
@@ -123,6 +135,11 @@ impl raft_server::Raft for RaftService {
             self.failover.heard_leader(&request.vote);
         }
         let kind = if request.entries.is_empty() { Kind::Heartbeat } else { Kind::Entries };
+        // A new leader knows all that is committed only once it has committed an entry of its own.
+        let end = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let brings_all_committed = request
+            .leader_commit
+            .is_some_and(|committed| committed.leader_id == *request.vote.leader_id() && Some(committed) <= end);
         let (raft, vote, service) = (self.raft.clone(), request.vote, self.clone());
         let appending = async move {
             if let Some(first) = request.entries.first() {
@@ -134,6 +151,9 @@ impl raft_server::Raft for RaftService {
         let answer = answer.map_err(fatal)?;
         if !leader_is_cut_off && !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.failover.note_followed();
+        }
+        if brings_all_committed && answer == AppendEntriesResponse::Success {
+            self.last_contact.note(confirmed_at_ms);
         }
         self.encode_answer(&answer)
     }

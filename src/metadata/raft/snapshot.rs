@@ -11,6 +11,7 @@ use super::folder;
 use super::reserve::Reserve;
 use super::types::*;
 use crate::image::Image;
+use crate::image::layout::decode_image;
 use highwater_platform::disk;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -19,14 +20,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-const FILE: &str = "snapshot";
+pub(super) const FILE: &str = "snapshot";
 const MAGIC: &[u8; 8] = b"HWSNAP\0\x01";
-/// The first byte of a body with users, ACLs or quotas. Release 0.1 refuses it as an unknown version.
-const WITH_ACCESS: u8 = 2;
-/// The first byte of a body with links or tiered partitions. Releases before 0.4 refuse it as an unknown version.
-const WITH_MIRRORS_AND_TIERS: u8 = 3;
 const PREFIX_BYTES: usize = 16;
 const HEADER_BYTES_MAX: usize = 1 << 20;
+pub const FILE_BYTES_MAX: usize = SNAPSHOT_BYTES_MAX + PREFIX_BYTES + HEADER_BYTES_MAX;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
@@ -85,17 +83,9 @@ impl SnapshotStore {
 
     /// The file's meta and body.
     pub(crate) fn read(&self) -> Result<Option<(SnapshotMeta, Vec<u8>)>, SnapshotError> {
-        let bound = SNAPSHOT_BYTES_MAX + PREFIX_BYTES + HEADER_BYTES_MAX;
-        let Some(mut bytes) = folder::read(&self.folder.join(FILE), bound)? else { return Ok(None) };
-        let (header, body_at) = parse(&bytes)?;
-        let body = bytes.split_off(body_at);
-        if body.len() as u64 != header.body_bytes {
-            return Err(SnapshotError::Damaged("its length is wrong"));
-        }
-        if crc_fast::crc64_nvme(&body) != header.body_crc {
-            return Err(SnapshotError::Damaged("its checksum is wrong"));
-        }
-        Ok(Some((header.meta, body)))
+        let Some(mut bytes) = folder::read(&self.folder.join(FILE), FILE_BYTES_MAX)? else { return Ok(None) };
+        let (meta, body_at) = check(&bytes)?;
+        Ok(Some((meta, bytes.split_off(body_at))))
     }
 
     /// Saves a snapshot. If a newer one was installed while this one was built, this one is dropped: the file never
@@ -105,20 +95,36 @@ impl SnapshotStore {
         if current.as_ref().is_some_and(|kept| kept.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        let header = Header { meta: meta.clone(), body_bytes: body.len() as u64, body_crc: crc_fast::crc64_nvme(body) };
-        let header = encode(&header, HEADER_BYTES_MAX)?;
-        let mut prefix = [0; PREFIX_BYTES];
-        prefix[..8].copy_from_slice(MAGIC);
-        prefix[8..12].copy_from_slice(&u32::try_from(header.len()).expect("bounded above").to_be_bytes());
-        prefix[12..].copy_from_slice(&crc_fast::crc32_iscsi(&header).to_be_bytes());
-        self.reserve.make_room((PREFIX_BYTES + header.len() + body.len()) as u64);
-        folder::replace(&self.folder, FILE, &[&prefix, &header, body]).map_err(|error| {
+        let head = head(meta, body)?;
+        self.reserve.make_room((head.len() + body.len()) as u64);
+        folder::replace(&self.folder, FILE, &[&head, body]).map_err(|error| {
             if disk::is_full(&error) { SnapshotError::Full(self.folder.clone()) } else { error.into() }
         })?;
         *current = Some(meta.clone());
         self.stored_end.send_modify(|end| end.iter_mut().for_each(|end| *end = meta.last_log_id));
         Ok(())
     }
+}
+
+/// Returns the bytes that come before `body` in the file.
+pub(super) fn head(meta: &SnapshotMeta, body: &[u8]) -> Result<Vec<u8>, CodecError> {
+    let header = Header { meta: meta.clone(), body_bytes: body.len() as u64, body_crc: crc_fast::crc64_nvme(body) };
+    let header = encode(&header, HEADER_BYTES_MAX)?;
+    let length = u32::try_from(header.len()).expect("bounded above").to_be_bytes();
+    Ok([&MAGIC[..], &length, &crc_fast::crc32_iscsi(&header).to_be_bytes(), &header].concat())
+}
+
+/// Checks a whole file. Returns its meta, and the place where its body begins.
+pub(super) fn check(bytes: &[u8]) -> Result<(SnapshotMeta, usize), SnapshotError> {
+    let (header, body_at) = parse(bytes)?;
+    let body = &bytes[body_at..];
+    if body.len() as u64 != header.body_bytes {
+        return Err(SnapshotError::Damaged("its length is wrong"));
+    }
+    if crc_fast::crc64_nvme(body) != header.body_crc {
+        return Err(SnapshotError::Damaged("its checksum is wrong"));
+    }
+    Ok((header.meta, body_at))
 }
 
 fn parse(bytes: &[u8]) -> Result<(Header, usize), SnapshotError> {
@@ -136,33 +142,10 @@ fn parse(bytes: &[u8]) -> Result<(Header, usize), SnapshotError> {
     Ok((decode(header, HEADER_BYTES_MAX)?, PREFIX_BYTES + header_bytes))
 }
 
-pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
-    if image.uses_mirrors_or_tiers() {
-        let mut body = encode(&(image, &image.access, &image.mirrors, &image.tiers), SNAPSHOT_BYTES_MAX - 1)?;
-        body.insert(0, WITH_MIRRORS_AND_TIERS);
-        return Ok(body);
-    }
-    if image.access.is_unused() {
-        return encode(image, SNAPSHOT_BYTES_MAX);
-    }
-    let mut body = encode(&(image, &image.access), SNAPSHOT_BYTES_MAX - 1)?;
-    body.insert(0, WITH_ACCESS);
-    Ok(body)
-}
-
-pub fn decode_image(body: &[u8]) -> Result<Image, CodecError> {
-    if let Some(all) = body.strip_prefix(&[WITH_MIRRORS_AND_TIERS]) {
-        let (image, access, mirrors, tiers): (Image, _, _, _) = decode(all, SNAPSHOT_BYTES_MAX)?;
-        return Ok(Image { access, mirrors, tiers, ..image });
-    }
-    let Some(both) = body.strip_prefix(&[WITH_ACCESS]) else { return decode(body, SNAPSHOT_BYTES_MAX) };
-    let (image, access): (Image, _) = decode(both, SNAPSHOT_BYTES_MAX)?;
-    Ok(Image { access, ..image })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::image::layout::encode_image;
     use highwater_ids::RaftIndex;
 
     fn meta(index: u64) -> SnapshotMeta {

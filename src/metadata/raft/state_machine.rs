@@ -2,11 +2,13 @@
 
 use super::applied_times::AppliedTimes;
 use super::reserve::Reserve;
-use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd, decode_image, encode_image};
+use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd};
 use super::types::*;
 use crate::command::Answer;
 use crate::event::IndexedEvent;
 use crate::image::Image;
+use crate::image::layout::{decode_image, encode_image};
+use crate::levels::Level;
 use crate::publisher::Publisher;
 use highwater_ids::RaftIndex;
 use highwater_platform::{random, simulated, threads};
@@ -59,6 +61,8 @@ impl StateMachine {
         let at_ms = self.times.applied(index);
         let answer = match entry.payload {
             EntryPayload::Normal(command) => {
+                let is_known = command.feature().is_none_or(|feature| Level::newest().has(feature));
+                assert!(is_known, "no command above a member's level is committed");
                 let applied = self.image.apply(index, &command);
                 events.extend(applied.events.into_iter().map(|event| IndexedEvent { index, at_ms, event }));
                 applied.answer

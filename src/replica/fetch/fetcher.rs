@@ -16,6 +16,7 @@ use crate::partition::flush::sync_all;
 use crate::request::{Fetched, Position};
 use crate::throttle;
 use bytes::Bytes;
+use highwater_client::broker_name;
 use highwater_client::connection::Connection;
 use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
@@ -132,7 +133,7 @@ impl Fetcher {
 
     async fn follow(&mut self, session: &mut FetchSession) -> Disconnect {
         let Some(address) = self.leader_address() else { return Disconnect::Broken("leader is not registered".into()) };
-        let client_id = format!("replica-{}", self.node.broker);
+        let client_id = broker_name::of(&format!("replica-{}", self.node.broker), &self.node.image.load());
         let connector = &self.node.config.connector;
         let mut connection = match Connection::open_with(connector, &address, &client_id, CONNECT_TIMEOUT).await {
             Ok(connection) => connection,

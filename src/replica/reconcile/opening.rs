@@ -26,6 +26,9 @@ pub(crate) struct Job {
     pub config: Arc<TopicConfig>,
     /// The high watermark of the last checkpoint.
     pub known: Offset,
+    /// A recovery from a lost majority has made this log the partition's history up to here. Consumers may read that
+    /// much at once, although the ISR may be too small to move the high watermark.
+    pub recovered_end: Offset,
 }
 
 pub(crate) struct Opened {
@@ -129,7 +132,8 @@ fn open_one(
 ) -> Result<Arc<Partition>, FolderError> {
     let log = folder.log(job.id, &job.topic, log_config(&job.config))?;
     let image = node.image.load_full();
-    let partition = Partition::new(node, queues, job.id, job.topic.clone(), log, job.known, &job.config);
+    let high_watermark = job.known.max(job.recovered_end.min(log.log_end()));
+    let partition = Partition::new(node, queues, job.id, job.topic.clone(), log, high_watermark, &job.config);
     partition.apply(&image, clock::now());
     partition.note_damage_at_opening(job.known);
     Ok(partition)

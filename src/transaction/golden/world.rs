@@ -7,6 +7,7 @@
 //! | `commit P`, `abort P` | EndTxn of KIP-890; with `old [on N]` that of older clients |
 //! | `hold X`, `release X` | stops or resumes `replication`, `markers`, `appends` or producer `ids` |
 //! | `die`, `die keeping` | another coordinator takes over, without or with the records that were not committed |
+//! | `recover` | as `die`, after a recovery from a lost majority; producer ids go on above 100 |
 //! | `wait MS` | advances the clock; idle ids expire after 10000 ms |
 //! | `jump MS` | moves only the wall clock, forward or back |
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
@@ -38,6 +39,7 @@ pub(crate) struct Outside {
     /// The lead of the wall clock.
     jumped_ms: i64,
     last_id: i64,
+    recovered_base: Option<i64>,
     held: BTreeSet<String>,
     /// Each batch, with the offset after it.
     log: Vec<(Offset, Vec<u8>)>,
@@ -73,6 +75,10 @@ impl Environment for Mutex<Outside> {
 
     fn monotonic_ms(&self) -> i64 {
         self.lock().now_ms
+    }
+
+    fn is_from_before_recovery(&self, producer: ProducerId) -> bool {
+        self.lock().recovered_base.is_some_and(|base| producer.0 <= base)
     }
 
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError> {
@@ -133,6 +139,11 @@ impl World {
             ["id", id] => self.id = id.to_string(),
             ["die"] => self.take_over(false).await,
             ["die", "keeping"] => self.take_over(true).await,
+            ["recover"] => {
+                self.outside.lock().recovered_base = Some(100);
+                self.outside.lock().last_id = 100;
+                self.take_over(false).await;
+            }
             ["given", given] => {
                 let producer = producer(given);
                 let first = machine::init(None, None, 1_000, Given { now_ms: 0, unused_id: Some(producer.id) });

@@ -3,7 +3,7 @@
 use crate::machine::disk::{self, Mount};
 use crate::machine::host::Host;
 use crate::machine::process::{Death, Ending, ProcessId};
-use crate::machine::{self, trace};
+use crate::machine::{self, seam, trace};
 use crate::plan::shape::{Roles, Shape};
 use crate::report;
 use highwater_config::node::NodeConfig;
@@ -20,6 +20,9 @@ const RESTART_PAUSE: Duration = Duration::from_millis(20);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// A node whose metadata may be incomplete refuses to start, with this advice.
 const WIPE_ADVICE: &str = "the whole data folder aside";
+const LOST_SIGN: &str = "this node was called lost";
+/// An older release refuses a raised format, and is refused by a cluster of a higher level, with these words.
+const TOO_OLD_SIGN: &str = "is at feature level";
 
 #[derive(Clone, Copy, Debug)]
 pub enum Port {
@@ -45,6 +48,12 @@ pub struct Node {
     pub may_fail: Cell<bool>,
     /// How the next process dies, and after how many changes of its disks.
     pub next_death: Cell<Option<(u64, Death)>>,
+    /// Whether the next process plays the release before this one. The supervisor resets it if that release is refused.
+    pub is_older: Cell<bool>,
+    /// Whether the last process plays that release.
+    pub runs_older: Cell<bool>,
+    /// `Some` while the node has a directory that a recovery calls lost. It holds whether the node has ended for that.
+    pub has_retired: Cell<Option<bool>>,
 }
 
 /// Keeps a node down once its process has ended, until this is dropped.
@@ -64,6 +73,9 @@ impl Node {
             holds: Cell::new(0),
             may_fail: Cell::new(false),
             next_death: Cell::new(None),
+            is_older: Cell::new(false),
+            runs_older: Cell::new(false),
+            has_retired: Cell::new(None),
         };
         node.disks.iter().for_each(|name| node.replace_disk(name));
         node
@@ -95,7 +107,7 @@ impl Node {
     }
 
     /// Returns the text of the file that has the id of the node's data directory.
-    pub(super) fn identity(&self) -> String {
+    pub fn identity(&self) -> String {
         disk::of(self.host, |disk| {
             String::from_utf8_lossy(disk.content(Path::new("/data/highwater/meta.json"), false)).into()
         })
@@ -157,6 +169,16 @@ impl Node {
             }
             let Ending::Exited(Err(why)) = self.start().ended().await else { continue };
             trace::tell(format_args!("{} has ended: {why}", self.host));
+            if why.contains(LOST_SIGN) && self.has_retired.get().is_some() {
+                self.has_retired.set(Some(true));
+                machine::sleep(FAILURE_PAUSE).await;
+                continue;
+            }
+            if why.contains(TOO_OLD_SIGN) && self.runs_older.get() {
+                report::count("rollbacks refused", 1);
+                self.is_older.set(false);
+                continue;
+            }
             let is_full = why.contains("No space left") || why.contains("the disk is full");
             if !(self.may_fail.get() || (is_full && self.has_no_reserve())) {
                 report::fail("node ended", format_args!("{}: {why}", self.host));
@@ -180,10 +202,14 @@ impl Node {
         let process = ProcessId::spawn(self.host, async move || {
             let config = NodeConfig::load(Some((Path::new("highwater.toml"), &text)), [], &[]);
             let stop = Box::pin(ProcessId::current().stop_requested());
-            highwater_broker::run(config.map_err(|error| error.to_string())?, own, stop)
-                .await
-                .map_err(|error| error.to_string())
+            // The supervisor starts the next process, also after a restart that the node has asked for.
+            let ended = highwater_broker::run(config.map_err(|error| error.to_string())?, own, stop).await;
+            ended.map(drop).map_err(|error| error.to_string())
         });
+        self.runs_older.set(self.is_older.get());
+        if self.is_older.get() {
+            seam::play_older_release(process);
+        }
         self.next_death.take().into_iter().for_each(|(changes, death)| process.die_after(changes, death));
         self.process.replace(Some((process, health)));
         process

@@ -1,13 +1,13 @@
 //! Connects `platform` and the nodes' log to the simulated machine.
 
-use super::queue;
+use super::queue::{self, ProcessId};
 use super::{bucket, disk, socket, thread, trace};
 use futures::future::BoxFuture;
 use highwater_platform::disk::system::FileSystem;
 use highwater_platform::simulated::seam::{self, Listener, Simulator, Socket};
 use object_store::ObjectStore;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::io;
 use std::net::SocketAddr;
@@ -20,6 +20,8 @@ use tracing::{Level, Metadata, Subscriber};
 use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::{self, Layer, SubscriberExt};
 
+pub const OLDER_LEVEL: u64 = 4;
+
 /// The ways in which the nodes of a run differ from real ones.
 pub struct Variation {
     pub bug: Option<&'static str>,
@@ -31,6 +33,7 @@ type Branches = &'static [(&'static str, &'static str)];
 
 thread_local! {
     static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+    static OLDER: RefCell<BTreeSet<ProcessId>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// Makes this process a simulation. Lines of the log that pass `shown` are printed, and change nothing.
@@ -40,6 +43,11 @@ pub fn install(variation: Variation, branches: Branches, shown: Targets) {
         filter_fn(move |line| line.is_event() && (is_told(line) || shown.would_enable(line.target(), line.level())));
     let subscriber = tracing_subscriber::registry().with(Log(branches)).with(filter);
     tracing::subscriber::set_global_default(subscriber).expect("a process runs one simulation");
+}
+
+/// Gives a process the feature levels of the release before this one.
+pub fn play_older_release(process: ProcessId) {
+    OLDER.with_borrow_mut(|older| older.insert(process));
 }
 
 /// Returns how often the run has reached each rare branch.
@@ -97,6 +105,9 @@ impl Simulator for Variation {
     }
 
     fn limit(&self, name: &'static str) -> Option<u64> {
+        if name == "newest level" {
+            return OLDER.with_borrow(|older| older.contains(&queue::running())).then_some(OLDER_LEVEL);
+        }
         self.limits.get(name).copied()
     }
 

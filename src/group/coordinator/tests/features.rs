@@ -22,7 +22,7 @@ async fn a_join_that_meets_members_of_another_type_leaves_a_rollback_possible() 
     };
     assert_eq!(stage.groups.share_heartbeat(share).await.err(), Some(GroupError::OtherType("classic")));
     assert_eq!(stage.groups.streams_heartbeat(streams).await.err(), Some(GroupError::OtherType("classic")));
-    assert!(!stage.groups.runtime.image().needs_release_0_4());
+    assert!(stage.groups.runtime.image().features.keys().all(|name| name == highwater_metadata::levels::LEVEL_FEATURE));
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use crate::coordinator::{Coordinator, start_runtime};
 use crate::error::GroupError;
 use crate::lag_watch::LagWatch;
 use crate::names::Names;
+use crate::offsets::caps::PositionCaps;
 use crate::offsets::loaded::LoadedOffsets;
 use crate::offsets::log::{OffsetsLog, PendingAppend, Transaction};
 use crate::offsets::reading::Markers;
@@ -227,7 +228,12 @@ impl OffsetsLog for FakeLog {
         unreachable!("this log has no transactions")
     }
 
-    fn load(self: Arc<Self>, _: LeaderEpoch, _: Arc<Names>) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
+    fn load(
+        self: Arc<Self>,
+        _: LeaderEpoch,
+        _: Arc<Names>,
+        _: PositionCaps,
+    ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
         let mut loaded = LoadedOffsets::default();
         for (at, record) in (0..).zip(self.records.lock().iter().cloned()) {
             let offsets = loaded.groups.entry(record.key.group.to_string()).or_default();

@@ -6,6 +6,7 @@
 
 use highwater_metadata::group_change::GroupFeature;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels;
 
 const TRANSACTIONS: &str = "transaction.version";
 const SHARE: &str = GroupFeature::Share.name();
@@ -43,11 +44,12 @@ pub(crate) const SUPPORTED: &[Feature] = &[
     only(TRANSACTIONS, 2),
 ];
 
-/// Lists the features in force. A feature waits until every broker knows it.
+/// Lists the features in force. A feature waits for the cluster's level.
 pub(crate) fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
     SUPPORTED.iter().filter(|feature| match feature.name {
-        TRANSACTIONS => image.serves_transactions(),
-        SHARE | STREAMS => image.serves_share_groups(),
+        TRANSACTIONS => image.allows(levels::Feature::Transactions),
+        SHARE => image.allows(levels::Feature::ShareGroups),
+        STREAMS => image.allows(levels::Feature::StreamsGroups),
         _ => true,
     })
 }

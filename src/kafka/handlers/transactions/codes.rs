@@ -18,6 +18,8 @@ pub(crate) fn for_produce(error: &TransactionError, version: i16) -> Code {
         // Every producer retries after this code. Many take a coordinator's codes as fatal here.
         _ if error.is_temporary() => Code::NotEnoughReplicas,
         TransactionError::NotInTransaction if version < 11 => Code::InvalidTxnState,
+        // Java's producer would repeat the batch after UNKNOWN_PRODUCER_ID.
+        TransactionError::Recovered if version >= 11 => Code::TransactionAbortable,
         _ => for_coordinator(*error, false),
     }
 }
@@ -28,6 +30,7 @@ pub(crate) fn for_offset_commit(error: &TransactionError, version: i16) -> Code 
         // The client retries without looking for its group's coordinator again.
         _ if error.is_temporary() => Code::CoordinatorLoadInProgress,
         TransactionError::NotInTransaction if version < 4 => Code::InvalidTxnState,
+        TransactionError::Recovered if version >= 4 => Code::TransactionAbortable,
         _ => for_coordinator(*error, false),
     }
 }

@@ -24,6 +24,9 @@ pub(crate) struct Identity {
     pub folder_id: DirectoryId,
     pub node_id: BrokerId,
     pub cluster_id: ClusterId,
+    /// The last recovery from a lost majority in the history of the folder's replicas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_id: Option<RecoveryId>,
 }
 
 impl Identity {
@@ -48,6 +51,18 @@ pub(crate) struct KnownFolder {
     pub path: PathBuf,
     /// `None` once the folder has been offline. Its replicas are never trusted again.
     pub folder_id: Option<DirectoryId>,
+}
+
+/// Removes the identities of log folders, so that they can join another cluster. It may be repeated.
+pub fn forget_all(data_dir: &Path, folders: &[PathBuf]) -> io::Result<()> {
+    let identities = folders.iter().map(|folder| (folder.join(PARTITIONS), IDENTITY_FILE));
+    for (folder, name) in identities.chain([(data_dir.to_path_buf(), LIST_FILE)]) {
+        if disk::exists(&folder.join(name)) {
+            disk::remove_file(&folder.join(name))?;
+            disk::sync_dir(&folder)?;
+        }
+    }
+    Ok(())
 }
 
 /// The list in the data folder, as it is on the disk.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | has an id from the list | online, and its replicas are trusted |
 //! | has replicas, but no id from the list | online, and counts as having lost writes |
+//! | has replicas that a recovery has called lost | online and empty; the replicas are set aside |
 //! | is empty, or is new in the configuration | online |
 //! | was there before and is missing, or cannot be opened | offline |
 //! | belongs to another node or cluster | an error: the node does not start |
@@ -31,6 +32,10 @@ pub struct FolderSetConfig {
     pub folders: Vec<PathBuf>,
     pub node: BrokerId,
     pub cluster: ClusterId,
+    /// The cluster's last recovery from a lost majority.
+    pub recovery: Option<RecoveryId>,
+    /// Whether the data folder is that of the broker's last registration.
+    pub is_registered: bool,
     /// Whether the last stop was clean.
     pub clean: bool,
     /// The free space of the data folder. Log folders on the same file system share it.
@@ -130,7 +135,7 @@ fn check_identities(config: &FolderSetConfig, paths: &[PathBuf], before: &Folder
     let refuse = |path: &Path, reason| Err(FolderError::Misconfigured { path: path.to_path_buf(), reason });
     let mut seen = BTreeMap::new();
     for path in paths {
-        let Ok(Some(Identity { folder_id, node_id, cluster_id })) = Identity::load(path) else { continue };
+        let Ok(Some(Identity { folder_id, node_id, cluster_id, .. })) = Identity::load(path) else { continue };
         if (node_id, cluster_id) != (config.node, config.cluster) {
             return refuse(
                 path,
@@ -197,6 +202,9 @@ fn open_folder(
     let file_system = disk::file_system_number(path).map_err(failed)?;
     let free_space = spaces.entry(file_system).or_insert_with(|| FreeSpace::of(path)).clone();
     let is_listed = |found: Identity| before.folders.iter().any(|known| known.folder_id == Some(found.folder_id));
+    if let Some(found) = Identity::load(path)? {
+        follow_recovery(config, path, found, config.is_registered && is_listed(found))?;
+    }
     if !Identity::load(path)?.is_some_and(is_listed) && count_replicas(path)? > 0 {
         note_loss(&path.join(PARTITIONS).join(LOSS_MARKER)).map_err(failed)?;
     }
@@ -211,13 +219,40 @@ fn open_folder(
     Ok((folder, identify(config, path)?))
 }
 
+/// Takes a folder into the history of the last recovery. Unless that has counted on the folder, its replicas may hold
+/// the last copies of lost records. They are set aside, because their new leaders would truncate them.
+fn follow_recovery(
+    config: &FolderSetConfig,
+    path: &Path,
+    found: Identity,
+    has_survived: bool,
+) -> Result<(), FolderError> {
+    let Some(recovery) = config.recovery.filter(|recovery| Some(*recovery) != found.recovery_id) else { return Ok(()) };
+    if has_survived || count_replicas(path)? == 0 {
+        return Identity { recovery_id: Some(recovery), ..found }.store(path);
+    }
+    let aside = path.join(format!("{PARTITIONS}-before-{recovery}"));
+    let renamed = disk::rename_folder(&path.join(PARTITIONS), &aside).and_then(|()| disk::sync_dir(path));
+    renamed.map_err(|source| FolderError::Io { path: path.to_path_buf(), source })?;
+    logging::warn!(
+        path = %aside.display(),
+        "a recovery has called these logs lost, so they are set aside. They may hold records that the cluster lacks; \
+         `highwater log dump` reads them. Remove them when you need them no more"
+    );
+    Ok(())
+}
+
 /// Returns the identity of a folder, and gives it one if it has none.
 fn identify(config: &FolderSetConfig, path: &Path) -> Result<Identity, FolderError> {
     if let Some(identity) = Identity::load(path)? {
         return Ok(identity);
     }
-    let identity =
-        Identity { folder_id: DirectoryId(random::uuid()), node_id: config.node, cluster_id: config.cluster };
+    let identity = Identity {
+        folder_id: DirectoryId(random::uuid()),
+        node_id: config.node,
+        cluster_id: config.cluster,
+        recovery_id: config.recovery,
+    };
     identity.store(path)?;
     Ok(identity)
 }
@@ -239,6 +274,15 @@ impl FolderSetConfig {
     /// For tests: node 1, with the data directory as its only log directory.
     pub fn of_data_dir(path: &Path, clean: bool) -> FolderSetConfig {
         let (data_dir, folders, free_space) = (path.to_path_buf(), vec![path.to_path_buf()], FreeSpace::of(path));
-        FolderSetConfig { data_dir, folders, node: BrokerId(1), cluster: ClusterId::default(), clean, free_space }
+        FolderSetConfig {
+            data_dir,
+            folders,
+            node: BrokerId(1),
+            cluster: ClusterId::default(),
+            recovery: None,
+            is_registered: true,
+            clean,
+            free_space,
+        }
     }
 }

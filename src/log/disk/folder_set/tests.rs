@@ -142,6 +142,20 @@ fn folders_may_change_their_paths_and_mistakes_are_refused() {
 }
 
 #[test]
+fn a_recovery_keeps_the_replicas_of_a_survivor_and_sets_those_of_a_lost_node_aside() {
+    let node = Node::with_records();
+    let replicas = |recovery: u128, is_registered| {
+        let recovery = Some(RecoveryId(uuid::Uuid::from_u128(recovery)));
+        let set = FolderSet::open(&FolderSetConfig { recovery, is_registered, ..node.config(&["a", "b"]) }).unwrap();
+        set.found().unwrap().len()
+    };
+    assert_eq!((replicas(1, true), replicas(1, false)), (2, 2), "a later loss of the data folder is an ordinary one");
+    assert_eq!(replicas(2, false), 0);
+    let aside = node.path("a").join(format!("partitions-before-{}", uuid::Uuid::from_u128(2)));
+    assert!(disk::list(&aside).unwrap().iter().any(|entry| entry.name.starts_with("t-0")));
+}
+
+#[test]
 fn the_replicas_of_the_last_release_are_trusted_and_not_left_behind() {
     let node = Node::new();
     drop(LogFolder::open(node.0.path(), true).unwrap().log(id(0), "t", config()).unwrap());

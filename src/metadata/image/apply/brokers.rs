@@ -34,7 +34,11 @@ impl Change<'_> {
             // The controller did not learn the outcome of its first proposal, and tried again.
             return Ok(Answer::Registered { epoch: old.epoch });
         }
-        let survived = survived(old.as_ref().map(|b| &b.registration), registration);
+        let survived = match survived(old.as_ref().map(|b| &b.registration), registration) {
+            // The recovery has judged the logs as they are on the disk, and nothing was appended since.
+            Survived::Disk if self.image.is_registered_before_recovery(broker) => Survived::All,
+            survived => survived,
+        };
         if let Some(old) = old.as_ref().filter(|b| !b.fenced) {
             self.events.push(Event::BrokerFenced { broker, epoch: old.epoch, reason: FenceReason::Restarted });
         }
@@ -148,6 +152,7 @@ impl Change<'_> {
             return Err(MetadataError::Invalid(reason));
         }
         self.image.brokers.remove(&broker);
+        self.image.end_wait_for_voter(broker);
         self.events.push(Event::BrokerUnregistered { broker });
         Ok(Answer::Done)
     }

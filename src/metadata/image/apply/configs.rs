@@ -4,8 +4,10 @@ use super::Change;
 use super::transition::Decision;
 use crate::command::*;
 use crate::event::Event;
-use crate::image::configs::{CLIENT_METRICS_FEATURE, CONTROLLER_NOTES};
+use crate::image::configs::CLIENT_METRICS_FEATURE;
+use crate::image::notes::NOTES_AS_CONFIGS;
 use crate::image::topics::Topic;
+use crate::levels::{Feature, LEVEL_FEATURE, Level};
 use highwater_config::topic::{DURABILITY, MIN_INSYNC_REPLICAS};
 use highwater_ids::*;
 use std::sync::Arc;
@@ -20,6 +22,13 @@ impl Change<'_> {
             && !self.image.topic_ids.contains_key(name)
         {
             return Err(MetadataError::UnknownTopic);
+        }
+        if change.resource == NOTES_AS_CONFIGS {
+            self.image.read_notes(change.set.iter().map(|(name, value)| (name, value.as_ref())));
+            // The command may have been made just before the level rose.
+            if self.image.allows(Feature::Sections) {
+                return Ok(());
+            }
         }
         let mut configs = self.image.configs.clone();
         configs.change(&change.resource, change.set.iter().map(|(name, value)| (name, value.as_ref())));
@@ -47,7 +56,7 @@ impl Change<'_> {
         // A request that replaces all configs also names those that keep their values.
         let names: Vec<String> =
             change.set.keys().filter(|name| before.get(*name) != after.get(*name)).cloned().collect();
-        if !names.is_empty() && change.resource != CONTROLLER_NOTES {
+        if !names.is_empty() && change.resource != NOTES_AS_CONFIGS {
             self.events.push(Event::ConfigChanged { resource: change.resource.clone(), names });
         }
         if change.set.contains_key(MIN_INSYNC_REPLICAS.name()) {
@@ -111,6 +120,15 @@ impl Change<'_> {
     }
 
     pub(super) fn finalize_feature(&mut self, name: &str, level: i16) -> Answer {
+        if name == LEVEL_FEATURE {
+            // Releases that know no levels would store a lower one. They have left the cluster by then.
+            if self.image.allows(Feature::Sections) && Level(level) <= self.image.level() {
+                return Answer::Done;
+            }
+            if Level(level).has(Feature::Sections) {
+                self.image.configs.overrides.remove(&NOTES_AS_CONFIGS);
+            }
+        }
         self.image.features.insert(name.to_string(), level);
         self.events.push(Event::FeatureFinalized { name: name.to_string(), level });
         Answer::Done

@@ -134,7 +134,7 @@ async fn one_node_restarts_from_its_disk_and_its_snapshot() {
     cluster.start(1);
     cluster.controller().await;
     assert_eq!(cluster.node(1).image().features.len(), 6);
-    assert_eq!(*cluster.node(1).cluster_id().borrow(), Some(cluster_id()));
+    assert_eq!(cluster.node(1).lineage(), Some(cluster_id().into()));
     assert!(cluster.node(1).is_initialized().await.unwrap());
     let again = cluster.node(1).initialize(cluster_id(), cluster.members(1..=1)).await;
     assert!(matches!(again, Err(MembershipError::AlreadyFormed)));

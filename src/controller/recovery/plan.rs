@@ -1,0 +1,149 @@
+//! Makes the plan of a recovery from the newest metadata and the survivors' logs.
+
+use super::bucket::{self, BucketView};
+use super::roster::Roster;
+use super::verdict::{SurvivingReplica, judge};
+use highwater_ids::*;
+use highwater_metadata::encoding::digest;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::topics::Topic;
+use highwater_proto::cluster::{Examination, Member, ReplicaEnds};
+use highwater_proto::metadata::recovered_partition::Verdict;
+use highwater_proto::metadata::{Node, RecoveredTopic, Recovery};
+use highwater_text::words::counted;
+use std::collections::BTreeMap;
+
+/// The facts that a plan rests on.
+pub struct PlanFacts {
+    pub roster: Roster,
+    /// The source's image, with its whole log applied.
+    pub image: Image,
+    pub last_contact_ms: Option<i64>,
+    /// Those of all survivors, with their replicas.
+    pub examinations: Vec<Examination>,
+    pub bucket: BucketView,
+}
+
+pub struct Plan {
+    /// Lacks the id, the time and the base of the producer ids.
+    pub recovery: Recovery,
+    /// The image that [`Image::recover`] goes on from.
+    pub image: Image,
+}
+
+/// The logs of one surviving broker.
+struct BrokerLogs {
+    has_lost_page_cache: bool,
+    replicas: BTreeMap<TopicPartition, ReplicaEnds>,
+}
+
+/// Costs O(image).
+pub fn make(facts: PlanFacts) -> Plan {
+    let PlanFacts { roster, mut image, last_contact_ms, examinations, bucket } = facts;
+    let logs: BTreeMap<BrokerId, BrokerLogs> = examinations.iter().filter_map(|it| broker_logs(&image, it)).collect();
+    let checkpoint = bucket.newest_number();
+    let mut warnings = bucket::merge(&mut image, bucket, &Vec::from_iter(logs.keys().copied()));
+    let topics = image.topics.values().map(|topic| (topic.id.to_string(), judge_topic(&image, topic, &logs))).collect();
+    let node = |member: &Member| Node {
+        id: member.node_id,
+        directory_id: member.directory_id.clone(),
+        address: member.address.clone(),
+    };
+    let mut recovery = Recovery {
+        source: roster.source.node_id,
+        survivors: roster.survivors.iter().map(node).collect(),
+        lost: roster.lost.iter().map(node).collect(),
+        last_contact_ms,
+        topics,
+        ..Recovery::default()
+    };
+    warnings.splice(0..0, consequences(&image, &recovery, &logs));
+    recovery.warnings = warnings;
+    recovery.token = token(&image, &recovery, &roster, checkpoint);
+    Plan { recovery, image }
+}
+
+/// Returns `None` unless the node is a broker whose replicas the image knows.
+fn broker_logs(image: &Image, examination: &Examination) -> Option<(BrokerId, BrokerLogs)> {
+    let node = examination.node.as_ref()?;
+    let broker = BrokerId(node.node_id);
+    let registered = &image.brokers.get(&broker)?.registration;
+    let has_rebooted = registered.boot_id != examination.boot_id && !examination.clean_stop;
+    let replicas = examination.topics.iter().filter_map(|topic| Some((TopicId(topic.topic_id.parse().ok()?), topic)));
+    let replicas = replicas.flat_map(|(id, topic)| {
+        topic.replicas.iter().map(move |ends| (TopicPartition::new(id, ends.partition), *ends))
+    });
+    let has_lost_page_cache = has_rebooted && !image.is_registered_before_recovery(broker);
+    (registered.directory.to_string() == node.directory_id)
+        .then(|| (broker, BrokerLogs { has_lost_page_cache, replicas: replicas.collect() }))
+}
+
+fn judge_topic(image: &Image, topic: &Topic, logs: &BTreeMap<BrokerId, BrokerLogs>) -> RecoveredTopic {
+    let is_page_cache = image.configs.is_page_cache(&topic.name);
+    let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
+        let id = TopicPartition::new(topic.id, number);
+        let surviving = partition.replicas.iter().filter_map(|broker| {
+            let logs = logs.get(broker)?;
+            // A broker that has not made the log yet has acknowledged no record.
+            let ends = logs.replicas.get(&id).copied().unwrap_or(ReplicaEnds { last_epoch: -1, ..Default::default() });
+            let has_lost_page_cache = is_page_cache && logs.has_lost_page_cache;
+            (!ends.is_missing).then_some(SurvivingReplica { broker: *broker, ends, has_lost_page_cache })
+        });
+        let tiered_end = image.tiers.partitions.get(&id).map_or(0, |tiered| tiered.covered_end().0);
+        let min_isr = image.effective_min_isr(&topic.name, partition.counted_replicas());
+        judge(partition, min_isr, tiered_end, &Vec::from_iter(surviving))
+    });
+    RecoveredTopic { name: topic.name.clone(), partitions: partitions.collect() }
+}
+
+/// Returns what the operator must know besides the verdicts.
+fn consequences(image: &Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, BrokerLogs>) -> Vec<String> {
+    let mut warnings = vec![
+        "Changes of the metadata after the last contact are undone. Check recent topics, deletions, configs, users and \
+         ACLs."
+            .to_string(),
+    ];
+    if image.topic_by_name(TRANSACTIONS_TOPIC).is_some() {
+        warnings.push(
+            "Open transactions are aborted. One that was committed after the last contact may be there only in part."
+                .into(),
+        );
+    }
+    let partitions =
+        image.topics.values().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+    let read_only = partitions.filter(|(topic, partition)| {
+        let surviving = partition.original().iter().filter(|broker| logs.contains_key(broker)).count();
+        (1..image.effective_min_isr(&topic.name, partition.original().len())).contains(&surviving)
+    });
+    if let count @ 1.. = read_only.count() {
+        warnings.push(format!(
+            "Writes with acks=all to {} wait for the minimum ISR, and so may the commits of groups. Start the lost nodes \
+             with empty data directories.",
+            counted(count as u64, "partition")
+        ));
+    }
+    if recovery
+        .topics
+        .values()
+        .flat_map(|topic| &topic.partitions)
+        .any(|partition| partition.verdict() == Verdict::Lost)
+    {
+        warnings.push(
+            "A lost partition stays offline. Once one of its nodes runs again, `highwater topic elect TOPIC --unclean` \
+             opens it."
+                .into(),
+        );
+    }
+    warnings
+}
+
+/// Returns a hash of all that the operator agrees to. Offsets are left out, because a surviving leader still takes
+/// records without acks.
+fn token(image: &Image, recovery: &Recovery, roster: &Roster, checkpoint: Option<u64>) -> String {
+    let directories = |nodes: &[Node]| Vec::from_iter(nodes.iter().map(|node| node.directory_id.clone()));
+    let nodes = (recovery.source, directories(&recovery.survivors), directories(&recovery.lost), &roster.pending);
+    let verdicts = |topic: &RecoveredTopic| Vec::from_iter(topic.partitions.iter().map(|partition| partition.verdict));
+    let topics = Vec::from_iter(recovery.topics.iter().map(|(id, topic)| (id, verdicts(topic))));
+    format!("{:016x}", digest(&(image.lineage().to_string(), nodes, topics, checkpoint)))
+}

@@ -1,0 +1,18 @@
+//! The commands from feature level 5 on, which change the protobuf sections of the image.
+
+use super::Change;
+use crate::command::{Answer, MetadataError};
+use highwater_ids::BrokerId;
+use highwater_proto::metadata::{self as stored, change::Kind};
+use prost::Message;
+
+impl Change<'_> {
+    pub(super) fn change(&mut self, encoded: &[u8]) -> Result<Answer, MetadataError> {
+        match stored::Change::decode(encoded).ok().and_then(|change| change.kind) {
+            Some(Kind::Notes(change)) => self.image.change_notes(&change),
+            Some(Kind::EndWaitForVoter(node)) => self.image.end_wait_for_voter(BrokerId(node)),
+            None => return Err(MetadataError::Invalid("the command is malformed".to_string())),
+        }
+        Ok(Answer::Done)
+    }
+}

@@ -1,0 +1,60 @@
+//! Looks up what the recoveries from a lost majority have left in the image.
+
+use super::mirrors::PRODUCER_ID_BASE_MIN;
+use super::root::Image;
+use crate::lineage::Lineage;
+use highwater_ids::*;
+use highwater_proto::metadata::{RecoveredPartition, Recovery};
+use std::sync::Arc;
+
+impl Image {
+    pub fn last_recovery(&self) -> Option<&Recovery> {
+        self.recoveries.all.last()
+    }
+
+    pub fn lineage(&self) -> Lineage {
+        let recovery = self.last_recovery().and_then(|recovery| recovery.id.parse().ok()).map(RecoveryId);
+        Lineage { cluster: self.cluster_id, recovery }
+    }
+
+    /// Tells whether the broker has not registered since the last recovery.
+    pub fn is_registered_before_recovery(&self, broker: BrokerId) -> bool {
+        let epoch = self.brokers.get(&broker).and_then(|broker| u64::try_from(broker.epoch.0).ok());
+        epoch.zip(self.last_recovery()).is_some_and(|(epoch, recovery)| epoch < recovery.index)
+    }
+
+    /// Tells whether the id was handed out before the last recovery. The lost nodes may have raised its epoch.
+    pub fn is_from_before_recovery(&self, producer: ProducerId) -> bool {
+        let base = self.last_recovery().map(|recovery| recovery.producer_id_base);
+        base.is_some_and(|base| !(base..base.saturating_add(PRODUCER_ID_BASE_MIN)).contains(&producer.0))
+    }
+
+    /// Returns the end of `broker`'s log at the last recovery, if that log has been the partition's history since.
+    pub fn recovered_end_on(&self, broker: BrokerId, id: TopicPartition) -> Option<Offset> {
+        let (recovered, partition) = (recovered(self.last_recovery()?, id)?, self.partition(id)?);
+        let is_history = recovered.leader == Some(broker.0)
+            && partition.isr.contains(&broker)
+            && partition.unclean_epoch == Some(LeaderEpoch(recovered.leader_epoch));
+        is_history.then_some(Offset(recovered.end))
+    }
+
+    /// Returns the highest position in `partition` that a record at offset `at` of the partition `log` may name. A record
+    /// from before a recovery may name offsets that were lost, and that now belong to other records.
+    pub fn position_max(&self, (log, at): (TopicPartition, Offset), partition: TopicPartition) -> Option<Offset> {
+        let later =
+            self.recoveries.all.iter().filter(|recovery| recovered(recovery, log).is_some_and(|log| at.0 < log.end));
+        later.filter_map(|recovery| recovered(recovery, partition)).map(|partition| Offset(partition.end)).min()
+    }
+
+    pub(super) fn end_wait_for_voter(&mut self, node: BrokerId) {
+        if self.recoveries.awaited_voters.contains(&node.0) || self.recoveries.stand_in == Some(node.0) {
+            let recoveries = Arc::make_mut(&mut self.recoveries);
+            recoveries.awaited_voters.retain(|awaited| *awaited != node.0);
+            recoveries.stand_in.take_if(|stand_in| *stand_in == node.0);
+        }
+    }
+}
+
+fn recovered(recovery: &Recovery, id: TopicPartition) -> Option<&RecoveredPartition> {
+    recovery.topics.get(&id.topic.to_string())?.partitions.get(usize::try_from(id.partition).ok()?)
+}

@@ -1,0 +1,143 @@
+//! Turns a survivor's image into the first one of a new history (docs/internals/recovery.md).
+//!
+//! The lost nodes may have given out numbers that no survivor has seen. Each number therefore jumps beyond their reach.
+
+use super::groups::Group;
+use super::root::Image;
+use super::topics::{Partition, Topic};
+use crate::command::Command;
+use crate::group_change::GroupHeader;
+use crate::levels::{LEVEL_FEATURE, Level};
+use highwater_ids::*;
+use highwater_proto::metadata::Recovery;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The jump of leader epochs, partition epochs, group epochs and the Raft term.
+pub(crate) const EPOCH_JUMP: i32 = 10_000;
+/// The jump of the Raft index, and so of broker epochs.
+const INDEX_JUMP: u64 = 1 << 32;
+/// The recoveries that keep the ends of their partitions.
+const DETAILED_MAX: usize = 4;
+
+impl Image {
+    /// Begins the history of `recovery`, whose topics name the leaders. `voters` are the node ids that voted before.
+    ///
+    /// All brokers are fenced, and each partition waits for its chosen replica. The recovery also finalizes an upgrade,
+    /// because no older release knows a recovered history.
+    pub fn recover(&mut self, mut recovery: Recovery, voters: &BTreeSet<BrokerId>) {
+        let index = RaftIndex(self.index.0.saturating_add(INDEX_JUMP));
+        self.apply(index, &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level: Level::newest().0 });
+        recovery.index = index.0;
+        self.brokers = std::mem::take(&mut self.brokers)
+            .into_iter()
+            .map(|(id, broker)| (id, super::brokers::Broker { fenced: true, ..broker }))
+            .collect();
+        self.recover_partitions(&mut recovery);
+        self.groups.groups =
+            self.groups.groups.iter().map(|(name, group)| (name.clone(), Arc::new(emptied(group)))).collect();
+        self.next_producer_id = recovery.producer_id_base;
+        self.mirrors.producer_id_base = recovery.producer_id_base;
+
+        let recoveries = Arc::make_mut(&mut self.recoveries);
+        let earlier_stand_in = recoveries.stand_in;
+        let voters = voters.iter().map(|voter| voter.0).filter(|voter| Some(*voter) != earlier_stand_in);
+        let mut awaited: BTreeSet<i32> = voters.chain(recoveries.awaited_voters.drain(..)).collect();
+        recoveries.stand_in = (!awaited.remove(&recovery.source)).then_some(recovery.source);
+        recoveries.awaited_voters = awaited.into_iter().collect();
+        recoveries.all.push(recovery);
+        recoveries.all.iter_mut().rev().skip(DETAILED_MAX).for_each(|old| old.topics.clear());
+    }
+
+    /// Adds a partition, and its topic if need be, that only a checkpoint in the bucket knows.
+    pub fn add_unseen_partition(&mut self, (id, name): (TopicId, &str), replicas: Vec<BrokerId>, epoch: LeaderEpoch) {
+        let empty = || Arc::new(Topic { id, name: name.to_string(), partitions: Default::default() });
+        let partitions = &mut Arc::make_mut(self.topics.entry(id).or_insert_with(empty)).partitions;
+        let number = i32::try_from(partitions.len()).unwrap_or(i32::MAX);
+        partitions.push_back(leaderless(replicas.clone(), None, epoch, PartitionEpoch(epoch.0)));
+        self.topic_ids.insert(name.to_string(), id);
+        self.index_replicas(TopicPartition::new(id, number), &replicas);
+    }
+
+    fn recover_partitions(&mut self, recovery: &mut Recovery) {
+        let lost: Vec<BrokerId> = recovery.lost.iter().map(|node| BrokerId(node.id)).collect();
+        self.replicas_on.clear();
+        for (id, old) in self.topics.clone() {
+            let mut judged =
+                recovery.topics.get_mut(&id.to_string()).into_iter().flat_map(|topic| &mut topic.partitions);
+            let mut topic = Topic { partitions: Default::default(), ..Topic::clone(&old) };
+            for (number, old) in (0..).zip(&old.partitions) {
+                let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(EPOCH_JUMP));
+                let chosen = judged.next().and_then(|judged| {
+                    judged.leader_epoch = leader_epoch.0;
+                    judged.leader.map(BrokerId)
+                });
+                let replicas = without_move(old, chosen, &lost);
+                self.index_replicas(TopicPartition::new(id, number), &replicas);
+                let partition_epoch = PartitionEpoch(old.partition_epoch.0.saturating_add(EPOCH_JUMP));
+                topic.partitions.push_back(leaderless(replicas, chosen, leader_epoch, partition_epoch));
+            }
+            self.topics.insert(id, Arc::new(topic));
+        }
+    }
+}
+
+fn leaderless(
+    replicas: Vec<BrokerId>,
+    chosen: Option<BrokerId>,
+    epoch: LeaderEpoch,
+    partition_epoch: PartitionEpoch,
+) -> Partition {
+    Partition {
+        replicas,
+        isr: Vec::from_iter(chosen),
+        elr: Vec::new(),
+        leader: None,
+        leader_epoch: epoch,
+        partition_epoch,
+        unclean_epoch: Some(epoch),
+        reassignment: None,
+    }
+}
+
+/// Returns the replicas from before a move. A chosen replica that the move was adding takes the place of a lost one.
+fn without_move(partition: &Partition, chosen: Option<BrokerId>, lost: &[BrokerId]) -> Vec<BrokerId> {
+    let mut replicas = partition.original().to_vec();
+    if let Some(chosen) = chosen.filter(|chosen| !replicas.contains(chosen)) {
+        match replicas.iter_mut().rev().find(|replica| lost.contains(replica)) {
+            Some(replica) => *replica = chosen,
+            None => replicas.push(chosen),
+        }
+    }
+    replicas
+}
+
+/// Returns the group without its members, which join again.
+fn emptied(group: &Group) -> Group {
+    let epoch = group.header.epoch().saturating_add(EPOCH_JUMP);
+    let jumped = |number: u64| number.saturating_add(EPOCH_JUMP.unsigned_abs().into());
+    let header = match group.header.clone() {
+        GroupHeader::Classic { protocol_type, .. } => {
+            GroupHeader::Classic { protocol_type, protocol: None, generation: epoch, leader: None, is_whole: true }
+        }
+        GroupHeader::Consumer { topics_hash, assignor, .. } => {
+            GroupHeader::Consumer { epoch, assignment_epoch: epoch, topics_hash, assignor, is_whole: true }
+        }
+        GroupHeader::Share { tenure, topics_hash, .. } => {
+            GroupHeader::Share { epoch, tenure: jumped(tenure), topics_hash, is_whole: true }
+        }
+        GroupHeader::Streams { topology, targets_hash, .. } => {
+            let topology = if group.topology().is_some() { topology } else { Vec::new() };
+            GroupHeader::Streams { epoch, topology, targets_hash, shutdown_by: None, is_whole: true }
+        }
+    };
+    let kept = group.blobs.iter().filter(|(id, _)| header.blobs().contains(id));
+    let blobs = kept.map(|(id, blob)| (*id, super::groups::Blob { references: 0, ..blob.clone() })).collect();
+    Group {
+        revision: jumped(group.revision),
+        header,
+        members: Default::default(),
+        blobs,
+        history: group.history.clone(),
+    }
+}

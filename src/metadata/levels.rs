@@ -1,0 +1,196 @@
+//! Feature levels: the one table of what the cluster may store and send, and from which release on.
+//!
+//! A new binary changes nothing that the release before it cannot read, until an operator raises the level. So every
+//! node can return to that release until then.
+//!
+//! ```text
+//! a request ─→ cluster/channel: Intent::feature ─→ controller ─→ Quorum::propose: Command::feature ─→ the Raft log
+//! `cluster upgrade finalize` ─→ controller/upgrade ─→ each node raises its directory's format ─→ FinalizeFeature
+//! ```
+//!
+//! Invariants: nothing above the level is stored or sent, and the level never falls.
+
+use highwater_platform::simulated;
+use highwater_proto::cluster::LevelRange;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The name under which the image's features hold the level. Every release can store a feature.
+pub const LEVEL_FEATURE: &str = "highwater.level";
+/// The command that raises the level.
+pub const FINALIZE_COMMAND: &str = "highwater cluster upgrade finalize";
+
+/// The first release of each level.
+const RELEASES: [(Level, (u64, u64)); 5] =
+    [(Level(1), (0, 1)), (Level(2), (0, 2)), (Level(3), (0, 3)), (Level(4), (0, 4)), (Level(5), (0, 5))];
+
+/// Declares the features, each with its level and its name for people.
+macro_rules! features {
+    ($($(#[$doc:meta])* $level:literal $name:ident $words:literal;)+) => {
+        /// Something that releases below a level cannot read, or would get wrong.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl Feature {
+            pub const ALL: &[Feature] = &[$(Feature::$name),+];
+
+            pub const fn level(self) -> Level {
+                match self {
+                    $(Feature::$name => Level($level),)+
+                }
+            }
+
+            pub const fn words(self) -> &'static str {
+                match self {
+                    $(Feature::$name => $words,)+
+                }
+            }
+        }
+    };
+}
+
+features! {
+    2 Transactions "transactions";
+    2 Access "users, ACLs and quotas";
+    /// Followers of release 0.1 cannot copy a log with gaps.
+    2 Compaction "compaction";
+    2 LossReports "reports of failed disks";
+
+    3 Balancer "the balancer";
+    3 Traffic "figures of traffic";
+
+    4 Links "mirror links";
+    4 Tiering "tiered storage";
+    4 ShareGroups "share groups";
+    4 StreamsGroups "streams groups";
+    4 ClientMetrics "client metrics";
+
+    /// Snapshots are lists of sections, and new commands are protobuf messages.
+    5 Sections "the new format of metadata";
+    5 HealthFacts "health reports between nodes";
+    5 TopicRestore "the restore of a single topic";
+    5 ReadOnlyRestore "read-only restores";
+    /// Release 0.4 would drop the downloaded records again, after the bucket has given them up.
+    5 TierDownload "tier disable and highwater.tier.download";
+    5 StaticStreamsMembers "static members of streams groups";
+    5 ConsumerAssignmentInterval "the group config consumer.assignment.interval.ms";
+    /// Release 0.4 would ignore the whole list.
+    5 HostOverrides "host names in max.connections.per.ip.overrides";
+}
+
+impl Feature {
+    /// Whether users get the feature only with its level. The others are calls that any two upgraded nodes can make, or
+    /// are of no concern to users.
+    pub fn waits_for_level(self) -> bool {
+        !matches!(self, Feature::Traffic | Feature::HealthFacts | Feature::Sections)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Level(pub i16);
+
+impl Level {
+    /// The oldest level at which this release runs.
+    pub const OLDEST: Level = Level(1);
+    /// The newest level of the releases that know no levels. They do not announce one, and ignore the stored one.
+    pub const UNANNOUNCED_MAX: Level = Level(4);
+
+    /// Returns the newest level of this release. A simulated node may play an older one.
+    pub fn newest() -> Level {
+        let (Level(usual), _) = RELEASES[RELEASES.len() - 1];
+        Level(i16::try_from(simulated::limit("newest level", usual.unsigned_abs().into())).unwrap_or(usual))
+    }
+
+    /// Returns the newest level of a release such as "0.4.1". Text that names no release counts as the oldest.
+    pub fn of_release(version: &str) -> Level {
+        let mut numbers = version.split('.').map(|number| number.parse::<u64>().ok());
+        let release = numbers.next().flatten().zip(numbers.next().flatten());
+        RELEASES.iter().rev().find(|(_, first)| release >= Some(*first)).map_or(Level::OLDEST, |(level, _)| *level)
+    }
+
+    /// Returns the first release that can run at this level, such as "0.4".
+    pub fn first_release(self) -> String {
+        match RELEASES.iter().find(|(level, _)| *level == self) {
+            Some((_, (major, minor))) => format!("{major}.{minor}"),
+            None => "a later one".to_string(),
+        }
+    }
+
+    /// Reads a level from a message. One that is out of range is above every real one.
+    pub fn of_field(level: i32) -> Level {
+        Level(i16::try_from(level).unwrap_or(i16::MAX))
+    }
+
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.level()
+    }
+
+    pub fn require(self, feature: Feature) -> Result<(), NeedsLevel> {
+        if self.has(feature) { Ok(()) } else { Err(NeedsLevel { feature, level: self }) }
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Returns the levels that this node announces.
+pub fn own_range() -> Option<LevelRange> {
+    Some(LevelRange { oldest: Level::OLDEST.0.into(), newest: Level::newest().0.into() })
+}
+
+/// Returns the release that this node announces.
+pub fn own_version() -> String {
+    let (version, level) = (env!("CARGO_PKG_VERSION"), Level::newest());
+    if Level::of_release(version) == level { version.to_string() } else { format!("{}.0", level.first_release()) }
+}
+
+/// The refusal of a feature that the cluster's level lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster is at feature level {level}, which lacks {}; upgrade all nodes first, and then run `{FINALIZE_COMMAND}`",
+    .feature.words()
+)]
+pub struct NeedsLevel {
+    pub feature: Feature,
+    pub level: Level,
+}
+
+/// A request to the controller about the level. Each may safely run twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpgradeRequest {
+    /// Raises the level to the newest one of the controller's release.
+    Finalize,
+    /// A barrier behind every attempt to finalize that has begun.
+    AwaitAttempts,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_has_the_level_of_its_first_two_numbers() {
+        let levels =
+            [("0.1.9", 1), ("0.2.1-rc.1", 2), ("0.4.0", 4), ("0.5.0", 5), ("1.0.0", 5), ("", 1), ("latest", 1)];
+        for (version, level) in levels {
+            assert_eq!(Level::of_release(version), Level(level), "{version}");
+        }
+    }
+
+    #[test]
+    fn this_release_has_every_feature() {
+        assert_eq!(Level::of_release(env!("CARGO_PKG_VERSION")), Level::newest());
+        assert!(Feature::ALL.iter().all(|feature| Level::newest().has(*feature)));
+    }
+
+    #[test]
+    fn a_refusal_names_the_feature_and_the_command() {
+        let refusal = Level(3).require(Feature::ShareGroups).unwrap_err().to_string();
+        assert!(refusal.contains("share groups") && refusal.contains(FINALIZE_COMMAND), "{refusal}");
+    }
+}

@@ -1,0 +1,172 @@
+//! Names the feature that each command, intent and config needs. The matches list every variant, so a new one has to
+//! choose its level.
+
+use super::bucket_change::BucketChange;
+use super::command::{Command, ConfigChange, ConfigResource};
+use super::group_change::{GroupChange, GroupHeader};
+use super::image::bucket::READ_ONLY_STORE;
+use super::intent::Intent;
+use super::levels::Feature;
+use highwater_config::{assignment_interval, limits, topic_tiering};
+use highwater_proto::metadata::Change;
+use highwater_proto::metadata::change::Kind;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+impl Command {
+    /// Returns the newest feature that the command uses.
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Command::RegisterBroker(_)
+            | Command::FenceBrokers { .. }
+            | Command::UnfenceBroker { .. }
+            | Command::BeginShutdown { .. }
+            | Command::UnregisterBroker { .. }
+            | Command::DeleteTopics { .. }
+            | Command::CreatePartitions { .. }
+            | Command::AlterIsr { .. }
+            | Command::ElectLeaders { .. }
+            | Command::AllocateProducerIds { .. }
+            | Command::FinalizeFeature { .. }
+            | Command::FormCluster { .. }
+            | Command::AlterReassignments { .. }
+            | Command::SetDraining { .. }
+            | Command::ReportDamage { .. } => None,
+            Command::CreateTopics { topics } => newest(topics.iter().map(|topic| of_configs(&topic.configs))),
+            Command::SetConfigs { changes } => newest(changes.iter().map(of_config_change)),
+            Command::ChangeGroups { changes } => newest(changes.iter().map(of_group_change)),
+            Command::ReportLoss { .. } => Some(Feature::LossReports),
+            Command::ChangeAccess { .. } => Some(Feature::Access),
+            Command::ChangeMirrors { .. } | Command::CreateMirrorTopics { .. } | Command::GrowMirrorTopics { .. } => {
+                Some(Feature::Links)
+            }
+            Command::CommitTier { .. } => Some(Feature::Tiering),
+            Command::ChangeBucket(change) => of_bucket_change(change),
+            Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
+                Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
+            },
+        }
+    }
+}
+
+impl Intent {
+    /// Returns the newest feature that the intent's commands would use.
+    pub fn feature(&self) -> Option<Feature> {
+        match self {
+            Intent::DeleteTopics { .. }
+            | Intent::CreatePartitions { .. }
+            | Intent::AlterIsr { .. }
+            | Intent::AllocateProducerIds { .. }
+            | Intent::BeginShutdown { .. }
+            | Intent::FenceSelf { .. }
+            | Intent::ElectPreferred { .. }
+            | Intent::AlterReassignments { .. }
+            | Intent::ElectUnclean { .. }
+            | Intent::SetDraining { .. }
+            | Intent::MoveAway { .. }
+            | Intent::UnregisterBroker { .. }
+            | Intent::DescribeQuorum
+            | Intent::ChangeVoters(_)
+            | Intent::ReportDamage { .. }
+            | Intent::Barrier
+            | Intent::Upgrade(_) => None,
+            Intent::CreateTopics { topics, .. } => newest(topics.iter().map(|topic| of_configs(&topic.configs))),
+            Intent::SetConfigs { changes, .. } => newest(changes.iter().map(of_config_change)),
+            Intent::ChangeGroups(changes) => newest(changes.iter().map(of_group_change)),
+            Intent::ReportLoss { .. } => Some(Feature::LossReports),
+            Intent::ChangeAccess(_) => Some(Feature::Access),
+            Intent::Balance(request) => request.moves_replicas().then_some(Feature::Balancer),
+            Intent::ChangeMirrors(_) | Intent::CreateMirrorTopics { .. } | Intent::GrowMirrorTopics { .. } => {
+                Some(Feature::Links)
+            }
+            Intent::CommitTier { .. } => Some(Feature::Tiering),
+            Intent::ChangeBucket(change) => of_bucket_change(change),
+            Intent::EnableGroups(groups) => Some(groups.feature()),
+        }
+    }
+}
+
+/// Returns the feature that the stored value of a config uses.
+pub fn of_config(name: &str, value: &str) -> Option<Feature> {
+    let is_on = value.trim().eq_ignore_ascii_case("true");
+    let names_a_host = |entry: &str| {
+        let host = entry.rsplit_once(':').map(|(host, _)| host.trim().trim_matches(['[', ']']));
+        host.is_some_and(|host| host.parse::<IpAddr>().is_err())
+    };
+    match name {
+        _ if name == topic_tiering::ENABLE.name() && is_on => Some(Feature::Tiering),
+        _ if name == topic_tiering::DOWNLOAD.name() => Some(Feature::TierDownload),
+        _ if name == assignment_interval::CONSUMER.name() => Some(Feature::ConsumerAssignmentInterval),
+        _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
+            Some(Feature::HostOverrides)
+        }
+        _ => None,
+    }
+}
+
+fn of_configs(configs: &BTreeMap<String, String>) -> Option<Feature> {
+    newest(configs.iter().map(|(name, value)| of_config(name, value)))
+}
+
+fn of_config_change(change: &ConfigChange) -> Option<Feature> {
+    match change.resource {
+        ConfigResource::ClientMetrics(_) => Some(Feature::ClientMetrics),
+        _ => newest(change.set.iter().map(|(name, value)| of_config(name, value.as_ref()?))),
+    }
+}
+
+fn of_group_change(change: &GroupChange) -> Option<Feature> {
+    match change.write.as_ref()?.header {
+        GroupHeader::Classic { .. } | GroupHeader::Consumer { .. } => None,
+        GroupHeader::Share { .. } => Some(Feature::ShareGroups),
+        GroupHeader::Streams { .. } => Some(Feature::StreamsGroups),
+    }
+}
+
+fn of_bucket_change(change: &BucketChange) -> Option<Feature> {
+    match change {
+        BucketChange::BeginRestore { store_id: READ_ONLY_STORE, .. } => Some(Feature::ReadOnlyRestore),
+        BucketChange::RestorePartitions(restored) => newest([Some(Feature::Tiering), of_configs(&restored.configs)]),
+        BucketChange::RestoreTopic(_) => Some(Feature::TopicRestore),
+        BucketChange::Claim { .. }
+        | BucketChange::Yield { .. }
+        | BucketChange::TakeOver { .. }
+        | BucketChange::BeginRestore { .. }
+        | BucketChange::FinishRestore { .. } => Some(Feature::Tiering),
+    }
+}
+
+fn newest(features: impl IntoIterator<Item = Option<Feature>>) -> Option<Feature> {
+    features.into_iter().flatten().max_by_key(|feature| feature.level())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_config_needs_a_level_only_for_values_that_older_releases_get_wrong() {
+        let overrides = |value| of_config("max.connections.per.ip.overrides", value);
+        assert_eq!(overrides("10.0.0.1:5, [::1]:0,::2:7"), None);
+        assert_eq!(overrides(""), None);
+        assert_eq!(overrides("10.0.0.1:5,batch.example:0"), Some(Feature::HostOverrides));
+        assert_eq!(of_config("remote.storage.enable", " TRUE"), Some(Feature::Tiering));
+        assert_eq!(of_config("remote.storage.enable", "false"), None);
+    }
+
+    #[test]
+    fn a_config_can_be_deleted_at_every_level() {
+        let set = |value: Option<&str>| Intent::SetConfigs {
+            changes: vec![ConfigChange {
+                resource: ConfigResource::Topic("t".into()),
+                set: [("remote.storage.enable", Some("true")), ("highwater.tier.download", value)]
+                    .map(|(name, value)| (name.to_string(), value.map(String::from)))
+                    .into(),
+            }],
+            validate_only: false,
+        };
+        assert_eq!(set(Some("true")).feature(), Some(Feature::TierDownload));
+        assert_eq!(set(None).feature(), Some(Feature::Tiering));
+    }
+}

@@ -1,0 +1,83 @@
+//! Reports the ends of all logs of this node, for a recovery from a lost majority.
+//!
+//! A node that has started without a quorum has no open logs, because it could not register. The survey then opens them,
+//! reads their ends, and closes them again.
+
+use super::config::log_config;
+use super::partition::ends::LogEnds;
+use super::registry::PartitionRegistry;
+use highwater_ids::*;
+use highwater_log::disk::close_many::close_all;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_platform::threads;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Logs opened (and recovered) at the same time.
+const OPENING_MAX: usize = 8;
+
+/// The ends of each log; `None` for one that is lost or cannot be opened. A log that was never made has no entry.
+pub type SurveyedLogs = BTreeMap<TopicPartition, Option<LogEnds>>;
+
+/// How this process has used the logs.
+#[derive(Default)]
+pub enum LogUse {
+    #[default]
+    Untouched,
+    /// The logs have not changed since. `are_closed` says that each was recovered, synced and closed.
+    Surveyed { logs: Arc<SurveyedLogs>, are_closed: bool },
+    /// The partitions follow the image.
+    Served,
+}
+
+/// Returns `None` while the logs are still being opened. Blocks the thread.
+pub(crate) fn take(registry: &PartitionRegistry, image: &Image, usage: &mut LogUse) -> Option<Arc<SurveyedLogs>> {
+    match usage {
+        LogUse::Untouched => {
+            let (logs, are_closed) = read_closed(registry, image);
+            let logs = Arc::new(logs);
+            *usage = LogUse::Surveyed { logs: logs.clone(), are_closed };
+            Some(logs)
+        }
+        LogUse::Surveyed { logs, .. } => Some(logs.clone()),
+        LogUse::Served if *registry.followed.borrow() == RaftIndex(0) => None,
+        LogUse::Served => {
+            let made = image.partitions_on(registry.node.broker).filter(|id| registry.folders.number_of(*id).is_some());
+            Some(Arc::new(made.map(|id| (id, registry.get(id).and_then(|partition| partition.log_ends()))).collect()))
+        }
+    }
+}
+
+fn read_closed(registry: &PartitionRegistry, image: &Image) -> (SurveyedLogs, bool) {
+    let (me, folders) = (registry.node.broker, &registry.folders);
+    let suspect = BTreeSet::from_iter(folders.find_lost(image.partitions_on(me)));
+    let high_watermarks = folders.load_high_watermarks().unwrap_or_default();
+    let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, me);
+    let made = image.partitions_on(me).filter(|id| folders.number_of(*id).is_some());
+    let (waiting, opened) = (Mutex::new(Vec::from_iter(made)), Mutex::new(Vec::new()));
+    let next = || waiting.lock().pop();
+    threads::in_parallel(OPENING_MAX, || {
+        while let Some(id) = next() {
+            let name = image.topic(id.topic).map_or("", |topic| topic.name.as_str());
+            let log = folders.log(id, name, log_config(&layers.topic_config(name)));
+            let log = log.inspect_err(|error| logging::warn!(partition = %id, %error, "this replica counts as lost"));
+            opened.lock().push((id, log.ok()));
+        }
+    });
+    let mut surveyed: SurveyedLogs = suspect.iter().map(|id| (*id, None)).collect();
+    let (mut logs, mut are_all_open) = (Vec::new(), true);
+    for (id, log) in opened.into_inner() {
+        let ends = log.as_ref().map(|log| {
+            let ends = LogEnds::of(log, high_watermarks.get(&id).copied().unwrap_or_default());
+            // Records below the high watermark were on the disk once, unless the topic is kept in the page cache.
+            let may_have_lost_writes = suspect.contains(&id) || ends.end < ends.high_watermark;
+            LogEnds { may_have_lost_writes, ..ends }
+        });
+        surveyed.insert(id, ends);
+        are_all_open &= log.is_some();
+        logs.extend(log);
+    }
+    (surveyed, close_all(&mut logs) && are_all_open)
+}
