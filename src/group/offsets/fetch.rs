@@ -9,11 +9,21 @@ use highwater_platform::clock;
 use std::collections::BTreeMap;
 
 impl Coordinator {
-    /// Waits until the group's offsets may be fetched.
-    pub async fn wait_for_current_offsets(&self, group: &str, require_stable: bool) -> Result<(), GroupError> {
+    /// Waits until the group's offsets may be fetched. `is_leader` proves through the controller that this broker has
+    /// not been deposed. It is awaited only if the group's partition takes no write, such as below its minimum ISR.
+    pub async fn wait_for_current_offsets(
+        &self,
+        group: &str,
+        require_stable: bool,
+        is_leader: impl Future<Output = bool>,
+    ) -> Result<(), GroupError> {
         // Without transactions an old offset only repeats records, which consumers must expect anyway.
         if require_stable && self.runtime.image().topic_by_name(TRANSACTIONS_TOPIC).is_some() {
-            self.confirm_leadership(group).await?;
+            match self.confirm_leadership(group).await {
+                // A consumer of librdkafka would give up after a few errors, and then read nothing.
+                Err(GroupError::NotAvailable) if is_leader.await => {}
+                confirmed => confirmed?,
+            }
         }
         self.wait_for_markers(group).await
     }

@@ -52,7 +52,7 @@ async fn a_coordinator_that_is_cut_off_gives_no_stable_offsets() {
     stage.commit("", -1, 1).await.unwrap();
     // Its followers may have turned to a successor, which has newer offsets.
     stage.log.high_watermark.send_replace(1);
-    let wait = |require_stable| stage.groups.wait_for_current_offsets("g", require_stable);
+    let wait = |require_stable| stage.groups.wait_for_current_offsets("g", require_stable, async { false });
     assert_eq!(wait(true).now_or_never(), Some(Ok(())), "a cluster without transactions answers at once");
     stage.cluster.name_topic(TRANSACTIONS_TOPIC, Some(9));
     assert_eq!(wait(false).now_or_never(), Some(Ok(())));

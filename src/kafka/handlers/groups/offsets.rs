@@ -1,6 +1,6 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
-use super::deposed::unless_deposed;
+use super::deposed::{leadership_of, unless_deposed};
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -174,8 +174,13 @@ async fn fetch_group(
     stable: bool,
 ) -> GroupOutcome {
     let groups = &context.services.groups;
+    let leadership = leadership_of(context, group);
+    let is_leader = async {
+        let Some((partition, epoch)) = leadership else { return false };
+        context.services.leadership.leads(partition, epoch).await
+    };
     let checked = async {
-        groups.wait_for_current_offsets(group, stable).await?;
+        groups.wait_for_current_offsets(group, stable, is_leader).await?;
         groups.check_offset_fetch(group, member, epoch)
     };
     if let Err(error) = unless_deposed(context, group, checked).await {
