@@ -1,7 +1,10 @@
-//! `highwater cluster`: the state of nodes and partitions, and events.
+//! `highwater cluster`: the state of nodes and partitions, events, upgrades, and the ways back after a disaster.
 
+mod recover;
+mod recovery_report;
 mod restore;
 pub mod status;
+mod upgrade;
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::events::watcher::Watcher;
@@ -13,7 +16,7 @@ use highwater_platform::clock;
 use serde_json::json;
 use std::time::Duration;
 
-/// Describe the cluster, watch its events, and restore it from a bucket.
+/// Describe the cluster, watch its events, finalize an upgrade, and recover or restore it.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -21,6 +24,8 @@ Examples:
   highwater cluster watch                       print elections, with their reasons, and other events
   highwater cluster watch -o json --from 120    print events after Raft index 120, one JSON object a line
   highwater cluster ready --admin host:9094     check one node; exit code 0 if it is ready
+  highwater cluster upgrade status              show the nodes' releases, and whether a rollback is possible
+  highwater cluster recover --lost 2,3          plan to go on without the lost majority
   highwater cluster restore                     rebuild a lost cluster in this new one, from the bucket")]
 pub struct Cluster {
     #[command(subcommand)]
@@ -42,6 +47,17 @@ enum Command {
     },
     /// Check whether nodes are ready for clients; exit code 0 if all are, else 1
     Ready,
+    /// Show the state of an upgrade, or finalize it
+    #[command(subcommand)]
+    Upgrade(upgrade::Upgrade),
+    /// Go on with the surviving nodes, after a majority of the controllers has lost its data directories
+    ///
+    /// The command shows a plan, which says for each partition whether acknowledged records may be missing. It changes
+    /// nothing until you confirm the plan. If it is interrupted, the nodes finish the recovery by themselves.
+    ///
+    /// Do not use it for nodes that are only down or cut off. Start or reconnect those instead, because a node that was
+    /// called lost can never return with its data.
+    Recover(recover::Recover),
     /// Rebuild a lost cluster from its bucket: topics, tiered records, configs, users, ACLs, quotas and group offsets
     ///
     /// First start a new cluster with empty data directories and the old cluster's highwater.tier configs. Keep clients
@@ -63,6 +79,8 @@ pub async fn run(cluster: Cluster, access: &ClusterAccess, format: Format) -> an
         Command::Status => status::run(access, format).await,
         Command::Watch { from, progress } => watch(access, format, from, progress).await,
         Command::Ready => ready(access).await,
+        Command::Upgrade(upgrade) => upgrade::run(upgrade, access, format).await,
+        Command::Recover(recover) => recover::run(recover, access, format).await,
         Command::Restore(restore) => restore::run(restore, access, format).await,
     }
 }

@@ -274,6 +274,7 @@ services! {
     tier: tier_client::TierClient, MESSAGE_BYTES_MAX;
     topics: topics_client::TopicsClient, MESSAGE_BYTES_MAX;
     transactions: transactions_client::TransactionsClient, MESSAGE_BYTES_MAX;
+    upgrade: upgrade_client::UpgradeClient, MESSAGE_BYTES_MAX;
     users: users_client::UsersClient, MESSAGE_BYTES_MAX;
 }
 
