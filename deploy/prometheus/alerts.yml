@@ -61,6 +61,9 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has no contact with a majority of the voters."
+          description: >-
+            Start the missing voters, or mend the network. Only if a majority has lost its data directories for good, run
+            `highwater cluster recover`. Never use it for nodes that are merely down or cut off.
           runbook: docs/alerts.md#highwaterquorumlost
       - alert: HighwaterVoterDead
         expr: max by (namespace, job) (highwater_quorum_voters_silent) > 0

@@ -95,6 +95,9 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "critical"}
             exp_annotations:
               summary: "a has no contact with a majority of the voters."
+              description: >-
+                Start the missing voters, or mend the network. Only if a majority has lost its data directories for good, run
+                `highwater cluster recover`. Never use it for nodes that are merely down or cut off.
               runbook: docs/alerts.md#highwaterquorumlost
   - name: HighwaterVoterDead
     interval: 1m

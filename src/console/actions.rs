@@ -64,6 +64,10 @@ pub(crate) fn call(action: &str, form: &Fields) -> Result<Call, String> {
         "plan-balance" => to("Balance/Describe", &DescribeBalanceRequest { plan: true, ..Default::default() }),
         "apply-balance" => to("Balance/Apply", &ApplyBalanceRequest::default()),
         "set-balancer" => to("Balance/SetEnabled", &SetBalancerEnabledRequest { enabled: form.is_set("enabled") }),
+        "finalize-upgrade" => {
+            confirmed(form, "word")?;
+            to("Upgrade/Finalize", &FinalizeUpgradeRequest {})
+        }
 
         "pause-link" => to("Mirrors/Pause", &whole_link(form.required("link")?)),
         "resume-link" => to("Mirrors/Resume", &whole_link(form.required("link")?)),

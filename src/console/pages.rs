@@ -34,7 +34,7 @@ pub(crate) fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
         "clients" => &[&CLIENTS],
         "instances" => &[&INSTANCES, &SUBSCRIPTIONS],
         "instance" => &[&INSTANCE],
-        "brokers" => &[&BROKERS, &REMOVALS, &MOVES, &VOTERS],
+        "brokers" => &[&BROKERS, &REMOVALS, &MOVES, &VOTERS, &UPGRADE],
         "mirrors" => &[&MIRRORS],
         "transactions" => &[&TRANSACTIONS],
         "users" => &[&USERS],
@@ -201,6 +201,9 @@ static MOVES: Part = part("moves", 1_000, |_| {
 
 static VOTERS: Part =
     part("voters", 2_000, |_| Ok(vec![Call::new("quorum", "Quorum/Describe", &DescribeQuorumRequest {})]));
+
+static UPGRADE: Part =
+    part("upgrade", 5_000, |_| Ok(vec![Call::new("upgrade", "Upgrade/Describe", &DescribeUpgradeRequest {})]));
 
 static TRANSACTIONS: Part = part("transactions", 3_000, |_| {
     let hanging = FindHangingRequest { older_than_ms: 60_000, ..Default::default() };

@@ -2,12 +2,13 @@
 
 use crate::facts::{Facts, NodeState};
 use highwater_ids::BrokerId;
+use highwater_metadata::levels::{FINALIZE_COMMAND, Level};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::rules::{REACHABLE_WITHIN, even_number_warning};
 use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::{Critical, Note, Warning};
 use highwater_text::quoting::option;
-use highwater_text::words::{duration, listed, named};
+use highwater_text::words::{duration, joined, listed, named};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,7 +24,14 @@ pub(crate) fn quorum(facts: &Facts) -> Vec<Finding> {
     let (count, majority) = (voters.len(), voters.len() / 2 + 1);
     let up = count - down.len();
     let mut found = Vec::new();
-    if facts.stale_ms.is_some() || up < majority {
+    if facts.is_recovering {
+        return vec![
+            Finding::new(Critical, format!("Node {} takes part in a recovery from a lost majority.", facts.me))
+                .because("It serves no clients until all survivors have reported their logs.")
+                .mend("If this lasts, look at what the recovery waits for.")
+                .run("highwater cluster recover --last"),
+        ];
+    } else if facts.stale_ms.is_some() || up < majority {
         found.push(no_quorum(facts, &down, up, count));
     } else if let Some(first) = down.first() {
         let problem = format!("The quorum lacks {}: {up} of {count} voters are up.", named("voter", &down));
@@ -46,7 +54,17 @@ pub(crate) fn quorum(facts: &Facts) -> Vec<Finding> {
     let spare =
         facts.image.brokers.keys().find(|id| facts.responds(**id) && voters.iter().all(|voter| voter.node != **id));
     let add = spare.map_or_else(|| "highwater quorum describe".into(), |node| format!("highwater quorum add {node}"));
-    if even_number_warning(count).is_some() {
+    if let awaited @ [first, ..] = &facts.image.recoveries.awaited_voters[..] {
+        found.push(
+            Finding::new(Warning, format!("Since the recovery, the quorum waits for {}.", named("voter", awaited)))
+                .because("Until then it survives fewer failures than before.")
+                .mend(format!(
+                    "Start each with an empty data directory, and it gets its vote back. If one will never return, run \
+                     `highwater quorum remove {first}` with its id."
+                ))
+                .run("highwater quorum describe"),
+        );
+    } else if even_number_warning(count).is_some() {
         found.push(
             Finding::new(Note, format!("The quorum has an even number of voters: {count}."))
                 .because(format!("It survives no more failures than one of {} would.", count - 1))
@@ -74,12 +92,18 @@ fn no_quorum(facts: &Facts, down: &[BrokerId], up: usize, count: usize) -> Findi
         true => (
             format!("Node {} has no quorum, although {up} of {count} voters respond on their admin ports.", facts.me),
             "Check that the voters reach each other's cluster ports, and read their logs. The others may have a quorum \
-             without this node: ask one with --admin.",
+             without this node: ask one with --admin."
+                .to_string(),
         ),
         false => (
             format!("The cluster has no quorum: {up} of {count} voters are up, without {}.", named("node", down)),
-            "Start the missing voters with their data directories. If they run, this node is cut off: ask another one \
-             with --admin.",
+            format!(
+                "Start the missing voters with their data directories. If they run, this node is cut off: ask another \
+                 one with --admin. Only if their directories are lost for good, `highwater cluster recover --lost {}` \
+                 shows a plan to go on without them. Never use it for nodes that are merely down or cut off, because \
+                 they cannot return with their data afterwards.",
+                joined(down, ",")
+            ),
         ),
     };
     let command = down.first().and_then(|node| dev_start(facts, *node));
@@ -104,6 +128,15 @@ pub(crate) fn nodes(facts: &Facts) -> Vec<Finding> {
         let broker = facts.image.brokers.get(id);
         let command = || dev_start(facts, *id).unwrap_or_else(|| "highwater cluster status".into());
         match (broker, state) {
+            (Some(_), _) if was_called_lost(facts, *id) => found.push(
+                Finding::new(Warning, format!("Broker {id} was called lost in a recovery, and has not joined again."))
+                    .because("Its replicas are missing. It cannot return with its old data directory.")
+                    .mend(format!(
+                        "Stop it if it runs, move its data directory aside, and start it with this release. If it is gone \
+                         for good, run `highwater broker remove {id}`."
+                    ))
+                    .run("highwater cluster recover --last"),
+            ),
             (Some(broker), _) if broker.fenced || matches!(state, NodeState::Fenced) => found.push(
                 Finding::new(
                     Warning,
@@ -154,6 +187,11 @@ pub(crate) fn nodes(facts: &Facts) -> Vec<Finding> {
     found
 }
 
+fn was_called_lost(facts: &Facts, broker: BrokerId) -> bool {
+    let is_lost = facts.image.last_recovery().is_some_and(|last| last.lost.iter().any(|node| node.id == broker.0));
+    is_lost && facts.image.is_registered_before_recovery(broker)
+}
+
 /// Tells whether the node has not responded to Raft for a long time.
 fn is_deaf(facts: &Facts, node: BrokerId) -> bool {
     facts.report.as_ref().is_some_and(|report| {
@@ -179,20 +217,31 @@ pub(crate) fn versions(facts: &Facts) -> Vec<Finding> {
     for (id, state) in &facts.nodes {
         let version = match (state, facts.image.brokers.get(id)) {
             (NodeState::Examined(examined), _) => examined.facts.version.as_str(),
+            _ if was_called_lost(facts, *id) => continue,
             (_, Some(broker)) => broker.registration.version.as_str(),
             (NodeState::Older, None) => "a release before 0.3",
             (_, None) => continue,
         };
         by_version.entry(version).or_default().push(*id);
     }
+    let level = facts.image.level();
     if by_version.len() < 2 {
-        return Vec::new();
+        let is_open = level < Level::newest() && by_version.keys().all(|version| Level::of_release(version) > level);
+        let reminder =
+            Finding::new(Note, format!("The upgrade is not finalized: the cluster is at feature level {level}."))
+                .because(format!(
+                    "Every node can still return to release {}, but new features are refused.",
+                    level.first_release()
+                ))
+                .mend("Finalize the upgrade when you need no rollback any more, unless a timer is set to do that.")
+                .run(FINALIZE_COMMAND);
+        return Vec::from_iter(is_open.then_some(reminder));
     }
     let versions = listed(by_version.iter().map(|(version, nodes)| format!("{version} on {}", named("node", nodes))));
     vec![
         Finding::new(Warning, format!("The nodes run different versions: {versions}."))
-            .because("New features wait for the last node. Nodes before 0.3 cannot be examined.")
+            .because("New features wait until the upgrade is finalized. Nodes before 0.3 cannot be examined.")
             .mend("Finish the upgrade, one node at a time.")
-            .run("highwater cluster status"),
+            .run("highwater cluster upgrade status"),
     ]
 }

@@ -154,6 +154,21 @@ fn dead_voters_are_a_warning_until_the_majority_is_gone() {
 }
 
 #[test]
+fn an_open_upgrade_and_the_steps_of_a_recovery_are_found() {
+    let upgraded = |facts: &mut Facts| {
+        for state in facts.nodes.values_mut() {
+            if let NodeState::Examined(examined) = state {
+                examined.facts.version = env!("CARGO_PKG_VERSION").into();
+            }
+        }
+    };
+    assert_finds(upgraded, &[("versions", Note, "not finalized")]);
+    assert_finds(|facts| facts.is_recovering = true, &[("quorum", Critical, "takes part in a recovery")]);
+    let recovered = |facts: &mut Facts| Arc::make_mut(&mut image(facts).recoveries).awaited_voters = vec![4, 5];
+    assert_finds(recovered, &[("quorum", Warning, "waits for voters 4 and 5")]);
+}
+
+#[test]
 fn addresses_that_cannot_work_are_found() {
     let host = |facts: &mut Facts, id, host: &str| broker(facts, id).registration.kafka_endpoints[0].host = host.into();
     assert_finds(|facts| host(facts, 2, "::1"), &[("addresses", Critical, "loopback address on broker 2")]);
