@@ -52,6 +52,7 @@ async fn start_clusters(plan: Plan) -> Rc<Run> {
     let mut of_mirror = Shape { nodes: vec![Roles::Both; MIRROR_NODES], ..plan.shape.clone() };
     workloads::link::configure(&mut of_mirror.configs);
     let cluster = Cluster::start("node", shape);
+    cluster.nodes().iter().for_each(|node| node.is_older.set(plan.has_workload("upgrade")));
     let mirror = plan.has_workload("link").then(|| Cluster::start("mirror", of_mirror));
     let run = Run::new(plan, cluster, mirror);
     for cluster in run.clusters() {

@@ -12,6 +12,7 @@
 
 pub mod client;
 pub mod group_coordinator;
+mod offsets;
 pub mod producer;
 pub mod reader;
 mod topics;

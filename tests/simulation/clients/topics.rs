@@ -13,16 +13,18 @@ const CREATION_MAX: Duration = Duration::from_secs(30);
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
 
 impl Client {
-    /// Creates a topic with three replicas, of which two must be in sync. Call it while no faults come.
+    /// Creates a topic with three replicas, of which two must be in sync unless `configs` say otherwise. Call it while no faults come.
     pub async fn create_topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
+        let min_isr =
+            Some(&("min.insync.replicas", "2")).filter(|(name, _)| configs.iter().all(|given| given.0 != *name));
         let topic = CreatableTopic::default()
             .with_name(topic_name(name))
             .with_num_partitions(partitions)
             .with_replication_factor(3)
-            .with_configs(configs.iter().chain(&[("min.insync.replicas", "2")]).map(config).collect());
+            .with_configs(configs.iter().chain(min_isr).map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
         within(CREATION_MAX, format_args!("the topic {name} was not created"), async || {
             let response = self.call_any(7, &request, ATTEMPT_MAX).await.map_err(|failure| failure.to_string())?;

@@ -10,5 +10,6 @@ mod aim;
 mod disks;
 mod inject;
 mod schedule;
+pub mod unrest;
 
 pub use self::schedule::start;

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// The most nodes that the workloads add to a cluster.
 const JOINING_MAX: usize = 3;
+/// Workloads that cannot share a cluster. `tier` needs the newest level, and `health` expects nodes of one release.
+const RIVALS: [(&str, &str); 2] = [("upgrade", "tier"), ("upgrade", "health")];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -79,7 +81,12 @@ impl Plan {
         let mut chance = Random::new(seed);
         let (shape, seconds) = (Shape::generate(&mut chance), *chance.choose(&[10, 20, 30, 60]));
         let count = *chance.choose(&[1, 1, 2, 2, 3, 4]);
-        let workloads = Vec::from_iter(chance.some(workloads, count).into_iter().map(String::from));
+        let mut workloads = chance.some(workloads, count);
+        for (one, rival) in RIVALS {
+            let has_rival = workloads.contains(&rival);
+            workloads.retain(|name| !(has_rival && *name == one));
+        }
+        let workloads = Vec::from_iter(workloads.into_iter().map(String::from));
         let workloads = choices.workloads.clone().unwrap_or(workloads);
         let (seconds, has) = (choices.seconds.unwrap_or(seconds), |name: &str| workloads.iter().any(|one| one == name));
 
@@ -135,6 +142,9 @@ impl Plan {
         for (place, name) in self.workloads.iter().enumerate() {
             ensure!(workloads.contains(&name.as_str()), "{name:?} is no workload; use {}", workloads.join(", "));
             ensure!(!self.workloads[..place].contains(name), "the workload {name} is named twice");
+        }
+        for (one, rival) in RIVALS {
+            ensure!(!(self.has_workload(one) && self.has_workload(rival)), "{one} and {rival} cannot run side by side");
         }
         ensure!(!self.workloads.is_empty(), "a plan needs a workload, or it would check nothing");
         ensure!(self.seed < 1 << 62, "a seed is a number from 0 to 2^62 - 1");

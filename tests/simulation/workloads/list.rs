@@ -33,6 +33,8 @@ const ALL: &[Workload] = &[
     Workload { name: "table", configure: super::table::configure, play: |run| Box::pin(super::table::play(run)) },
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
+    Workload { name: "recovery", configure: |_| {}, play: |run| Box::pin(super::recovery::play(run)) },
+    Workload { name: "upgrade", configure: |_| {}, play: |run| Box::pin(super::upgrade::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

@@ -10,9 +10,11 @@ mod list;
 mod operator;
 pub mod plain;
 mod queue;
+mod recovery;
 mod table;
 mod tier;
 mod topics;
 mod transactions;
+mod upgrade;
 
 pub use self::list::{names, of};

@@ -2,7 +2,7 @@
 
 use super::commands::{REPEATING_MAX, any_node, call};
 use super::site::{Kind, Partition, Site, URL_CONFIG};
-use super::{load, offsets, readers, stored, unrest, writer};
+use super::{load, readers, stored, unrest, writer};
 use crate::checks;
 use crate::clients::client::Client;
 use crate::clients::reader::{LATEST, Reader};
@@ -94,7 +94,7 @@ async fn compare(site: &Site, is_synced: bool) {
     }
     let commits = site.commits.borrow().clone();
     for (group, saved) in commits {
-        let fetch = async || offsets::fetch(&client, &group, &site.partitions[0]).await.map_err(|it| it.to_string());
+        let fetch = async || client.fetch_offset(&group, &site.partitions[0].topic).await.map_err(|it| it.to_string());
         let offset = within(REPEATING_MAX, format_args!("{group} did not tell its offset"), fetch).await;
         if offset != saved {
             fail("copy differs", format_args!("{group} has offset {offset}, and its checkpoint {saved}"));

@@ -1,15 +1,9 @@
-//! Faults for a cluster that the finale has started. The plan's faults have ended by then. None of these takes data.
+//! Faults for a cluster that the finale has started. None of these takes data.
 
 use super::site::Site;
-use crate::machine::bucket::{self, BucketFault};
-use crate::machine::network::{self, LinkFault};
-use crate::machine::process::Death;
-use crate::machine::{self, trace};
+use crate::faults::unrest;
 use crate::plan::fault::Kind;
-use crate::report;
 use chaos_checker::chance::Random;
-use futures::future::join_all;
-use std::time::Duration;
 
 const KINDS: [Kind; 10] = [
     Kind::Kill,
@@ -24,53 +18,10 @@ const KINDS: [Kind; 10] = [
     Kind::BucketLosesResponses,
 ];
 
-/// Makes faults that begin within the next seconds. Returns when all are healed.
 pub async fn disturb(site: &Site, chance: &mut Random) {
-    let span_ms = *chance.choose(&[500, 2_000, 6_000]);
-    let faults = (0..chance.between(1, 8)).map(|_| play(site, Random::new(chance.number()), span_ms));
-    join_all(faults).await;
-}
-
-async fn play(site: &Site, mut chance: Random, span_ms: u64) {
-    machine::sleep(Duration::from_millis(chance.between(0, span_ms))).await;
-    let (kind, nodes) = (*chance.choose(&KINDS), site.cluster.nodes());
-    let kind = if kind == Kind::PowerCut && site.cluster.shape.is_page_cache() { Kind::Kill } else { kind };
-    let (node, longest_ms) = (chance.choose(&nodes), *chance.choose(&[300, 4_000]));
-    let end = machine::sleep(Duration::from_millis(chance.between(20, longest_ms)));
-    let name = if kind.is_of_bucket() { kind.to_string() } else { format!("{kind} on {}", node.host) };
-    report::count_fault(kind);
-    trace::tell(format_args!("FAULT {name}"));
-    match kind {
-        Kind::Kill | Kind::PowerCut => {
-            let _hold = node.hold_down();
-            node.die(if kind == Kind::Kill { Death::Kill } else { Death::PowerCut });
-            end.await;
-        }
-        Kind::Pause => {
-            let process = node.process();
-            process.iter().for_each(|process| process.pause());
-            end.await;
-            process.iter().for_each(|process| process.resume());
-        }
-        Kind::Cut => {
-            let others = nodes.iter().filter(|other| other.id != node.id);
-            let links = others.flat_map(|other| [(node.host, other.host), (other.host, node.host)]);
-            links.clone().for_each(|(from, to)| network::harm(from, to, LinkFault::Cut));
-            end.await;
-            links.for_each(|(from, to)| network::heal(from, to, LinkFault::Cut));
-        }
-        _ => {
-            let fault = match kind {
-                Kind::BucketDown => BucketFault::Down,
-                Kind::BucketSlow => BucketFault::Slow(Duration::from_millis(chance.between(50, 3_000))),
-                Kind::BucketFull => BucketFault::Full,
-                _ => BucketFault::LosesResponses,
-            };
-            site.was_full.set(site.was_full.get() || fault == BucketFault::Full);
-            bucket::harm(fault);
-            end.await;
-            bucket::heal(fault);
-        }
-    }
-    trace::tell(format_args!("HEALED {name}"));
+    let choose = |kind| {
+        site.was_full.set(site.was_full.get() || kind == Kind::BucketFull);
+        if kind == Kind::PowerCut && site.cluster.shape.is_page_cache() { Kind::Kill } else { kind }
+    };
+    unrest::disturb(&site.cluster.nodes(), &KINDS, chance, choose).await;
 }

@@ -1,0 +1,14 @@
+//! In the finale a majority of the voters is lost, and operators recover the cluster with all that other workloads
+//! have left in it.
+//!
+//! ```text
+//! play ─→ disaster: who is lost, and how ─→ operator: plan, execute ─→ ledger: each verdict against the acknowledgements
+//!      ─→ disaster: lost nodes return, retire and are wiped ─→ ledger: nothing more is lost ─→ perhaps all again
+//! ```
+
+mod disaster;
+mod ledger;
+mod operator;
+mod play;
+
+pub use self::play::play;
