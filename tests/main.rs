@@ -38,6 +38,7 @@ mod queues;
 mod quorum;
 mod racks;
 mod records;
+mod recovery;
 mod released;
 mod replication_factor;
 mod security;

@@ -121,6 +121,19 @@ fn configs_are_kept() {
     assert_kept("configs.txt", &surface::configs());
 }
 
+/// The metadata stores these configs, and the last release would not know them after a rollback.
+#[test]
+fn each_new_dynamic_config_has_a_feature_level() {
+    use highwater::config::{broker, dynamic, group, topic};
+    let known = fs::read_to_string(released().pop().expect("a release").join("configs.txt")).expect("lines");
+    let all = [("broker", broker::definitions()), ("topic", topic::definitions()), ("group", group::definitions())];
+    let names = all.iter().flat_map(|(resource, definitions)| definitions.iter().map(move |one| (resource, one.name)));
+    let stored = names.filter(|(resource, name)| **resource != "broker" || dynamic::is_dynamic(name));
+    let new = stored.filter(|(resource, name)| !known.contains(&format!("\n{resource} {name} = ")));
+    let ungated = new.filter(|(_, name)| highwater::metadata::needed_features::of_config(name, "true").is_none());
+    assert_eq!(Vec::from_iter(ungated), [], "add these to needed_features::of_config");
+}
+
 #[test]
 fn grpc_is_kept() {
     assert_kept("grpc.txt", &surface::grpc());

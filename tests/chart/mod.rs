@@ -187,6 +187,12 @@ mod variants {
 
     #[test]
     #[ignore = ".ci/slow runs it"]
+    fn the_last_pod_with_a_volume_recovers_the_cluster() {
+        play("recovery");
+    }
+
+    #[test]
+    #[ignore = ".ci/slow runs it"]
     fn one_node_grows_to_three_and_back() {
         play("one_node");
     }

@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import re
+import shutil
 import ssl
 import sys
 import time
@@ -322,6 +323,28 @@ def dedicated():
     load.check(inside)
 
 
+def recovery():
+    sh("helm install highwater deploy/helm/highwater --set minReadySeconds=0 --wait")
+    pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS}")
+    inside = {"bootstrap.servers": SERVICE}
+    load = Load(inside)
+    wait_for("the producer writes", lambda: load.sent > 100)
+    step("two pods lose their volumes, and start again with empty ones")
+    survivor, lost = pod(0), [pod(1), pod(2)]
+    for one in lost:
+        one.is_broken = True
+    wait_for("their nodes are dead", lambda: not any(one.is_ready for one in lost))
+    for one in lost:
+        shutil.rmtree(one.volumes["data"] / "data")
+        one.is_broken = False
+    plan = ask("cluster recover --lost 1,2")
+    assert ask(f"cluster recover --lost 1,2 --execute {plan['token']}")["state"] == "done"
+    wait_for_evictable([0, 1, 2])
+    assert pod(0) is survivor
+    assert_members(nodes=3, voters=3)
+    load.check(inside)
+
+
 def released():
     KUBELET.images["highwater:released"] = os.environ["RELEASED_BINARY"]
     sh('helm install highwater "$RELEASED_CHART" --set image.tag=released,minReadySeconds=0 --wait')
@@ -412,7 +435,7 @@ API = ControlPlane(DIRECTORY)
 NETWORK = Network(API)
 KUBELET = Kubelet(API, NETWORK, BINARY)
 try:
-    {story.__name__: story for story in [life, failures, dedicated, released, security, one_node]}[STORY]()
+    {story.__name__: story for story in [life, failures, dedicated, released, recovery, security, one_node]}[STORY]()
 except Exception:
     print(sh("kubectl get pods,events"))
     for shown in KUBELET.named("")[-5:] + KUBELET.named("highwater-guard")[-1:]:

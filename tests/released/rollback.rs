@@ -1,67 +1,148 @@
 //! Takes a cluster from the last release to this build and back, node by node, while a producer writes.
 
 use super::cluster::{DEADLINE, FixedNodes, Format};
+use crate::security::fixture::text;
+use crate::share::member::{ACCEPT, Member, deliveries};
+use crate::share::queue::Queue;
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::{Cluster, HIGHWATER, run, wait_for};
+use crate::support::{Cluster, Finished, HIGHWATER, have, wait_for};
 use crate::transactions::wire::exchange;
-use kafka_protocol::messages::InitProducerIdRequest;
+use kafka_protocol::ResponseError::InvalidConfig;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, InitProducerIdRequest};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// `.ci/released` builds it.
+const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.0");
 const PARTITIONS: i32 = 6;
+const GROUP_RESOURCE: i8 = 32;
+const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
+const NEW_COMMANDS: [&str; 4] = [
+    "tier disable tiered",
+    "topic config set tiered highwater.tier.download=true",
+    "cluster restore --topic tiered --as copy --yes",
+    "broker config set default max.connections.per.ip.overrides=localhost:500",
+];
 
-/// `RELEASED_BINARY=FILE cargo test --test integration rollback -- --ignored`
 #[test]
-#[ignore = "needs the binary of the last release"]
-fn an_upgrade_and_a_rollback_under_load_lose_nothing() {
-    let released = PathBuf::from(std::env::var_os("RELEASED_BINARY").expect("RELEASED_BINARY names the binary"));
-    let (present, folder) = (Path::new(HIGHWATER), tempfile::tempdir().expect("a folder"));
-    let mut nodes = FixedNodes::new(&released, folder.path(), Format::Two);
-    nodes.start_all();
-    let create = ["topic", "create", "t", "--partitions", &PARTITIONS.to_string(), "--replication-factor", "3"];
-    nodes.cli(&create).assert_ok("topic create");
-    let mut load = Load::start_slow(&nodes.bootstrap(), "t", PARTITIONS, Duration::from_millis(10));
-    let restart = |nodes: &mut FixedNodes, node, binary: &Path| {
+fn an_upgrade_under_load_can_be_undone_until_it_is_finalized() {
+    if !have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut nodes = FixedNodes::new(Path::new(LAST_RELEASE), folder.path(), Format::Three);
+    (1..=3).for_each(|node| nodes.start(node));
+    nodes.wait_whole();
+    type_in(&nodes, &format!("topic create t --partitions {PARTITIONS}")).assert_ok("topic create");
+    type_in(&nodes, "topic create jobs --partitions 1").assert_ok("topic create");
+    let tiered = "topic create tiered --partitions 1 --config remote.storage.enable=true";
+    wait_for("the cluster has its bucket", DEADLINE, || type_in(&nodes, tiered).ok().then_some(()));
+    Queue::open(&nodes.bootstrap(), "tiered").send(0..5);
+    type_in(&nodes, "tier sync").assert_ok("tier sync");
+    type_in(&nodes, "balance off").assert_ok("balance off");
+    let mut load = Load::start_slow(&nodes.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
+    let restart = |nodes: &mut FixedNodes, node, binary: &str| {
         nodes.binary = binary.into();
         nodes.start(node);
-        load.wait_acked(1_000, DEADLINE);
-        wait_for("the node is ready", DEADLINE, || {
-            let log = log_of(nodes, node);
-            (log.rfind("health: ready") > log.rfind("opening the metadata log")).then_some(())
-        });
-        nodes.wait_whole();
+        load.wait_acked(200, DEADLINE);
+        wait_ready(nodes, node);
     };
-    load.wait_acked(1_000, DEADLINE);
-    for node in 1..=3 {
-        // This build replays the release's journal.
-        nodes.kill(node);
-        restart(&mut nodes, node, present);
-    }
 
-    nodes.kill(2);
-    nodes.binary = released.clone();
-    if run(nodes.binary(), &["--version"]).stdout().contains(" 0.2.") {
-        nodes.start(2);
-        wait_for("the release refuses the data of a killed node, and says how to go on", DEADLINE, || {
-            log_of(&nodes, 2).contains("stop it with SIGTERM").then_some(())
-        });
-    } else {
-        // Later releases replay this build's journal.
-        restart(&mut nodes, 2, &released);
+    // Each release replays the journal of the other.
+    for node in 1..=3 {
+        nodes.kill(node);
+        restart(&mut nodes, node, HIGHWATER);
+        if node < 3 {
+            assert_refused(&nodes, "cluster upgrade finalize", "node 3 runs release 0.4.0; upgrade it");
+        }
     }
-    nodes.kill(2);
-    restart(&mut nodes, 2, present);
+    let status = nodes.json(&["cluster", "upgrade", "status"]);
+    assert!(status["level"] == 4 && status["is_finalized"] == false && status["oldest_release"] == "0.4", "{status}");
+    assert!(type_in(&nodes, "doctor").stdout().contains("highwater cluster upgrade finalize"));
+    NEW_COMMANDS.iter().for_each(|command| assert_refused(&nodes, command, "highwater cluster upgrade finalize"));
+    let queue = Queue::open(&nodes.bootstrap(), "jobs");
+    assert_eq!(queue.try_configure(NEW_GROUP_CONFIG), Err(InvalidConfig));
+    // The cluster's first share group must not end the way back.
+    queue.send(0..30);
+    let mut member = Member::join(&queue, "worker");
+    assert_eq!(member.take_all(30), deliveries(0..30, 1));
+    member.settle(0..20, ACCEPT);
+    force_snapshots(&nodes);
+
+    for node in 1..=3 {
+        if node == 2 {
+            nodes.kill(node)
+        } else {
+            nodes.stop(node)
+        }
+        // Releases up to 0.2.0 need the format to be the number 1, and print any other value.
+        let identity = fs::read_to_string(nodes.dir.join(format!("node-{node}/data/meta.json"))).expect("an identity");
+        let format = serde_json::from_str::<serde_json::Value>(&identity).expect("JSON")["version"].clone();
+        assert!(if node == 2 { format.to_string().contains("stop it with SIGTERM") } else { format == 1 }, "{format}");
+        restart(&mut nodes, node, LAST_RELEASE);
+    }
+    assert_eq!(queue.starts(), [20]);
 
     for node in 1..=3 {
         nodes.stop(node);
-        restart(&mut nodes, node, &released);
+        restart(&mut nodes, node, HIGHWATER);
     }
+    assert!(type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 5"));
+    assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
+    queue.configure(NEW_GROUP_CONFIG);
+    type_in(&nodes, NEW_COMMANDS[3]).assert_ok("a new feature");
+    nodes.stop(2);
+    nodes.binary = LAST_RELEASE.into();
+    nodes.start(2);
+    wait_for("the release refuses the directory, and says why", DEADLINE, || {
+        log_of(&nodes, 2).contains("this node needs Highwater 0.5 or later").then_some(())
+    });
+    nodes.kill(2);
+    restart(&mut nodes, 2, HIGHWATER);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
 }
 
-/// Runs like the test above, with a release before 0.4.
+fn type_in(nodes: &FixedNodes, command: &str) -> Finished {
+    nodes.cli(&Vec::from_iter(command.split(' ')))
+}
+
+#[track_caller]
+fn assert_refused(nodes: &FixedNodes, command: &str, words: &str) {
+    let refused = type_in(nodes, command);
+    assert!(!refused.ok() && refused.stderr().contains(words), "{command}: {}", refused.stderr());
+}
+
+fn wait_ready(nodes: &FixedNodes, node: u16) {
+    wait_for("the node is ready", DEADLINE, || {
+        let log = log_of(nodes, node);
+        (log.rfind("health: ready") > log.rfind("opening the metadata log")).then_some(())
+    });
+    nodes.wait_whole();
+}
+
+/// Changes configs until each node has written its first snapshot of the metadata.
+fn force_snapshots(nodes: &FixedNodes) {
+    let has_snapshot = |node| nodes.dir.join(format!("node-{node}/data/metadata/snapshot")).exists();
+    assert!(!(1..=3).any(has_snapshot));
+    let mut values = 6_000..;
+    wait_for("each node has a snapshot", DEADLINE, || {
+        for value in values.by_ref().take(20) {
+            let config = AlterableConfig::default().with_name(text("share.record.lock.duration.ms"));
+            let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE);
+            let resource = resource.with_configs(vec![config.with_value(Some(text(&(value + 20_000).to_string())))]);
+            let resources =
+                (0..500).map(|number| resource.clone().with_resource_name(text(&format!("group-{number}"))));
+            let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+            exchange(&nodes.kafka(1), 1, &request)?;
+        }
+        (1..=3).all(has_snapshot).then_some(())
+    });
+}
+
+/// `RELEASED_BINARY=FILE cargo test --test integration a_link_waits -- --ignored`
 #[test]
 #[ignore = "needs the binary of a release before 0.4"]
 fn a_link_waits_for_the_upgrade_and_moves_the_producer_ids() {
@@ -77,21 +158,17 @@ fn a_link_waits_for_the_upgrade_and_moves_the_producer_ids() {
             .producer_id
             .0
     };
-    let create = ["mirror", "create", "l", "--source", &source.bootstrap(), "--topics", "t"];
+    let create = format!("mirror create l --source {} --topics t", source.bootstrap());
     for node in 1..=3 {
         nodes.stop(node);
         nodes.binary = HIGHWATER.into();
         nodes.start(node);
-        nodes.wait_whole();
-        wait_for("the node is ready", DEADLINE, || {
-            let log = log_of(&nodes, node);
-            (log.rfind("health: ready") > log.rfind("opening the metadata log")).then_some(())
-        });
+        wait_ready(&nodes, node);
         assert!(new_producer() < 1 << 40);
-        let created = nodes.cli(&create);
-        let said = created.stdout() + &created.stderr();
-        assert!(if node < 3 { said.contains("upgrade all nodes first") } else { created.ok() }, "{said}");
+        assert_refused(&nodes, &create, "upgrade all nodes first");
     }
+    type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize");
+    type_in(&nodes, &create).assert_ok("mirror create");
     assert!(new_producer() >= 1 << 40, "the broker has dropped its block");
 }
 

@@ -19,7 +19,7 @@ const CLIENT_METRICS_RESOURCE: i8 = 16;
 /// `RELEASED_BINARY=FILE cargo test --test integration share::upgrade -- --ignored`
 #[test]
 #[ignore = "needs the binary of a release before 0.4"]
-fn new_groups_and_client_metrics_wait_until_the_last_node_is_upgraded() {
+fn new_groups_and_client_metrics_wait_until_the_upgrade_is_finalized() {
     let released = std::env::var("RELEASED_BINARY").expect("RELEASED_BINARY names the binary");
     let cluster = Cluster::reserve("share-upgrade", 3);
     let (port, dir) = (cluster.port.to_string(), cluster.dir.to_str().expect("utf-8 path"));
@@ -53,6 +53,7 @@ fn new_groups_and_client_metrics_wait_until_the_last_node_is_upgraded() {
         wait_in_sync(&cluster, "jobs");
         wait_in_sync(&cluster, "__consumer_offsets");
     }
+    cluster.cli(1, &["cluster", "upgrade", "finalize"]).assert_ok("finalize");
     wait_for("the features are finalized", DEADLINE, || (new_features(&broker) == 2).then_some(()));
     assert_eq!(subscribe_to_client_metrics(&broker).error_code, 0);
     let queue = Queue::open(&broker, "jobs");

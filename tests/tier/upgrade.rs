@@ -8,7 +8,7 @@ use std::process::Command;
 /// `RELEASED_BINARY=FILE cargo test --test integration tier::upgrade -- --ignored`
 #[test]
 #[ignore = "needs the binary of a release before 0.4"]
-fn tiered_storage_waits_until_the_last_node_is_upgraded() {
+fn tiered_storage_waits_until_the_upgrade_is_finalized() {
     let released = std::env::var("RELEASED_BINARY").expect("RELEASED_BINARY names the binary");
     let cluster = Cluster::reserve("tier-upgrade", 3);
     let (port, dir) = (cluster.port.to_string(), cluster.dir.to_str().unwrap());
@@ -31,6 +31,7 @@ fn tiered_storage_waits_until_the_last_node_is_upgraded() {
         wait_for("the node is ready", DEADLINE, || cluster.cli(node, &["cluster", "ready"]).ok().then_some(()));
         produce(&cluster, "t", u64::from(node) * 100..u64::from(node + 1) * 100);
     }
+    cli(&cluster, "cluster upgrade finalize").assert_ok("finalize");
     wait_for_state(&cluster, "owner", "");
     cli(&cluster, "topic config set t remote.storage.enable=true").assert_ok("topic config set");
     json(&cluster, "tier sync");

@@ -1,0 +1,165 @@
+//! Loses a majority of real nodes, and recovers with `highwater cluster recover`.
+
+use crate::support::leaders::wait_in_sync;
+use crate::support::load::{Load, assert_exactly_once, read_all};
+use crate::support::process::Process;
+use crate::support::{Cluster, Finished, HIGHWATER, LONG_SESSION_MS, shell, wait_for};
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::producer::{BaseProducer, Producer};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(90);
+const PARTITIONS: i32 = 3;
+
+fn type_in(cluster: &Cluster, node: u16, command: &str) -> Finished {
+    cluster.cli(node, &Vec::from_iter(command.split(' ')))
+}
+
+fn json(cluster: &Cluster, node: u16, command: &str) -> Value {
+    serde_json::from_str(&type_in(cluster, node, &format!("{command} -o json")).assert_ok(command).stdout()).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(cluster: &Cluster, command: &str, words: &str) {
+    let refused = type_in(cluster, 1, command);
+    assert!(!refused.ok() && refused.stderr().contains(words), "{command}: {}", refused.stderr());
+}
+
+fn wait_for_voters(cluster: &Cluster, node: u16, expected: &[i64]) {
+    wait_for(&format!("exactly the nodes {expected:?} vote"), DEADLINE, || {
+        let quorum: Value = serde_json::from_str(&type_in(cluster, node, "quorum describe -o json").stdout()).ok()?;
+        let voters = quorum["members"].as_array()?.iter().filter(|member| member["voter"] == true);
+        voters.filter_map(|member| member["node"].as_i64()).eq(expected.iter().copied()).then_some(())
+    });
+}
+
+fn client(cluster: &Cluster) -> ClientConfig {
+    ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).set("log_level", "0").clone()
+}
+
+fn assert_group_reads(cluster: &Cluster, group: &str) {
+    let consumer: BaseConsumer = client(cluster)
+        .set("group.id", group)
+        .set("auto.offset.reset", "earliest")
+        .set("enable.auto.commit", "false")
+        .create()
+        .unwrap();
+    consumer.subscribe(&["t"]).unwrap();
+    wait_for(&format!("the group '{group}' reads"), DEADLINE, || {
+        consumer.poll(Duration::from_millis(100))?.ok().map(drop)
+    });
+}
+
+#[test]
+fn the_last_of_three_nodes_brings_the_cluster_back_and_its_clients_go_on() {
+    let cluster = Cluster::start("recover", 3, &["group.initial.rebalance.delay.ms=0"]);
+    cluster.create_topic("t", PARTITIONS, 3, &[]);
+    cluster.create_topic("single", 3, 1, &[]);
+    // Once transactions are used, a group's offsets are given out only with a proof of the coordinator's leadership.
+    let transactional: BaseProducer = client(&cluster).set("transactional.id", "x").create().unwrap();
+    transactional.init_transactions(DEADLINE).unwrap();
+    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
+    load.wait_acked_in(PARTITIONS, DEADLINE);
+    assert_group_reads(&cluster, "before");
+    assert_refused(&cluster, "cluster recover --lost 2,3", "a majority of the voters responds");
+    assert_refused(&cluster, "cluster recover --last", "knows of no recovery");
+
+    // Node 1 must not be left behind between the two deaths.
+    let pids = [2, 3].map(|node| cluster.pid(node).expect("a pid").to_string());
+    shell(r#"kill -STOP "$@""#, &[&pids[0], &pids[1]]).assert_ok("kill");
+    [2, 3].into_iter().for_each(|node| cluster.kill(node));
+    fs::remove_dir_all(cluster.node_dir(2).join("data")).unwrap();
+    let advice = || type_in(&cluster, 1, "doctor").stdout().split_whitespace().collect::<Vec<_>>().join(" ");
+    wait_for("the doctor names the command", DEADLINE, || {
+        advice().contains("cluster recover --lost 2,3").then_some(())
+    });
+    assert_refused(&cluster, "cluster recover --lost 2", "give --lost 2,3");
+    assert_refused(&cluster, "cluster recover --lost 1,2,3", "node 1 responds with its data directory");
+    assert_refused(&cluster, "cluster recover --lost 2,3,7", "the cluster has no node 7");
+    assert_refused(&cluster, "cluster recover --lost 2,3 --execute 0123", "look at the new plan");
+
+    let shown = type_in(&cluster, 1, "cluster recover --lost 2,3");
+    let plan = shown.assert_ok("the plan").stdout().split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(plan.contains("t 0-2 complete up to the last contact") && plan.contains("Lost: 2 partitions"), "{plan}");
+    let token = shown.stderr().split_whitespace().last().unwrap().to_string();
+    let pid = cluster.pid(1);
+    let done = json(&cluster, 1, &format!("cluster recover --lost 2,3 --execute {token}"));
+    assert!(done["state"] == "done" && cluster.pid(1) == pid, "{done}");
+    assert_eq!(json(&cluster, 1, "cluster recover --last"), done);
+    assert!(read_all(&cluster.bootstrap(), "t", PARTITIONS).len() >= load.acks.count());
+    assert_group_reads(&cluster, "below the minimum ISR");
+
+    let returned = cluster.dev(&["start", "3"]);
+    assert!(!returned.ok() && cluster.log(3).contains("this node was called lost"), "{}", returned.stderr());
+    let dump =
+        shell(r#""$1" log dump "$2"/data/partitions/t-0.*"#, &[HIGHWATER, cluster.node_dir(3).to_str().unwrap()]);
+    dump.assert_ok("the logs of a lost node can be read");
+    fs::remove_dir_all(cluster.node_dir(3).join("data")).unwrap();
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    wait_in_sync(&cluster, "t");
+    wait_for_voters(&cluster, 1, &[1, 2, 3]);
+    type_in(&cluster, 1, "topic elect single --unclean --yes").assert_ok("topic elect");
+
+    // The refilled nodes have everything.
+    cluster.kill(1);
+    load.wait_acked(200, DEADLINE);
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", PARTITIONS));
+}
+
+/// Starts one of the brokers 1 and 2, or one of the controllers 3 to 5.
+fn serve(cluster: &Cluster, node: u16) -> Process {
+    let address = |node, port| format!("127.0.0.1:{}", cluster.kafka_port(node) + port);
+    let controllers = Vec::from_iter((3..=5).map(|node| format!("{node}@{}", address(node, 1))));
+    let (role, directory) = (if node < 3 { "broker" } else { "controller" }, cluster.node_dir(node));
+    let mut config = format!("node_id = {node}\nroles = [{role:?}]\ncontrollers = {controllers:?}\n");
+    config += &format!("data_dir = {:?}\n", directory.join("data"));
+    for (port, name) in (0..).zip(["listeners.plaintext", "cluster_listener", "admin_listener", "replica_listener"]) {
+        config += &format!("[{name}]\nbind = {:?}\n", address(node, port));
+    }
+    config += &format!("[kafka]\n\"broker.session.timeout.ms\" = {LONG_SESSION_MS}\n");
+    fs::create_dir_all(&directory).unwrap();
+    fs::write(directory.join("highwater.toml"), config).unwrap();
+    let mut command = Command::new(HIGHWATER);
+    command.args(["serve", "--config"]).arg(directory.join("highwater.toml"));
+    Process::start(&format!("node {node}"), command, directory.join("log"))
+}
+
+#[test]
+fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
+    let cluster = Cluster::reserve("recover-dedicated", 2);
+    let mut nodes = BTreeMap::from_iter((1..=5).map(|node| (node, serve(&cluster, node))));
+    for node in 1..=2 {
+        wait_for("the broker is ready", DEADLINE, || type_in(&cluster, node, "cluster ready").ok().then_some(()));
+    }
+    cluster.create_topic("t", PARTITIONS, 2, &["min.insync.replicas=2"]);
+    let cluster_id = json(&cluster, 1, "cluster status")["cluster_id"].clone();
+    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
+    load.wait_acked_in(PARTITIONS, DEADLINE);
+
+    nodes.retain(|node, _| *node < 3);
+    for node in 3..=5 {
+        fs::remove_dir_all(cluster.node_dir(node)).unwrap();
+        nodes.insert(node, serve(&cluster, node));
+    }
+    for node in 3..=5 {
+        wait_for("the controller waits for its cluster", DEADLINE, || {
+            cluster.log(node).contains("cluster recover").then_some(())
+        });
+    }
+    let plan = json(&cluster, 2, "cluster recover --lost 3,4,5");
+    assert_eq!(plan["topics"][0]["partitions"][0]["verdict"], "complete", "{plan}");
+    let command = format!("cluster recover --lost 3,4,5 --execute {}", plan["token"].as_str().unwrap());
+    assert!(type_in(&cluster, 2, &command).assert_ok("recover").stdout().contains("The cluster was recovered at"));
+
+    wait_for_voters(&cluster, 1, &[3, 4, 5]);
+    assert_eq!(json(&cluster, 4, "cluster status")["cluster_id"], cluster_id);
+    load.wait_acked(200, DEADLINE);
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", PARTITIONS));
+}
