@@ -337,8 +337,17 @@ def recovery():
     for one in lost:
         shutil.rmtree(one.volumes["data"] / "data")
         one.is_broken = False
-    plan = ask("cluster recover --lost 1,2")
-    assert ask(f"cluster recover --lost 1,2 --execute {plan['token']}")["state"] == "done"
+
+    def recover():
+        """An empty node may still join the controller that has lost its majority. The command is refused meanwhile."""
+        try:
+            plan = survivor.execute("highwater cluster recover --lost 1,2")
+            return survivor.execute(f"highwater cluster recover --lost 1,2 --execute {plan.split()[-1]}")
+        except AssertionError as refusal:
+            assert "nothing was changed" in str(refusal), refusal
+            return ""
+
+    wait_for("the cluster is recovered", lambda: "The cluster was recovered at" in recover())
     wait_for_evictable([0, 1, 2])
     assert pod(0) is survivor
     assert_members(nodes=3, voters=3)
