@@ -22,7 +22,7 @@ use std::time::Duration;
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const NAMED_TOPICS_MAX: usize = 10;
 
-/// What the bucket tells about the cluster.
+/// The state of the bucket, as a survivor has read it.
 pub enum BucketView {
     /// The cluster owns no bucket.
     Unused,
