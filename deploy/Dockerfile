@@ -3,6 +3,8 @@
 # BINARY_STAGE=prebuilt takes target/release/highwater as it is instead of building here (CI does; BuildKit skips the
 # unused stage, so the Rust image is not pulled then).
 ARG BINARY_STAGE=build
+# deploy/package/build names the Debian of another processor here.
+ARG BASE_IMAGE=debian:bookworm-slim
 
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
@@ -21,12 +23,12 @@ COPY fuzz fuzz
 RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
  && cargo build --release --locked --bin highwater && strip -o /highwater target/release/highwater
 
-FROM debian:bookworm-slim AS prebuilt
+FROM scratch AS prebuilt
 COPY target/release/highwater /highwater
 
 FROM ${BINARY_STAGE} AS binary
 
-FROM debian:bookworm-slim
+FROM ${BASE_IMAGE}
 # Health checks use nc. The certificates are for the issuers of OAuth tokens.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb
