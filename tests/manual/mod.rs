@@ -1,6 +1,6 @@
 //! Types the commands of the manual as a reader does, and compares its table of Kafka APIs with the build.
 //!
-//! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of `docs/operations.md` that no test can
+//! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of `docs/operate/` that no test can
 //! run has the mark `<!-- cannot run: REASON -->`.
 
 mod from_kafka;
@@ -41,12 +41,12 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 /// Checks what the page promises about a block. The second argument is the output of its commands.
 type Check = fn(&Reader, &str);
 
-/// The blocks of `docs/operations.md` after the start of the cluster, in their order.
-const OPERATIONS: [(&str, Check); 12] = [
+/// The blocks of `docs/operate/`, in an order that works on the cluster that `docs/operations.md` starts.
+const OPERATIONS: [(&str, Check); 14] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
     }),
-    ("lost data folder", |reader, _| {
+    ("lost data directory", |reader, _| {
         reader.wait_for("only the new folder of node 2 votes", || {
             let members = reader.ask(&["quorum", "describe"]);
             let folders = rows(&members, 2);
@@ -82,6 +82,16 @@ const OPERATIONS: [(&str, Check); 12] = [
         assert!(good > 1 && good == all, "all files of a running node are good:\n{output}");
     }),
     ("print a log", |_, output| assert!(output.contains("baseOffset: 0 "), "{output}")),
+    ("add replicas", |reader, _| {
+        let topic = reader.ask(&["topic", "describe", "events", "-o", "json"]);
+        let topic: serde_json::Value = serde_json::from_str(&topic).expect("JSON");
+        assert_eq!(topic["partitions"][0]["replicas"].as_array().map(Vec::len), Some(3), "{topic}");
+        reader.run("seq 10 | highwater produce events");
+    }),
+    ("purge", |reader, _| {
+        let records = reader.run("highwater consume events --from-beginning --until-end | wc -l");
+        assert_eq!(records.lines().last(), Some("0"), "{records}");
+    }),
     ("backup", |reader, _| {
         reader.run("highwater topic create later");
     }),
@@ -93,20 +103,26 @@ const OPERATIONS: [(&str, Check); 12] = [
 
 #[test]
 fn the_commands_of_the_operations_page_work_as_they_stand() {
-    let blocks = blocks(include_str!("../../docs/operations.md"));
+    let mut pages = include_str!("../../docs/operations.md").to_string();
+    for page in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate")).expect("a directory") {
+        pages += &std::fs::read_to_string(page.expect("a page").path()).expect("text");
+    }
+    let blocks = blocks(&pages);
     let (run, others): (Vec<_>, Vec<_>) = blocks.iter().partition(|block| block.mark.starts_with("runs: "));
     for block in others {
         let has_reason = block.mark.starts_with("cannot run: ");
         assert!(has_reason, "write <!-- runs: NAME --> or <!-- cannot run: REASON --> above this:\n{}", block.commands);
     }
-    let names: Vec<_> = run.iter().map(|block| block.mark.trim_start_matches("runs: ")).collect();
-    let checked: Vec<_> = ["start"].into_iter().chain(OPERATIONS.map(|(name, _)| name)).collect();
+    let mut names: Vec<_> = run.iter().map(|block| block.mark.trim_start_matches("runs: ")).collect();
+    let mut checked: Vec<_> = ["start"].into_iter().chain(OPERATIONS.map(|(name, _)| name)).collect();
+    names.sort_unstable();
+    checked.sort_unstable();
     assert_eq!(names, checked, "(page, test): each block that runs has a check in {}", file!());
 
     let reader = Reader::new(4, serde_json::json!({ "broker.session.timeout.ms": LONG_SESSION_MS }));
     reader.run(&run[0].commands);
-    reader.run("highwater topic create orders --partitions 6; seq 100 | highwater produce orders");
-    for (block, (name, check)) in run[1..].iter().zip(OPERATIONS) {
+    for (name, check) in OPERATIONS {
+        let block = run.iter().find(|block| block.mark.strip_prefix("runs: ") == Some(name)).expect("a block");
         let began = Instant::now();
         let output = reader.run(&block.commands);
         // Shown if the test fails.
