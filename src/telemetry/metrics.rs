@@ -2,19 +2,25 @@
 //!
 //! A name is `highwater_`, the thing that is counted, and the unit; counters end in `_total`. Metrics with names of
 //! topics, clients or groups in their labels list only the top ones, so the page has a bound whatever the node holds.
+//!
+//! A description is both Prometheus' `HELP` line and a row of `docs/metrics.md`, so it has no markup but backticks.
+//! `GOLDEN=write cargo test --test integration manual::reference` writes the tables of that page.
 
 mod definition;
 
 pub use definition::{FixedLabel, Kind, Metric};
 use definition::{counter, gauge, histogram};
 
-/// Declares a static for each metric, and the list of all.
+/// Declares a static for each metric, and the lists of all. A line such as `["health"]` begins a section.
 macro_rules! metrics {
-    ($($name:ident = $metric:expr;)*) => {
-        $(pub static $name: Metric = $metric;)*
+    ($([$section:literal] $($name:ident = $metric:expr;)*)*) => {
+        $($(pub static $name: Metric = $metric;)*)*
 
-        /// All metrics, in the order of `docs/metrics.md`.
-        pub static ALL: &[&Metric] = &[$(&$name),*];
+        /// All metrics.
+        pub static ALL: &[&Metric] = &[$($(&$name,)*)*];
+
+        /// The name and the metrics of each table in `docs/metrics.md`.
+        pub static SECTIONS: &[(&str, &[&Metric])] = &[$(($section, &[$(&$name),*])),*];
     };
 }
 
@@ -29,280 +35,322 @@ const QUOTAS: &[&str] = &[
 ];
 
 metrics! {
-    // The verdict on health, and the canary.
-    HEALTH = gauge("highwater_health", "0 or 1", "The verdict on the cluster, as this node finds it.")
+    ["health"]
+    HEALTH = gauge("highwater_health", "0 or 1",
+        "1 for the verdict on the whole cluster as this node finds it, and 0 for the other verdicts.")
         .by("verdict", &["critical", "degraded", "healthy", "unknown"]);
     HEALTH_CHECK = gauge("highwater_health_check_severity", "0 to 3",
-        "The worst finding: 0 none, 1 note, 2 warning, 3 critical.").of(&["check"]);
+        "The worst finding of a check: 0 for none, 1 for a note, 2 for a warning, and 3 if it is critical. Absent if \
+         the check lacked facts and found nothing.").of(&["check"]);
     CANARY_TIME = gauge("highwater_canary_seconds", "seconds",
-        "The time to write, sync and read a test record.").of(&["folder"]);
-    CANARY_FAILING = gauge("highwater_canary_failing", "0 or 1", "Whether the test record fails.").of(&["folder"]);
+        "Time that it took to write, sync and read the last test record in the log directory.").of(&["folder"]);
+    CANARY_FAILING = gauge("highwater_canary_failing", "0 or 1",
+        "1 while the test record fails in the log directory.").of(&["folder"]);
     RECENT_CRASHES = gauge("highwater_recent_crashes", "crashes",
         "Starts of this node after a crash, in the last ten minutes.");
     AVOIDS_LEADING = gauge("highwater_avoids_leading", "0 or 1",
-        "Whether this broker leaves leaderships to fitter replicas.");
+        "1 while this broker is in trouble and therefore leaves leadership to healthier replicas.");
 
-    // Traffic and requests.
-    BYTES_IN = counter("highwater_produced_bytes_total", "bytes", "Batches that clients wrote to this node.");
+    ["traffic"]
+    BYTES_IN = counter("highwater_produced_bytes_total", "bytes",
+        "Bytes of the batches that clients wrote to this node.");
     RECORDS_IN = counter("highwater_produced_records_total", "records", "Records that clients wrote to this node.");
-    BYTES_OUT = counter("highwater_fetched_bytes_total", "bytes", "Batches that consumers read from this node.");
+    BYTES_OUT = counter("highwater_fetched_bytes_total", "bytes",
+        "Bytes of the batches that consumers read from this node.");
     RECORDS_OUT = counter("highwater_fetched_records_total", "records", "Records that consumers read from this node.");
     CONNECTIONS = gauge("highwater_connections", "connections",
-        "Open connections of Kafka clients and of followers.").of(&["listener"]);
+        "Open connections of each Kafka listener and of the replica listener.").of(&["listener"]);
     CONNECTIONS_ACCEPTED = counter("highwater_connections_accepted_total", "connections",
-        "Connections that a listener has accepted.").of(&["listener"]);
-    REQUESTS = counter("highwater_requests_total", "requests", "Requests that have ended.").of(&["api"]);
+        "Connections that the listener has accepted. A high rate shows clients that keep reconnecting.")
+        .of(&["listener"]);
+
+    ["requests"]
+    REQUESTS = counter("highwater_requests_total", "requests",
+        "Requests that have ended, including those whose client disconnected first.").of(&["api"]);
     REQUEST_ERRORS = counter("highwater_request_errors_total", "responses",
-        "Responses with this error code, once for each response.").of(&["api", "code"]);
+        "Responses with this error code. A response counts once, however many of its partitions have the code.")
+        .of(&["api", "code"]);
     FAILED_REQUESTS = counter("highwater_requests_failed_total", "responses",
         "Responses to clients with at least one error code.");
     REQUEST_DURATION = histogram("highwater_request_duration_seconds", "seconds",
-        "From the arrival of a request until its response is written, without voluntary waits.").of(&["api"]);
+        "Time from the arrival of a request until its response is written, without the stage `wait`.").of(&["api"]);
     REQUEST_STAGES = histogram("highwater_request_stage_seconds", "seconds",
-        "The time of requests in each stage.").of(&["api", "stage"]);
+        "Time that requests spent in each stage. `api` is `Produce`, `Fetch`, `ReplicaFetch` or `(other)`.")
+        .of(&["api", "stage"]);
     SLOW_REQUESTS = counter("highwater_slow_requests_total", "requests",
-        "Requests that reached highwater.slow.request.ms, by their longest stage.")
+        "Requests that took at least `highwater.slow.request.ms`, by their longest stage.")
         .by("stage", &["append", "handle", "queue", "replicas", "send", "sync"]);
 
-    // Topics and clients.
+    ["topics and clients"]
     TOPIC_BYTES_IN = counter("highwater_topic_produced_bytes_total", "bytes",
-        "Appended to the topic on this node, as its leader.").of(&["topic"]);
+        "Bytes that this node appended to the topic as a leader. Internal topics count too.").of(&["topic"]);
     TOPIC_RECORDS_IN = counter("highwater_topic_produced_records_total", "records",
-        "Appended to the topic on this node, as its leader.").of(&["topic"]);
+        "Records that this node appended to the topic as a leader. Internal topics count too.").of(&["topic"]);
     TOPIC_BYTES_OUT = counter("highwater_topic_fetched_bytes_total", "bytes",
-        "Read from the topic by consumers on this node.").of(&["topic"]);
+        "Bytes that consumers read from the topic on this node.").of(&["topic"]);
     TOPIC_RECORDS_OUT = counter("highwater_topic_fetched_records_total", "records",
-        "Read from the topic by consumers on this node.").of(&["topic"]);
+        "Records that consumers read from the topic on this node.").of(&["topic"]);
     TOPIC_SIZE = gauge("highwater_topic_size_bytes", "bytes",
-        "The logs of the topic's replicas on this node.").of(&["topic"]);
+        "Size of the topic's logs on this node. The sum over all nodes includes every replica.").of(&["topic"]);
     CLIENT_BYTES_IN = counter("highwater_client_produced_bytes_total", "bytes",
-        "Written by the client to this node.").of(CLIENT);
+        "Bytes that the client wrote to this node.").of(CLIENT);
     CLIENT_RECORDS_IN = counter("highwater_client_produced_records_total", "records",
-        "Written by the client to this node.").of(CLIENT);
+        "Records that the client wrote to this node.").of(CLIENT);
     CLIENT_BYTES_OUT = counter("highwater_client_fetched_bytes_total", "bytes",
-        "Read by the client from this node.").of(CLIENT);
+        "Bytes that the client read from this node.").of(CLIENT);
     CLIENT_RECORDS_OUT = counter("highwater_client_fetched_records_total", "records",
-        "Read by the client from this node.").of(CLIENT);
+        "Records that the client read from this node.").of(CLIENT);
     CLIENT_REQUESTS = counter("highwater_client_requests_total", "requests",
-        "Requests of the client to this node.").of(CLIENT);
+        "Requests of any API that the client sent to this node.").of(CLIENT);
     CLIENT_THROTTLE_TIME = counter("highwater_client_throttle_seconds_total", "seconds",
         "Time for which quotas muted the client's connections.").of(CLIENT);
 
-    // Replication and syncs.
+    ["replication"]
     REPLICATION_BYTES_IN = counter("highwater_replication_received_bytes_total", "bytes",
-        "Batches that this node fetched from leaders.");
+        "Bytes of the batches that this node fetched from leaders.");
     REPLICATION_BYTES_OUT = counter("highwater_replication_sent_bytes_total", "bytes",
-        "Batches that followers fetched from this node.");
+        "Bytes of the batches that followers fetched from this node.");
     REPLICATION_LAG_RECORDS = gauge("highwater_replication_lag_records", "records",
-        "Records of the partitions led here that the follower lacks.").of(&["follower"]);
+        "Records that the follower lacks, over all partitions that this node leads. Until the follower fetches from a \
+         new leader, only the records that this leader appended count.").of(&["follower"]);
     REPLICATION_LAG_SECONDS = gauge("highwater_replication_lag_seconds", "seconds",
-        "Age of the oldest record led here that the follower lacks while it is in sync.").of(&["follower"]);
+        "Age of the oldest record that the follower lacks, in the partitions that this node leads and where the \
+         follower is in sync. Producers with `acks=all` wait that long.").of(&["follower"]);
     DISK_SYNC = histogram("highwater_disk_sync_seconds", "seconds",
-        "The time of one sync to the disk.").by("file", &["journal", "metadata", "segment"]);
+        "Duration of one sync of a `segment`, of the `metadata` log, or of the `journal`. The journal holds small \
+         appends, and its time includes their write.").by("file", &["journal", "metadata", "segment"]);
     RAFT_COMMIT_TIME = histogram("highwater_raft_commit_seconds", "seconds",
-        "On the controller, from the proposal of a change of metadata until it is applied.");
+        "On the controller, the time from the proposal of a metadata change until it is committed and applied.");
 
-    // This node's partitions, replicas and log directories.
+    ["node"]
     PARTITIONS_LED = gauge("highwater_partitions_led", "partitions", "Partitions that this node leads.");
     PARTITIONS_UNDER_REPLICATED = gauge("highwater_partitions_under_replicated", "partitions",
-        "Partitions led here with a replica that is not in sync.");
+        "Partitions that this node leads and that have a replica out of sync.");
     PARTITIONS_UNDER_MIN_ISR = gauge("highwater_partitions_under_min_isr", "partitions",
-        "Partitions led here that refuse acks=all: fewer replicas are in sync than min.insync.replicas.");
+        "Partitions that this node leads and that refuse `acks=all`, because fewer replicas are in sync than \
+         `min.insync.replicas`.");
     PARTITIONS_MOVING = gauge("highwater_partitions_moving", "partitions",
-        "Partitions led here that are being moved to other replicas.");
+        "Partitions that this node leads and that are being reassigned to other replicas.");
     MOVES_LEFT_RECORDS = gauge("highwater_moves_left_records", "records",
-        "Records that new replicas of moving partitions led here have yet to copy.");
+        "Records that the new replicas of reassigned partitions have yet to copy from this node. `highwater topic \
+         reassign --status` also shows the bytes.");
     ACL_DENIALS = counter("highwater_acl_denials_total", "operations",
-        "Operations of clients that the ACLs denied on this node.");
+        "Operations of clients that the ACLs denied on this node. The node's log names them.");
     REPLICAS_HOSTED = gauge("highwater_replicas_hosted", "replicas", "Replicas on this node, leaders included.");
     REPLICAS_DAMAGED = gauge("highwater_replicas_damaged", "replicas",
-        "Replicas on this node whose records are damaged and not repaired yet.");
+        "Replicas on this node with damaged records that are not repaired yet. The node's log names them.");
     SCRUBBED_BYTES = counter("highwater_scrubbed_bytes_total", "bytes",
-        "Read by the background search for damaged records.");
+        "Bytes that the background search for damaged records has read.");
     DAMAGE_FOUND = counter("highwater_damage_found_total", "replicas",
-        "Times that a replica on this node was found damaged.");
+        "Times that a replica on this node was found damaged: by the background search, by a follower, by a read, or \
+         when its log was opened.");
     COMPACTION_DUE = gauge("highwater_compaction_due_replicas", "replicas",
-        "Replicas on this node whose logs wait for compaction.");
-    COMPACTIONS = counter("highwater_compactions_total", "passes",
-        "Passes of compaction that were finished on this node.");
+        "Replicas on this node whose logs wait for compaction. If the number keeps growing, raise \
+         `log.cleaner.io.max.bytes.per.second` or `log.cleaner.threads`.");
+    COMPACTIONS = counter("highwater_compactions_total", "passes", "Compaction passes that this node has finished.");
     COMPACTION_FAILURES = counter("highwater_compaction_failures_total", "passes",
-        "Passes of compaction that met damage or a disk error.");
+        "Compaction passes that met damaged records, or a full or failing disk. The node's log names the partition.");
     COMPACTED_BYTES = counter("highwater_compaction_bytes_total", "bytes",
-        "Read and written by compaction on this node.");
+        "Bytes that compaction has read and written on this node.");
     LOG_FOLDER_OFFLINE = gauge("highwater_log_folder_offline", "folders",
-        "1 if the log folder has failed or is missing, else 0.").of(&["folder"]);
+        "1 while the log directory has failed or is missing.").of(&["folder"]);
     LOG_FOLDER_FULL = gauge("highwater_log_folder_full", "folders",
-        "1 if the log folder refuses records for want of space, else 0.").of(&["folder"]);
+        "1 while the log directory refuses records because its disk lacks space.").of(&["folder"]);
     LOG_FOLDER_SIZE_BYTES = gauge("highwater_log_folder_size_bytes", "bytes",
-        "The size of the log folder's disk.").of(&["folder"]);
+        "Size of the log directory's disk.").of(&["folder"]);
     LOG_FOLDER_FREE_BYTES = gauge("highwater_log_folder_free_bytes", "bytes",
-        "Free space on the log folder's disk, the reserve included.").of(&["folder"]);
+        "Free space on the log directory's disk, including the reserve.").of(&["folder"]);
     LOG_FOLDER_REPLICAS = gauge("highwater_log_folder_replicas", "replicas",
-        "Replicas in the log folder.").of(&["folder"]);
+        "Replicas in the log directory.").of(&["folder"]);
     LOG_FOLDER_ARRIVING = gauge("highwater_log_folder_arriving_replicas", "replicas",
-        "Replicas that are moving into the log folder from another one.").of(&["folder"]);
+        "Replicas that are moving into the log directory from another one.").of(&["folder"]);
     STRAYS = gauge("highwater_stray_folders", "folders",
-        "Folders of unknown partitions that were found at a start and are kept for a grace time.");
-    STRAY_BYTES = gauge("highwater_stray_bytes", "bytes", "Disk space that the folders of unknown partitions take.");
+        "Directories of partitions that were unknown when this node started. They are kept for \
+         `highwater.stray.retention.ms`, and the node's log names them.");
+    STRAY_BYTES = gauge("highwater_stray_bytes", "bytes",
+        "Disk space that the directories of unknown partitions take.");
 
-    // The whole cluster, as this node knows it.
+    ["cluster"]
     CLUSTER_PARTITIONS = gauge("highwater_cluster_partitions", "partitions", "Partitions in the cluster.");
     CLUSTER_PARTITIONS_OFFLINE = gauge("highwater_cluster_partitions_offline", "partitions",
-        "Partitions in the cluster without a leader: they can be neither written nor read.");
+        "Partitions in the cluster without a leader. They can be neither written nor read.");
     CLUSTER_PARTITIONS_UNDER_REPLICATED = gauge("highwater_cluster_partitions_under_replicated", "partitions",
-        "Partitions in the cluster with a replica that is not in sync.");
+        "Partitions in the cluster that have a replica out of sync. A replica that a reassignment is still adding \
+         does not count.");
     CLUSTER_PARTITIONS_MOVING = gauge("highwater_cluster_partitions_moving", "partitions",
-        "Partitions in the cluster that are being moved to other replicas.");
+        "Partitions in the cluster that are being reassigned to other replicas.");
     CLUSTER_BROKERS = gauge("highwater_cluster_brokers", "brokers",
         "Registered brokers.").by("state", &["alive", "fenced", "stopping"]);
     LEADER_ELECTIONS = counter("highwater_leader_elections_total", "elections",
-        "Leader elections of partitions in the cluster, also those that nobody won.")
+        "Leader elections of partitions in the cluster, including those that found no leader.")
         .by("reason", &["created", "damaged", "drained", "durability", "fenced", "mirror", "preferred", "reassigned",
             "returned", "shutdown", "unclean"]);
-    BROKER_FENCINGS = counter("highwater_broker_fencings_total", "fencings", "Brokers in the cluster that were fenced.")
+    BROKER_FENCINGS = counter("highwater_broker_fencings_total", "fencings",
+        "Times that a broker in the cluster was fenced.")
         .by("reason", &["connection_lost", "restarted", "session_expired", "shutdown"]);
     ISR_SHRINKS = counter("highwater_isr_shrinks_total", "changes",
         "Times that a replica in the cluster fell out of sync.");
     ISR_EXPANDS = counter("highwater_isr_expands_total", "changes",
         "Times that a replica in the cluster came into sync.");
 
-    // Consumer groups that this node coordinates.
+    ["groups"]
     GROUPS = gauge("highwater_groups", "groups",
-        "Groups that this node coordinates, also those that only have offsets.")
+        "Groups that this node coordinates, including those that only have offsets.")
         .by("state", &["assigning", "completing_rebalance", "empty", "not_ready", "preparing_rebalance", "reconciling",
             "stable"]);
     GROUP_MEMBERS = gauge("highwater_group_members", "members", "Members of the groups that this node coordinates.");
     GROUPS_HELD = gauge("highwater_groups_held_bytes", "bytes",
-        "Memory that these members take, without their assignments.");
+        "Memory that the members of this node's groups take, without their assignments. Beyond \
+         `highwater.group.memory.max.bytes`, no new member may join.");
     GROUP_JOINS_PARKED = gauge("highwater_group_joins_parked", "requests",
         "JoinGroup requests that wait for the other members.");
     GROUP_REBALANCES = counter("highwater_group_rebalances_total", "rebalances",
-        "Completed rebalances, by their first reason.")
+        "Completed rebalances, by the reason that came first.")
         .by("reason", &["assignor_changed", "coordinator_moved", "leader_rejoined", "member_joined", "member_left",
             "member_replaced", "member_timed_out", "member_too_large", "member_too_slow", "not_committed",
             "partitions_changed", "protocol_changed", "requested", "subscription_changed"]);
     GROUP_COMMITS = counter("highwater_group_commits_total", "writes",
-        "States of groups that were committed to the metadata.");
+        "Times that the state of a group was committed to the metadata log.");
     GROUP_COMMANDS = counter("highwater_group_commands_total", "commands",
-        "Commands to the controller that store the states of groups, often of many groups at once.");
+        "Commands to the controller that stored states of groups. One command can carry the states of many groups.");
+
+    ["lag"]
     GROUP_LAG_RECORDS = gauge("highwater_group_lag_records", "records",
         "Records between the committed offset and the high watermark.").of(&["group", "topic", "partition"]);
     GROUP_LAG_SECONDS = gauge("highwater_group_lag_seconds", "seconds",
-        "Age of the first record after the committed offset, in whole seconds.").of(&["group", "topic", "partition"]);
+        "Age of the first record after the committed offset, in whole seconds. It is 0 without lag.")
+        .of(&["group", "topic", "partition"]);
     GROUP_TOTAL_LAG_RECORDS = gauge("highwater_group_total_lag_records", "records",
-        "Lag of a group over all its partitions.").of(&["group"]);
+        "Lag of the group over all its partitions.").of(&["group"]);
     GROUP_LAG_UNKNOWN_PARTITIONS = gauge("highwater_group_lag_unknown_partitions", "partitions",
-        "Partitions of a group whose lag is unknown, and is missing from its total.").of(&["group"]);
+        "Partitions of the group whose lag is unknown, and is therefore missing from the total.").of(&["group"]);
     GROUP_MAX_LAG_SECONDS = gauge("highwater_group_max_lag_seconds", "seconds",
         "Lag of the group's partition that is furthest behind in time, in whole seconds.").of(&["group"]);
     GROUP_LAG_UNLISTED_PARTITIONS = gauge("highwater_group_lag_unlisted_partitions", "partitions",
-        "Partitions of groups whose lag is not listed, because all listed lags are larger.");
+        "Partitions whose lag is measured but not listed, because the listed partitions are further behind.");
     GROUP_LAG_UNLISTED_RECORDS = gauge("highwater_group_lag_unlisted_records", "records",
         "Total lag of the partitions that are not listed.");
     GROUP_LAG_UNLISTED_GROUPS = gauge("highwater_group_lag_unlisted_groups", "groups",
-        "Groups whose total lag is not listed, because all listed lags are larger.");
+        "Groups whose total lag is not listed, because the listed groups are further behind.");
     GROUP_LAG_UNMEASURED_OFFSETS = gauge("highwater_group_lag_unmeasured_offsets", "offsets",
-        "Committed offsets whose lag is not measured, because there are too many.");
+        "Committed offsets whose lag is not measured, because there are more than `highwater.group.lag.offsets.max`.");
 
-    // Share groups.
+    ["share groups"]
     SHARE_WAITING = gauge("highwater_share_waiting_records", "records",
-        "Records that a member could acquire now.").of(SHARE_PARTITION);
-    SHARE_LOCKED = gauge("highwater_share_locked_records", "records", "Records that members hold.").of(SHARE_PARTITION);
+        "Records that a member could acquire now. Reported only while the group has members.").of(SHARE_PARTITION);
+    SHARE_LOCKED = gauge("highwater_share_locked_records", "records",
+        "Records that members have acquired and still hold.").of(SHARE_PARTITION);
     SHARE_REDELIVERED = counter("highwater_share_redelivered_records_total", "records",
-        "Deliveries after a record's first one.").of(SHARE_PARTITION);
+        "Deliveries of records that had been delivered before.").of(SHARE_PARTITION);
     SHARE_DEAD = counter("highwater_share_dead_records_total", "records",
-        "Records that were rejected or delivered too often.").of(SHARE_PARTITION);
+        "Records that were rejected or reached the delivery limit.").of(SHARE_PARTITION);
     SHARE_UNLISTED_PARTITIONS = gauge("highwater_share_unlisted_partitions", "partitions",
-        "Share partitions without lines of their own.");
+        "Partitions of share groups that are not listed, because there are more than \
+         `highwater.group.lag.metrics.max`.");
     SHARE_DELIVERIES = counter("highwater_share_deliveries_total", "records",
-        "Deliveries to share groups that have ended.").by("outcome", &["accepted", "released", "rejected", "expired"]);
-    SHARE_DEATHS = counter("highwater_share_deaths_total", "records", "Dead records of all share groups on this node.");
+        "Deliveries to share groups that have ended, by their outcome.")
+        .by("outcome", &["accepted", "released", "rejected", "expired"]);
+    SHARE_DEATHS = counter("highwater_share_deaths_total", "records",
+        "Records that were rejected or reached the delivery limit, over all share groups on this node.");
     SHARE_DEAD_LETTERS = counter("highwater_share_dead_letters_total", "records",
         "Dead letters that this node has written.");
     SHARE_DEAD_LETTERS_BLOCKED = gauge("highwater_share_dead_letters_blocked", "records",
-        "Dead records whose letters cannot be written now.");
+        "Records that wait to be written as dead letters, because the last attempt failed.");
     SHARE_DELETED = counter("highwater_share_deleted_records_total", "records",
-        "Records that retention or a purge deleted while they waited for a share group.");
-    SHARE_SESSIONS = gauge("highwater_share_sessions", "sessions", "Open share sessions.");
+        "Records that retention or a purge deleted while they waited for a share group. The node's log names the \
+         group.");
+    SHARE_SESSIONS = gauge("highwater_share_sessions", "sessions",
+        "Open share sessions. Each member that fetches from this node has one.");
 
-    // Transactions.
-    TRANSACTIONAL_IDS = gauge("highwater_transactional_ids", "ids", "Transactional ids that this node coordinates.");
+    ["transactions"]
+    TRANSACTIONAL_IDS = gauge("highwater_transactional_ids", "ids",
+        "Transactional ids that this node coordinates. An id counts until it expires.");
     TRANSACTIONS_OPEN = gauge("highwater_transactions_open", "transactions",
-        "Unfinished transactions that this node coordinates.").by("state", &["completing", "ongoing"]);
+        "Unfinished transactions that this node coordinates. A transaction is `ongoing` until it is decided, and then \
+         `completing` until all its markers are committed.").by("state", &["completing", "ongoing"]);
     TRANSACTION_OLDEST = gauge("highwater_transaction_oldest_seconds", "seconds",
-        "Age of the oldest unfinished transaction, in whole seconds.");
+        "Age of the oldest unfinished transaction that this node coordinates, in whole seconds. Consumers of its \
+         partitions wait for it if they use `read_committed`.");
     TRANSACTIONS_ENDED = counter("highwater_transactions_ended_total", "transactions",
-        "Transactions that this coordinator has ended.").by("outcome", &["aborted", "committed", "timed_out"]);
+        "Transactions that this coordinator has ended: `committed`, `timed_out`, or `aborted` for another reason than \
+         a timeout.").by("outcome", &["aborted", "committed", "timed_out"]);
     TRANSACTIONS_HANGING = gauge("highwater_transactions_hanging", "transactions",
-        "Hanging transactions in the partitions that this node leads, at the last search.");
+        "Hanging transactions that the last search found in the partitions that this node leads.");
     TRANSACTIONS_HANGING_ABORTED = counter("highwater_transactions_hanging_aborted_total", "transactions",
-        "Hanging transactions that this node has aborted.");
+        "Hanging transactions that this node has aborted, by an operator's command or by policy.");
 
-    // Links to other clusters.
+    ["links"]
     MIRROR_LAG_RECORDS = gauge("highwater_mirror_lag_records", "records",
-        "Records that mirror partitions led here have yet to copy.").of(&["link"]);
+        "Records that the source has and that are not yet below the high watermark here. Absent while the number is \
+         unknown.").of(&["link"]);
     MIRROR_LAG_SECONDS = gauge("highwater_mirror_lag_seconds", "seconds",
-        "The longest lag of a mirror partition led here.").of(&["link"]);
+        "Time since the mirror partition that is furthest behind last had all records of the source. If that is \
+         unknown, it is the time since this node began to lead the partition.").of(&["link"]);
     MIRROR_COPY_RATE = gauge("highwater_mirror_copy_rate", "bytes/s",
-        "The rate at which this node copies from the source.").of(&["link"]);
+        "Rate at which this node copied from the source over the last seconds.").of(&["link"]);
     MIRROR_PROBLEMS = gauge("highwater_mirror_problems", "problems",
-        "Failures that the link has on this node now.").of(&["link"]);
+        "Failures that the link has on this node now. `highwater mirror status` lists them.").of(&["link"]);
     MIRROR_TOPICS_STOPPED = gauge("highwater_mirror_topics_stopped", "topics",
-        "Topics of the link that need an operator's decision.").of(&["link"]);
+        "Topics of the link that need an operator's decision. All nodes report the same number.").of(&["link"]);
     MIRROR_LATER_WRITES = gauge("highwater_mirror_later_records", "records",
-        "Written at the source to promoted partitions led here.").of(&["link"]);
+        "Records that were written at the source after their topic was promoted here.").of(&["link"]);
 
-    // Quotas and limits of clients.
+    ["quotas and limits"]
     QUOTA_THROTTLES = counter("highwater_quota_throttles_total", "waits",
-        "Waits that quotas imposed on clients.").by("quota", QUOTAS);
+        "Requests and new connections that had to wait because they exceeded a quota.").by("quota", QUOTAS);
     QUOTA_THROTTLE_TIME = counter("highwater_quota_throttle_seconds_total", "seconds",
-        "Time that quotas made clients wait.").by("quota", QUOTAS);
+        "Time that quotas made clients wait, in whole seconds.").by("quota", QUOTAS);
     CONNECTIONS_REFUSED = counter("highwater_connections_refused_total", "connections",
-        "Connections that were refused by a limit.");
+        "Connections that were refused by `max.connections`, or by a limit for their address.");
     LIMIT_USAGE = gauge("highwater_limit_usage_ratio", "ratio",
-        "The highest fill level of a limit in the last minute or two.").of(&["limit"]);
+        "Highest usage of the limit in the last minute or two, from 0 (unused) to 1 (reached).").of(&["limit"]);
     LIMIT_REFUSALS = counter("highwater_limit_refusals_total", "refusals",
-        "Times that a limit refused or displaced something.").of(&["limit"]);
+        "Times that the limit refused or displaced something. The node's log names the object.").of(&["limit"]);
 
-    // Logins.
+    ["logins"]
     LOGINS = counter("highwater_logins_total", "logins", "Successful SASL logins of new connections.");
     REAUTHENTICATIONS = counter("highwater_reauthentications_total", "logins",
         "Successful repeated logins on open connections.");
     LOGIN_FAILURES = counter("highwater_login_failures_total", "logins",
         "Logins that were refused, malformed or too slow.");
     SESSIONS_EXPIRED = counter("highwater_sessions_expired_total", "connections",
-        "Connections closed because their login had expired.");
+        "Connections that were closed because their login had expired.");
     JWKS_FAILURES = counter("highwater_jwks_failures_total", "reads",
         "Failed reads of the keys that sign bearer tokens.");
 
-    // The metadata log on this node.
+    ["metadata log"]
     CONTROLLER_ACTIVE = gauge("highwater_controller_active", "0 or 1",
-        "1 on the node that acts as the controller, 0 elsewhere.");
+        "1 on the node that acts as the controller. The sum over all nodes is 1, or 2 while a former controller is \
+         cut off and cannot know of its successor.");
     QUORUM_LOST = gauge("highwater_quorum_lost", "0 or 1",
         "1 while this node has no contact with a majority of the voters.");
     CLIENT_LISTENERS_CLOSED = gauge("highwater_client_listeners_closed", "0 or 1",
-        "1 while this broker refuses clients, because it is cut off.");
+        "1 while this broker refuses clients, because it is cut off from the cluster.");
     METADATA_STALE = gauge("highwater_metadata_stale_seconds", "seconds",
-        "Time since this node lost the quorum, and so the least age of its metadata; 0 with a quorum.");
+        "Time since this node last had contact with a majority of the voters. Its metadata is at least that old. It \
+         is 0 while the node has a quorum.");
     QUORUM_VOTERS = gauge("highwater_quorum_voters", "voters", "Voters of the metadata quorum.");
     QUORUM_VOTERS_SILENT = gauge("highwater_quorum_voters_silent", "voters",
-        "On the controller, the voters that have not answered it for two seconds; 0 on other nodes.");
+        "On the controller, the voters that have not responded for two seconds. It is 0 on other nodes.");
     RAFT_TERM = gauge("highwater_raft_term", "terms", "The Raft term; it grows with each controller election.");
-    RAFT_LOG_INDEX = gauge("highwater_raft_log_index", "entries", "The newest entry in this node's metadata log.");
+    RAFT_LOG_INDEX = gauge("highwater_raft_log_index", "entries",
+        "Index of the newest entry in this node's metadata log.");
     RAFT_COMMIT_INDEX = gauge("highwater_raft_commit_index", "entries",
-        "The newest entry of the metadata log known to be committed.");
+        "Index of the newest entry of the metadata log that this node knows to be committed.");
     RAFT_APPLIED_INDEX = gauge("highwater_raft_applied_index", "entries",
-        "The newest entry of the metadata log that this node acts on.");
+        "Index of the newest entry of the metadata log that this node has applied.");
 
-    // The bucket of tiered storage.
+    ["bucket"]
     TIER_REQUESTS = counter("highwater_tier_requests_total", "requests",
-        "Requests to the object store, retries included.").by("operation", &["put", "get", "list", "delete"]);
+        "Requests to the object store, including retries. A batch of deletions counts once.")
+        .by("operation", &["put", "get", "list", "delete"]);
     TIER_REQUEST_ERRORS = counter("highwater_tier_request_errors_total", "requests",
-        "Requests to the object store that failed.")
+        "Requests to the object store that failed. A few of the kinds `not_found` and `exists` are normal.")
         .by("kind", &["not_found", "exists", "denied", "throttled", "full", "timeout", "unavailable", "wrong_size",
             "settings"]);
     TIER_BLOCKED = gauge("highwater_tier_blocked", "0 or 1",
-        "1 while this node cannot use the bucket, because it fails, is another store, or belongs to another cluster.");
+        "1 while this node cannot use the bucket: requests fail, the bucket is a different store or a copy, or it \
+         belongs to another cluster.");
     TIER_DAMAGED_OBJECTS = counter("highwater_tier_damaged_objects_total", "reads",
         "Reads that found an object missing or damaged.");
     TIER_DELETED_OBJECTS = counter("highwater_tier_deleted_objects_total", "objects",
@@ -310,43 +358,46 @@ metrics! {
     TIER_CHECKPOINT_AGE = gauge("highwater_tier_checkpoint_age_seconds", "seconds",
         "On the controller, the time since the newest checkpoint was last known to be up to date.");
     TIER_REMOTE_BYTES = gauge("highwater_tier_remote_bytes", "bytes",
-        "Records in the bucket, of the partitions led here.");
+        "Bytes that the bucket holds of the partitions that this node leads.");
     TIER_PENDING_BYTES = gauge("highwater_tier_pending_bytes", "bytes",
-        "Records that wait for their upload, in the partitions led here.");
+        "Bytes that wait for their upload, in the partitions that this node leads.");
     TIER_FAILING_PARTITIONS = gauge("highwater_tier_failing_partitions", "partitions",
-        "Partitions led here whose last upload failed.");
+        "Partitions that this node leads and whose last upload failed, or that keep records on the disk because the \
+         bucket lacks them.");
 
-    // Uploads to the bucket, and reads from it.
+    ["uploads and reads"]
     TIER_UPLOADED_BYTES = counter("highwater_tier_uploaded_bytes_total", "bytes",
-        "Segments that this node wrote to the bucket.");
+        "Bytes of the segments that this node wrote to the bucket, including those that compaction wrote.");
     TIER_UPLOADED_SEGMENTS = counter("highwater_tier_uploaded_segments_total", "segments",
         "Segments that this node wrote to the bucket.");
     TIER_UPLOAD_ERRORS = counter("highwater_tier_upload_errors_total", "steps",
-        "Failed uploads, and other failed steps of tiered partitions. Each is tried again.");
+        "Failed uploads, and other failed steps of tiered partitions. Each is tried again. `highwater tier status` \
+         shows the errors.");
     TIER_READ_BYTES = counter("highwater_tier_read_bytes_total", "bytes",
-        "Batches that consumers read from the bucket or its cache.");
+        "Bytes of the batches that consumers read from the bucket or its cache.");
     TIER_READ_ERRORS = counter("highwater_tier_read_errors_total", "reads",
-        "Reads and searches in the bucket that failed.");
+        "Reads from the bucket that failed, including searches by timestamp.");
     TIER_CACHE_HITS = counter("highwater_tier_cache_hits_total", "lookups",
-        "Chunks, trailers and lists that were found in the cache.");
+        "Lookups that found records of the bucket, or their metadata, in the cache.");
     TIER_CACHE_MISSES = counter("highwater_tier_cache_misses_total", "lookups",
-        "Downloads into the cache, read-ahead included.");
+        "Lookups that began a download into the cache, including read-ahead.");
     TIER_CACHE_BYTES = gauge("highwater_tier_cache_bytes", "bytes",
-        "Memory of the cache of the bucket, with the downloads under way.");
+        "Memory that the cache of the bucket takes, including the downloads under way.");
     TIER_COMPACTIONS = counter("highwater_tier_compactions_total", "passes",
-        "Committed passes of compaction in the bucket.");
+        "Compaction passes in the bucket that this node has committed.");
     TIER_RESTARTS = counter("highwater_tier_restarts_total", "logs",
-        "Logs that began at the tiered end instead of being copied whole.");
+        "Times that a replica began its log where the records in the bucket end, instead of copying the whole log.");
 
-    // The process.
+    ["process"]
     PROCESS_RESIDENT_MEMORY = gauge("highwater_process_resident_memory_bytes", "bytes",
         "Memory of the process that is in RAM.");
     PROCESS_CPU = counter("highwater_process_cpu_seconds_total", "seconds",
-        "CPU time of the process, in whole seconds.");
+        "User and system CPU time of all threads of the process, in whole seconds.");
 
-    // TLS.
+    ["tls"]
     TLS_EXPIRY = gauge("highwater_tls_certificate_expiry_timestamp_seconds", "seconds",
-        "When the first of this node's certificates or their CAs expires, since 1970; 0 without TLS.");
+        "Time at which the first of this node's certificates or their CAs expires, in seconds since 1970. It is 0 \
+         without TLS.");
     TLS_RELOADS = counter("highwater_tls_reloads_total", "reloads",
         "Times that a port began to use changed TLS files.");
     TLS_RELOAD_FAILURES = counter("highwater_tls_reload_failures_total", "reloads",
@@ -371,27 +422,7 @@ mod tests {
             assert_eq!(name.ends_with("_total"), *kind == Kind::Counter, "{name}");
             assert!(!["bytes", "seconds"].contains(unit) || name.trim_end_matches("_total").ends_with(unit), "{name}");
             assert!(help.ends_with('.'), "{name}: {help}");
-        }
-    }
-
-    /// Compares the list here with the table in the documentation.
-    #[test]
-    fn the_documentation_lists_all_metrics() {
-        let rows = include_str!("../../docs/metrics.md").lines().filter(|line| line.starts_with("| `highwater_"));
-        let documented: Vec<Vec<&str>> =
-            rows.map(|row| row.trim_matches('|').split('|').map(str::trim).collect()).collect();
-        assert_eq!(documented.len(), ALL.len());
-        for (row, metric) in documented.iter().zip(ALL) {
-            let labels: Vec<&str> =
-                metric.label.iter().map(|label| label.name).chain(metric.open.iter().copied()).collect();
-            let name = match labels.is_empty() {
-                false => format!("`{}{{{}}}`", metric.name, labels.join(",")),
-                true => format!("`{}`", metric.name),
-            };
-            assert_eq!(row[..3], [name.as_str(), metric.kind.name(), metric.unit]);
-            for value in metric.label.iter().flat_map(|label| label.values) {
-                assert!(row[3].contains(&format!("`{value}`")), "{name} does not tell of {value}");
-            }
+            assert!(!help.contains(['\\', '\n']), "{name}: the HELP line is written without escapes");
         }
     }
 }
