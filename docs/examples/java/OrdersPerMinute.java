@@ -20,7 +20,7 @@ public class OrdersPerMinute {
         settings.put("processing.guarantee", "exactly_once_v2");
 
         var builder = new StreamsBuilder();
-        builder.stream("orders", Consumed.with(Serdes.String(), Serdes.String()))
+        builder.stream("shop-orders", Consumed.with(Serdes.String(), Serdes.String()))
             .groupByKey()
             .windowedBy(TimeWindows.ofSizeAndGrace(Duration.ofMinutes(1), Duration.ofSeconds(10)))
             .count()
