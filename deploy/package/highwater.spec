@@ -17,6 +17,8 @@ Release: 1
 Summary: Kafka-compatible, clustered event-streaming broker
 License: Apache-2.0
 Requires(pre): /usr/sbin/useradd
+# Newer versions of rpm ask which package provides the group of /etc/highwater.
+Provides: user(highwater) group(highwater)
 
 %description
 One program runs a node and manages a cluster. It needs no JVM and no
