@@ -35,6 +35,8 @@ finish() {
   fi
   remove_all
   if [ -n "$engine" ]; then kill "$engine" && wait "$engine"; fi
+  if [ -e "$work/binfmt/highwater-test" ]; then echo -1 >"$work/binfmt/highwater-test"; fi
+  if mountpoint -q "$work/binfmt"; then umount "$work/binfmt"; fi
   rm -rf "$work"
   exit $status
 }
@@ -90,13 +92,35 @@ build_image() {
   run_block install.md 'build the image' >/dev/null
 }
 
+# Makes a Debian image unless the engine has it. Another processor's Debian needs an emulator in binfmt_misc.
+ensure_base() { # NAME ARCHITECTURE
+  if docker image inspect "$1" >/dev/null 2>&1; then return; fi
+  mkdir "$work/base-$2"
+  debootstrap --variant=minbase --arch="$2" bookworm "$work/root-$2" >"$work/debootstrap.log" 2>&1 ||
+    { tail -20 "$work/debootstrap.log"; exit 1; }
+  tar -C "$work/root-$2" --exclude '*.deb' -cf "$work/base-$2/root.tar" .
+  # `docker import` of Docker 20.10 would label the image with this machine's processor.
+  printf 'FROM scratch\nADD root.tar /\n' | docker build -q --platform "linux/$2" -t "$1" -f - "$work/base-$2" >/dev/null
+}
+
+# Lets the kernel start arm64 programs with qemu until the script ends, unless the machine does so anyway.
+emulate_arm64() {
+  mkdir "$work/binfmt"
+  mount -t binfmt_misc binfmt_misc "$work/binfmt"
+  [ -e "$work/binfmt/qemu-aarch64" ] || [ -e "$work/binfmt/highwater-test" ] ||
+    sed 's/^:qemu-aarch64:/:highwater-test:/' /usr/lib/binfmt.d/qemu-aarch64.conf >"$work/binfmt/register"
+}
+
+# Loads an image file of $work/packages with the manual's commands, as highwater:test.
+load_image() { # ARCHITECTURE
+  (cd "$work/packages" &&
+    bash -euo pipefail -c "$(block install.md 'load the image' | sed "s/amd64/$1/; s/highwater:latest/highwater:test/")")
+}
+
 if ! docker info >/dev/null 2>&1; then
   dockerd >"$work/dockerd.log" 2>&1 9>&- &
   engine=$!
   until_true 60 "the docker engine answers" prints 'Server Version' docker info || { tail -20 "$work/dockerd.log"; exit 1; }
 fi
 remove_all
-if ! docker image inspect debian:bookworm-slim >/dev/null 2>&1; then
-  debootstrap --variant=minbase bookworm "$work/base" >"$work/debootstrap.log" 2>&1 || { tail -20 "$work/debootstrap.log"; exit 1; }
-  tar -C "$work/base" -c . | docker import - debian:bookworm-slim >/dev/null
-fi
+ensure_base debian:bookworm-slim "$(dpkg --print-architecture)"

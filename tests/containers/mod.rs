@@ -53,7 +53,7 @@ mod variants {
 
     #[test]
     #[ignore = "slow: .ci/slow runs it"]
-    fn three_nodes_run_from_the_deb_under_systemd() {
-        run_script("packages.sh", &[("dpkg-deb", "--version")]);
+    fn each_prebuilt_form_installs_as_the_manual_says() {
+        run_script("packages.sh", &["dpkg-deb", "rpmbuild", "python3"].map(|tool| (tool, "--version")));
     }
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the packages, and follows docs/install.md and docs/deploy/systemd.md on machines that are containers.
+# Builds all prebuilt forms, and follows docs/install.md and docs/deploy/systemd.md on machines that are containers.
 # shellcheck disable=SC2016 # The commands in single quotes run in the containers.
 # shellcheck source=tests/containers/common.sh
 . "$(dirname "$0")/common.sh"
@@ -14,12 +14,44 @@ boot() {
   until_true 60 "systemd runs on $1" prints '^(running|degraded)' on "$1" 'systemctl is-system-running'
   docker cp "$work/packages/." "highwater-test-$1:/root"
 }
+in_packages() { (cd "$work/packages" && bash -euo pipefail -c "$1"); }
+build=$root/deploy/package/build
+architecture=$(dpkg --print-architecture)
+
+echo "wrong arguments and missing tools are named"
+expect "unknown form 'snap'" "$build" --forms wheel,snap "$highwater" "$work/refused"
+expect 'not go with a given binary' "$build" --processor aarch64 "$highwater" "$work/refused"
+expect 'is not a Linux program' "$build" "$root/README.md" "$work/refused"
+expect 'is not Highwater' "$build" /bin/true "$work/refused"
+expect "error: cannot build the form 'image'" env DOCKER_HOST="unix://$work/none" "$build" --forms image "$highwater" "$work/refused"
+test -z "$(ls "$work/refused")"
 
 (cd "$root" && bash -euc "$(block install.md 'build the packages') '$highwater' '$work/packages'")
+test "$(in_packages "$(block install.md 'check the files')" | grep -c ': OK$')" = 6
+echo "the list has the linked crates, and not those of macros and tests"
+expect '^tokio\s[0-9.]+\sMIT$' in_packages 'cat ./*-dependencies-*.tsv'
+test "$(in_packages 'cut -f 1 ./*-dependencies-*.tsv' | grep -cxE 'serde_derive|rdkafka|highwater.*')" = 0
+
+echo "the wheel holds the program itself, and claims no older glibc than that needs"
+glibc=$(objdump -T "$highwater" | grep -o 'GLIBC_2\.[0-9]*' | cut -d . -f 2 | sort -n | tail -n 1)
+expect "manylinux_2_${glibc}_$(uname -m).whl" ls "$work/packages"
+expect '^highwater [0-9]' in_packages "$(block install.md 'install the wheel')"
+mv "$work/packages/venv" "$work"
+expect 'ELF64' readelf --file-header "$work/venv/bin/highwater"
+"$work/venv/bin/python" -c 'from highwater import Cluster'
+
+echo "the image comes from its file"
+docker rmi "highwater:$("$highwater" --version | cut -d ' ' -f 2)-$architecture" >/dev/null
+load_image "$architecture"
+mkdir "$work/context"
+expect 'a book' run_block deploy/compose.md 'one node'
+remove_all
+
 docker build -q -t highwater-test-systemd - <"$root/tests/containers/systemd.Dockerfile" >/dev/null
 docker network create highwater-test >/dev/null
 
 boot single
+expect '^highwater [0-9]' on single "$(block install.md 'unpack the tarball')"
 on single "$(block install.md 'install the tarball')"
 on single "$(block deploy/systemd.md 'one node')"
 on single 'man -w highwater-serve && bash -n /usr/local/share/bash-completion/completions/highwater'
@@ -33,6 +65,26 @@ on single 'echo HIGHWATER_LOG_DIRS=/var/lib/highwater,/mnt/disk-2/highwater >/et
   echo "nonsense = 1" >/etc/highwater/highwater.toml && ! systemctl restart highwater'
 test "$(property single ActiveState) $(property single ExecMainStatus)" = 'failed 2'
 docker rm -f highwater-test-single >/dev/null
+
+echo "the .rpm behaves like the .deb"
+boot rpm
+on rpm 'apt-get -qq update && apt-get -qq install -y --no-install-recommends rpm' >/dev/null
+expect "^libc.so.6\(GLIBC_2.$glibc\)" on rpm 'rpm -qp --requires highwater-*.rpm'
+# Debian's own packages are not in the database of rpm.
+install_rpm=$(block install.md 'install the rpm' | sed 's/--upgrade/& --nodeps --replacepkgs/')
+expect 'systemctl enable' on rpm "$install_rpm"
+test "$(property rpm ActiveState)" = inactive
+expect '^root:highwater 750$' on rpm 'stat -c "%U:%G %a" /etc/highwater'
+expect '^cn /etc/highwater/highwater.toml$' on rpm 'rpm -q --qf "[%{FILEFLAGS:fflags} %{FILENAMES}\n]" highwater'
+on rpm "$(block deploy/systemd.md 'one node')"
+on rpm 'man -w highwater-serve && echo "# edited" >>/etc/highwater/highwater.toml'
+pid=$(property rpm MainPID)
+expect 'Restart one node at a time' on rpm "$install_rpm"
+test "$(property rpm MainPID)" = "$pid"
+on rpm 'grep -x "# edited" /etc/highwater/highwater.toml && rpm --erase highwater'
+test "$(property rpm ActiveState)" = inactive
+on rpm 'test ! -e /usr/bin/highwater && test -e /var/lib/highwater/meta.json && id highwater'
+docker rm -f highwater-test-rpm >/dev/null
 
 for host in "${hosts[@]}"; do
   boot "$host"
