@@ -31,6 +31,7 @@ use self::kernel::system;
 #[cfg(not(feature = "simulation"))]
 use self::system::{Descriptor, FileSystem};
 use self::system::{Opening, SyncExtent};
+use crate::os::{Os, OsCalls};
 use crate::simulated::if_simulated;
 use std::fs;
 use std::io;
@@ -41,10 +42,11 @@ pub fn raise_open_files_limit() -> io::Result<u64> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     if_simulated!(|_| Ok(crate::simulated::limit("open files", 1 << 20)));
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum {
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    let (current, wanted) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(Os::OPEN_FILES_MAX));
+    if current < wanted {
+        setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum })?;
     }
-    Ok(maximum.unwrap_or(u64::MAX))
+    Ok(current.max(wanted))
 }
 
 pub fn create_dir_all(path: &Path) -> io::Result<()> {

@@ -5,6 +5,7 @@
 //! a record on its way to the disk    log/ ─→ disk::free_space (is there room?) ─→ disk::File: write_at, sync_data
 //! a process that may be dead         a connection breaks ─→ probe ─→ network: dial once ─→ refused: it is gone
 //! work that waits for the disk       threads: a blocking job, or the steps of a worker
+//! a call that only Linux has         os: its form for Linux, and a portable one for macOS
 //! a cluster in one thread            simulated: each of these calls goes to the simulator
 //! ```
 
@@ -18,6 +19,7 @@ pub mod disk;
 pub mod http;
 pub mod log_limit;
 pub mod network;
+mod os;
 pub mod probe;
 pub mod process;
 pub mod random;

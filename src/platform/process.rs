@@ -1,37 +1,20 @@
-//! Memory and CPU time of this process, as the kernel counts them, and its stop.
+//! This process with its memory, CPU time and stop, and other processes of the machine.
 
 use super::disk;
+use super::os::{Os, OsCalls};
+pub use super::os::{RunState, Usage};
 use super::simulated::{self, if_simulated};
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::fd::OwnedFd;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
+use std::ffi::OsStr;
 use std::io;
-use std::path::Path;
 use std::sync::Once;
-use std::time::Duration;
 
-/// Linux reports CPU time to user space in hundredths of a second (USER_HZ). The rate of the kernel's own clock does
-/// not matter.
-const TICK_MS: u64 = 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Usage {
-    /// Memory that is in RAM now, pages shared with others included.
-    pub resident_bytes: u64,
-    /// Time of all threads, user and system, since the process started.
-    pub cpu: Duration,
-}
-
-/// Reads `/proc/self`; an error where there is none.
+/// Returns the memory and CPU time of this process, as the kernel counts them.
 pub fn usage() -> io::Result<Usage> {
-    let read = |path: &str| {
-        let bytes = disk::read_file(Path::new(path))?.ok_or(io::ErrorKind::NotFound)?;
-        Ok::<String, io::Error>(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    let (status, stat) = (read("/proc/self/status")?, read("/proc/self/stat")?);
-    let odd = |what| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/self/{what} does not follow proc(5)"));
-    Ok(Usage {
-        resident_bytes: resident_bytes(&status).ok_or_else(|| odd("status"))?,
-        cpu: cpu(&stat).ok_or_else(|| odd("stat"))?,
-    })
+    if_simulated!(|_| Err(io::ErrorKind::NotFound.into()));
+    Os::usage()
 }
 
 /// Returns the limit on open files and sockets that is in force; `None` if there is none.
@@ -60,43 +43,42 @@ pub fn request_stop() {
     REQUESTED.call_once(|| kill_process(getpid(), Signal::TERM).unwrap_or_default());
 }
 
-/// `VmRSS:     1234 kB`
-fn resident_bytes(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1_024)
+/// Arranges that this process is killed when its parent ends. Returns false if `parent` is not its parent any more.
+pub fn die_with_parent(parent: Pid) -> bool {
+    // The parent may also end between the first check and the arrangement.
+    getppid() == Some(parent) && Os::die_with_parent(parent).is_ok() && getppid() == Some(parent)
 }
 
-/// Reads fields 14 and 15, utime and stime. The second field is the program's name, which may hold anything: spaces and
-/// parentheses, too.
-fn cpu(stat: &str) -> Option<Duration> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_whitespace().skip(11);
-    let mut ticks = || fields.next()?.parse::<u64>().ok();
-    let all = ticks()?.checked_add(ticks()?)?;
-    Some(Duration::from_millis(all.checked_mul(TICK_MS)?))
+/// Another process of this machine.
+///
+/// A pid names a process only until the process ends. So signals go through a handle where the system has one. Open the
+/// process first and check its arguments afterwards; signals then reach that process or none.
+#[derive(Debug)]
+pub struct OtherProcess {
+    pub pid: Pid,
+    handle: Option<OwnedFd>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_kernels_files_are_read_whatever_the_program_is_called() {
-        let stat = "12 (a b) c) S 1 12 12 0 -1 4194560 900 0 3 0 1234 66 0 0 20 0 9 0 5000 1000000 250";
-        assert_eq!(cpu(stat), Some(Duration::from_secs(13)));
-        let years = stat.replace("1234 66", "6000000000 4000000000");
-        assert_eq!(cpu(&years), Some(Duration::from_secs(100_000_000)), "more ticks than 32 bits hold");
-        assert_eq!(cpu("12 (a) S 1"), None);
-        assert_eq!(resident_bytes("Name:\ta\nVmRSS:\t    2048 kB\nThreads:\t1\n"), Some(2 << 20));
-        assert_eq!(resident_bytes("Name:\tVmRSS\n"), None);
+impl OtherProcess {
+    /// Also succeeds if no process has this pid. Its state is then [`RunState::Ended`].
+    pub fn open(pid: Pid) -> OtherProcess {
+        OtherProcess { pid, handle: Os::process_handle(pid) }
     }
 
-    #[test]
-    fn this_process_has_used_something() {
-        let end = super::super::clock::now() + Duration::from_secs(30);
-        while usage().unwrap().cpu.is_zero() {
-            assert!(super::super::clock::now() < end, "a busy loop costs no CPU time");
+    /// Tells whether the process runs, and its command line has these arguments, one after the other.
+    pub fn has_arguments(&self, arguments: &[&OsStr]) -> io::Result<bool> {
+        Os::has_arguments(self.pid, arguments)
+    }
+
+    pub fn state(&self) -> io::Result<RunState> {
+        Os::run_state(self.pid)
+    }
+
+    /// Sends a signal. It is no error if the process has ended meanwhile.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        match Os::send_signal(self.pid, self.handle.as_ref(), signal) {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
+            Err(error) => Err(error.into()),
         }
-        assert!(usage().unwrap().resident_bytes > 100_000);
     }
 }

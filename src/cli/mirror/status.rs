@@ -39,8 +39,10 @@ pub(crate) async fn run(
 pub(crate) fn summary(lag: MirrorLag) -> String {
     match (lag.records, lag.time_left_ms) {
         (None, _) => "lag unknown".into(),
-        (Some(0), _) if let Some(ms @ 10_000..) = lag.ms => format!("in sync {}", amounts::ago(ms)),
-        (Some(0), _) => "in sync".into(),
+        (Some(0), _) => match lag.ms {
+            Some(ms @ 10_000..) => format!("in sync {}", amounts::ago(ms)),
+            _ => "in sync".into(),
+        },
         (Some(_), left) => {
             let left = match left {
                 Some(ms) => format!("{} left", amounts::duration(ms)),

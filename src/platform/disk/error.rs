@@ -24,7 +24,14 @@ pub fn is_transient(error: &io::Error) -> bool {
 /// does not match. The rest of the file may be good.
 pub fn is_unreadable(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    let of_medium = [Errno::IO, Errno::BADMSG, Errno::ILSEQ, Errno::NODATA, Errno::UCLEAN];
+    let of_medium = [
+        Errno::IO,
+        Errno::BADMSG,
+        Errno::ILSEQ,
+        Errno::NODATA,
+        #[cfg(target_os = "linux")]
+        Errno::UCLEAN,
+    ];
     Errno::from_io_error(error).is_some_and(|code| of_medium.contains(&code))
 }
 

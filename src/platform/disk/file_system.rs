@@ -1,5 +1,6 @@
 //! Tells how far the syncs of a file system can be trusted.
 
+use crate::os::{Os, OsCalls};
 use crate::simulated::if_simulated;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -49,7 +50,7 @@ pub fn volatile_kind(path: &Path) -> Option<&'static str> {
         TMPFS => Some("tmpfs"),
         RAMFS => Some("ramfs"),
         OVERLAY => {
-            let device = fs::metadata(path).ok()?.dev();
+            let device = fs::metadata(path).ok()?.dev() as rustix::fs::Dev;
             let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
             let mounts = fs::read("/proc/self/mountinfo").ok()?;
             is_mounted_volatile(&String::from_utf8_lossy(&mounts), &device).then_some("volatile overlay")
@@ -67,7 +68,7 @@ fn is_mounted_volatile(mounts: &str, device: &str) -> bool {
 
 fn type_of(path: &Path) -> Option<u32> {
     if_simulated!(|_| Some(EXT4));
-    rustix::fs::statfs(path).ok().map(|found| found.f_type as u32)
+    Os::file_system_type(path)
 }
 
 #[cfg(test)]

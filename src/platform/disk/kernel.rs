@@ -1,10 +1,9 @@
-//! The calls of [`system`](super::system) on Linux.
+//! The calls of [`system`](super::system) on the real machine.
 
 use super::system::{Descriptor, Entry, FileSystem, Opening, PathKind, Space, Stat, SyncExtent};
-use rustix::fs::{Advice, CWD, FallocateFlags, Mode, OFlags, ResolveFlags};
+use crate::os::{Os, OsCalls};
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
@@ -39,10 +38,7 @@ impl FileSystem<Open> for Kernel {
             Opening::ToRead => fs::File::open(path)?,
             Opening::ToWrite => to_write(false)?,
             Opening::OrCreate => to_write(true)?,
-            Opening::IfCached => {
-                rustix::fs::openat2(CWD, path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED)?
-                    .into()
-            }
+            Opening::IfCached => Os::open_cached(path)?,
         });
         #[cfg(feature = "simulation")]
         let file = Box::new(file);
@@ -100,7 +96,7 @@ impl FileSystem<Open> for Kernel {
     }
 
     fn boot_id(&self) -> io::Result<String> {
-        Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_string())
+        Os::boot_id()
     }
 }
 
@@ -114,7 +110,7 @@ impl Descriptor for KernelFile {
     }
 
     fn read_cached(&self, buffer: &mut [u8], position: u64) -> rustix::io::Result<usize> {
-        rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(buffer)], position, rustix::io::ReadWriteFlags::NOWAIT)
+        Os::read_cached(&self.0, buffer, position)
     }
 
     fn write(&self, slices: &[IoSlice<'_>], position: u64) -> rustix::io::Result<usize> {
@@ -123,9 +119,10 @@ impl Descriptor for KernelFile {
 
     fn sync(&self, extent: SyncExtent) -> io::Result<()> {
         match extent {
+            // The fsync of macOS leaves the bytes in the drive's cache. There these two use F_FULLFSYNC instead.
             SyncExtent::Data => self.0.sync_data(),
             SyncExtent::All => self.0.sync_all(),
-            SyncExtent::FileSystem => Ok(rustix::fs::syncfs(&self.0)?),
+            SyncExtent::FileSystem => Os::sync_file_system(&self.0),
         }
     }
 
@@ -134,8 +131,7 @@ impl Descriptor for KernelFile {
     }
 
     fn allocate(&self, bytes: Range<u64>, keeps_length: bool) -> rustix::io::Result<()> {
-        let flags = if keeps_length { FallocateFlags::KEEP_SIZE } else { FallocateFlags::empty() };
-        rustix::fs::fallocate(&self.0, flags, bytes.start, bytes.end - bytes.start)
+        Os::allocate(&self.0, bytes, keeps_length)
     }
 
     fn stat(&self) -> io::Result<Stat> {
@@ -146,20 +142,26 @@ impl Descriptor for KernelFile {
         self.0.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0)))
     }
 
+    #[cfg(not(target_os = "macos"))]
     fn drop_pages(&self, bytes: Option<Range<u64>>) -> io::Result<()> {
-        let (start, length) = bytes.map_or((0, None), |bytes| (bytes.start, NonZeroU64::new(bytes.end - bytes.start)));
-        Ok(rustix::fs::fadvise(&self.0, start, length, Advice::DontNeed)?)
+        let Range { start, end } = bytes.unwrap_or_default();
+        Ok(rustix::fs::fadvise(&self.0, start, std::num::NonZeroU64::new(end - start), rustix::fs::Advice::DontNeed)?)
+    }
+
+    /// Does nothing, because macOS has no such call.
+    #[cfg(target_os = "macos")]
+    fn drop_pages(&self, _: Option<Range<u64>>) -> io::Result<()> {
+        Ok(())
     }
 
     fn stop_readahead(&self) {
         // This is only advice, so an error does not matter.
-        let _ = rustix::fs::fadvise(&self.0, 0, None, Advice::Random);
+        #[cfg(not(target_os = "macos"))]
+        let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::Random);
     }
 
     fn set_direct(&self, is_direct: bool) -> io::Result<()> {
-        let mut flags = rustix::fs::fcntl_getfl(&self.0)?;
-        flags.set(OFlags::DIRECT, is_direct);
-        Ok(rustix::fs::fcntl_setfl(&self.0, flags)?)
+        Os::set_direct(&self.0, is_direct)
     }
 }
 

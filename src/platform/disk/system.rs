@@ -1,4 +1,4 @@
-//! The system calls on which all of `disk` is built. `kernel` makes them on Linux, and a simulation has its own.
+//! The system calls on which all of `disk` is built. `kernel` makes them on the real machine, and a simulation has its own.
 //!
 //! Each method is one call, with its errors: a read or a write may be short, and nothing is retried.
 
