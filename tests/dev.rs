@@ -2,8 +2,11 @@
 
 use crate::support::ports::Ports;
 use crate::support::{Cluster, HIGHWATER, run, wait_for};
+use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -100,4 +103,107 @@ fn ctrl_c_stops_every_node_of_a_cluster_in_the_foreground() {
     let status = wait_for("dev ended", DEADLINE, || child.try_wait().expect("waitable"));
     assert!(status.success(), "a clean stop: {status}");
     assert!(!is_running(pid));
+}
+
+/// A `highwater dev` for a test, with a temporary directory of its own. Dropping it kills the processes.
+struct ForTest {
+    dev: Child,
+    parent: Child,
+    described: Value,
+}
+
+impl ForTest {
+    fn start(place: &Path, nodes: &str) -> ForTest {
+        let parent = Command::new("cat").stdin(Stdio::piped()).spawn().expect("cat starts");
+        let mut dev = Command::new(HIGHWATER)
+            .args(["dev", "--nodes", nodes, "--port", "0", "--temporary", "--output", "json"])
+            .args(["--parent", &parent.id().to_string()])
+            .env("TMPDIR", place)
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("dev starts");
+        let mut line = String::new();
+        BufReader::new(dev.stdout.take().expect("piped")).read_line(&mut line).expect("a line");
+        ForTest { dev, parent, described: serde_json::from_str(&line).expect("the first line is JSON") }
+    }
+
+    fn text(&self, key: &str) -> &str {
+        self.described[key].as_str().expect("a text")
+    }
+
+    fn pids(&self) -> Vec<u32> {
+        let pid = |node: &Value| serde_json::from_value(node["pid"].clone()).expect("a pid");
+        self.described["nodes"].as_array().expect("a list").iter().map(pid).collect()
+    }
+
+    fn act(&self, verb: &str, node: &str) -> Value {
+        let finished = run(HIGHWATER, &["dev", verb, node, "--dir", self.text("dir"), "-o", "json"]);
+        serde_json::from_str(&finished.assert_ok(verb).stdout()).expect("JSON")
+    }
+}
+
+impl Drop for ForTest {
+    fn drop(&mut self) {
+        for child in [&mut self.dev, &mut self.parent] {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+}
+
+#[test]
+fn a_cluster_for_a_test_leaves_nothing_behind_when_the_test_is_killed() {
+    let place = tempfile::tempdir().expect("a directory");
+    let mut cluster = ForTest::start(place.path(), "3");
+    assert_eq!(cluster.text("bootstrap").split(',').count(), 3);
+    run(HIGHWATER, &["topic", "create", "orders", "--admin", cluster.text("admin")]).assert_ok("topic create");
+    let mut pids = cluster.pids();
+    assert_eq!(cluster.act("kill", "2"), json!({ "node": 2, "process": "stopped", "pid": pids[1] }));
+    let started = cluster.act("start", "2");
+    assert_eq!((&started["process"], &started["ready"]), (&json!("running"), &json!(true)));
+    pids.push(serde_json::from_value(started["pid"].clone()).expect("a pid"));
+    assert_eq!(cluster.act("pause", "3")["process"], "paused");
+
+    cluster.parent.kill().and_then(|()| cluster.parent.wait()).expect("the parent is killed");
+    assert!(wait_for("dev ends", DEADLINE, || cluster.dev.try_wait().expect("a child")).success());
+    assert!(!pids.into_iter().any(is_running));
+    assert_eq!(std::fs::read_dir(place.path()).expect("a directory").count(), 0);
+}
+
+#[test]
+fn the_next_temporary_cluster_removes_only_the_directory_of_a_killed_one() {
+    let place = tempfile::tempdir().expect("a directory");
+    let (mut killed, idle) = (ForTest::start(place.path(), "2"), ForTest::start(place.path(), "1"));
+    killed.act("pause", "2");
+    idle.act("kill", "1");
+    let last_port = idle.described["nodes"][0]["kafka_port"].as_u64().expect("a port") + 9;
+    assert!(TcpListener::bind(format!("127.0.0.1:{last_port}")).is_err(), "the ports of a dead node stay reserved");
+
+    killed.dev.kill().and_then(|()| killed.dev.wait()).expect("dev is killed");
+    wait_for("its nodes die with it", DEADLINE, || (!killed.pids().into_iter().any(is_running)).then_some(()));
+    assert!(Path::new(killed.text("dir")).exists());
+    let _next = ForTest::start(place.path(), "1");
+    assert_eq!([&killed, &idle].map(|one| Path::new(one.text("dir")).exists()), [false, true]);
+}
+
+#[test]
+fn a_fresh_cluster_keeps_its_port_and_only_a_new_one_forms_at_once() {
+    let cluster = Cluster::start("dev-fresh", 1, &[]);
+    let start = |options: &[&str]| {
+        cluster.dev(&["stop"]).assert_ok("stop");
+        let started = cluster.dev(&[&["--nodes", "1", "--detach", "-o", "json"], options].concat());
+        let described: Value = serde_json::from_str(&started.assert_ok("dev").stdout()).expect("JSON");
+        assert_eq!(described["bootstrap"], cluster.bootstrap());
+        let command = std::fs::read_to_string(format!("/proc/{}/cmdline", described["nodes"][0]["pid"]));
+        command.expect("the node runs").contains("--new-cluster")
+    };
+    assert!(start(&["--fresh"]), "serve gets --new-cluster");
+    assert!(!start(&["--port", "0"]), "a wiped node of this cluster must wait for the calls of others");
+}
+
+#[test]
+fn options_for_tests_are_refused_where_they_cannot_work() {
+    assert_fails_with(&run(HIGHWATER, &["dev", "--temporary", "--detach"]), &["--temporary", "--detach"]);
+    assert_fails_with(&run(HIGHWATER, &["dev", "--temporary", "--dir", "d"]), &["--temporary", "--dir"]);
+    assert_fails_with(&run(HIGHWATER, &["dev", "--parent", "1", "--detach"]), &["--parent", "--detach"]);
+    assert_fails_with(&run(HIGHWATER, &["dev", "--temporary", "--parent", "2147483647"]), &["no such process"]);
 }

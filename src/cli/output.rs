@@ -71,7 +71,7 @@ pub fn json(value: &Value) -> anyhow::Result<()> {
 }
 
 /// Prints one JSON value on one line.
-pub(crate) fn json_line(value: &Value) -> anyhow::Result<()> {
+pub fn json_line(value: &Value) -> anyhow::Result<()> {
     write_line(&escaped_json(value.to_string()))
 }
 

@@ -15,6 +15,8 @@ use tokio::sync::mpsc;
 
 const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 pub const BATCH_DEADLINE: Duration = Duration::from_secs(120);
+/// A failover is over long before this.
+const NOTE_WAIT_AFTER: Duration = Duration::from_secs(5);
 /// Brokers refuse larger batches by default.
 pub const LINE_BYTES_MAX: usize = 1 << 20;
 /// JSON takes up to six bytes for each byte of a record, which may have been compressed in its topic.
@@ -72,7 +74,7 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
         match parsed {
             Ok(None) => {}
             Ok(Some(record)) => {
-                if !producer.send(record).await {
+                if !noting_a_long_wait(producer.send(record)).await {
                     break;
                 }
             }
@@ -82,18 +84,28 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
             }
         }
     }
-    let written = producer.finish().await?;
+    let written = noting_a_long_wait(producer.finish()).await?;
+    let records = highwater_text::words::counted(written, "record");
     match format {
         Format::Json => output::json_line(&json!({"topic": produce.topic, "acked": written}))?,
         Format::Table if produce.acks == Acks::None => {
-            output::note(&format!(
-                "{written} records sent to {}; with --acks 0 no broker confirms them",
-                produce.topic
-            ));
+            output::note(&format!("{records} sent to {}; with --acks 0 no broker confirms them", produce.topic));
         }
-        Format::Table => output::note(&format!("{written} records written to {}", produce.topic)),
+        Format::Table => output::note(&format!("{records} written to {}", produce.topic)),
     }
     refused.map_or(Ok(()), Err)
+}
+
+/// Awaits the producer, and tells the user if the brokers keep it waiting.
+async fn noting_a_long_wait<T>(work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Ok(done) = tokio::time::timeout(NOTE_WAIT_AFTER, &mut work).await {
+        return done;
+    }
+    output::note(&format!(
+        "waiting for the brokers' acks, for up to {BATCH_DEADLINE:?}; `highwater doctor` finds nodes that are down"
+    ));
+    work.await
 }
 
 /// Reads lines on a thread of its own, because a read from a terminal cannot be cancelled.

@@ -215,7 +215,7 @@ async fn identity(metadata: &Metadata, deadline: Option<Duration>) -> anyhow::Re
             Err(error) => error.to_string(),
         };
         if deadline.is_some_and(|deadline| began.elapsed() > deadline) {
-            anyhow::bail!("cannot get a producer id within {:?}: {failure}", began.elapsed());
+            anyhow::bail!("cannot get a producer id within {:.0?}: {failure}", began.elapsed());
         }
         turn += 1;
         metadata.dialer.check()?;
@@ -311,7 +311,7 @@ impl PartitionWriter {
             };
             if self.options.deadline.is_some_and(|deadline| began.elapsed() > deadline) {
                 anyhow::bail!(
-                    "cannot write to partition {} within {:?}: {failure}",
+                    "cannot write to partition {} within {:.0?}: {failure}",
                     self.leader.partition,
                     began.elapsed()
                 );

@@ -23,6 +23,7 @@ use highwater_telemetry::health::Health;
 use highwater_wire::grpc_error;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::sync::broadcast::error::RecvError;
 use uuid::Uuid;
 
 mod bootstrap;
@@ -66,7 +67,7 @@ pub async fn form(
     let mut report = WaitLogger::default();
     let (mut lost, mut failing_since) = (LostFolder::default(), None);
     let (mut ask_again, mut empty_looks) = (AskAgain::default(), 0u32);
-    if config.is_controller && node.cluster.known().is_none() {
+    if config.is_controller && !config.is_new_cluster && node.cluster.known().is_none() {
         wait_for_calls(node).await;
     }
     loop {
@@ -96,10 +97,13 @@ pub async fn form(
                 (lost, ask_again) = (found, AskAgain::default());
             }
         } else {
-            let decision = match bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await {
-                _ if let Some(caller) = node.caller() => Decision::JoinCaller(caller),
-                Ok(()) => decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await),
-                Err(reason) => Decision::Wait(reason),
+            let identified = bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await;
+            let decision = match (node.caller(), identified) {
+                (Some(caller), _) => Decision::JoinCaller(caller),
+                (None, Ok(())) => {
+                    decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await)
+                }
+                (None, Err(reason)) => Decision::Wait(reason),
             };
             match decision {
                 Decision::Conflict(clusters) => return Err(FormationError::TwoClusters(clusters)),
@@ -134,8 +138,21 @@ pub async fn form(
                 }
             }
         }
-        tokio::time::sleep(Duration::from_millis(random::between(LOOK_EVERY_MS))).await;
+        pause(node).await;
     }
+}
+
+/// Waits for the next attempt. Ends early when the cluster's metadata arrives.
+async fn pause(node: &ClusterMember) {
+    let mut updates = node.quorum.subscribe();
+    let arrives = async {
+        while node.quorum.image().cluster_id == ClusterId::default() {
+            if matches!(updates.recv().await, Err(RecvError::Closed)) {
+                std::future::pending::<()>().await;
+            }
+        }
+    };
+    let _arrived_or_not = tokio::time::timeout(Duration::from_millis(random::between(LOOK_EVERY_MS)), arrives).await;
 }
 
 /// Keeps wiped controllers from forming a second cluster beside the brokers of the first. Ends early once a cluster has

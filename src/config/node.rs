@@ -35,6 +35,8 @@ pub struct NodeConfig {
     pub controllers: Vec<(BrokerId, String)>,
     /// The cluster addresses of the initial controllers, if their ids are not known. Then `controllers` is empty.
     pub bootstrap_controllers: Vec<String>,
+    /// Whether the program that started this node has just created all nodes. No earlier cluster can then call it.
+    pub is_new_cluster: bool,
     /// The topics that a broker creates at its start, if they are missing.
     pub topics: BTreeMap<String, DeclaredTopic>,
     /// The passwords of users that the cluster creates once.
@@ -100,6 +102,7 @@ pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfi
         None => Vec::new(),
     };
     NodeConfig {
+        is_new_cluster: false,
         node_id,
         data_dir: PathBuf::from(text("data_dir").unwrap_or_default()),
         log_dirs: findings.keep(log_dirs(text("log_dirs").unwrap_or_default())).unwrap_or_default(),

@@ -229,6 +229,7 @@ mod tests {
             admin_listener: listener,
             controllers: Vec::new(),
             bootstrap_controllers: Vec::new(),
+            is_new_cluster: false,
             topics: Default::default(),
             initial_users: Default::default(),
             kafka: BrokerConfigs { given },

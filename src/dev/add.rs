@@ -4,7 +4,7 @@ use super::{control, free_ports, process};
 use anyhow::{Context, ensure};
 use highwater_cli::dev_cluster::folder::{Folder, dir_option};
 use highwater_cli::dev_cluster::secure;
-use highwater_cli::output;
+use highwater_cli::output::{self, Format};
 use highwater_platform::disk;
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use std::path::Path;
 const NODES_MAX: u16 = 50;
 
 /// Starts the next node, as a broker without a vote. Returns once it is ready.
-pub(crate) async fn add(dir: &Path) -> anyhow::Result<()> {
+pub(crate) async fn add(dir: &Path, format: Format) -> anyhow::Result<()> {
     let (folder, mut file) = Folder::open(dir)?;
     let hint = dir_option(dir);
     let runs = file.ids().any(|node| process::find(&folder, node).is_ok_and(|found| found.is_some()));
@@ -29,6 +29,9 @@ pub(crate) async fn add(dir: &Path) -> anyhow::Result<()> {
     }
     folder.write_node(&file, node)?;
     file.write(&folder.root)?;
-    control::start(dir, node).await?;
+    control::start(dir, node, format).await?;
+    if format == Format::Json {
+        return Ok(());
+    }
     output::line("it gets its share of the replicas while the balancer is on; see `highwater balance status`")
 }

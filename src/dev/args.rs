@@ -1,6 +1,6 @@
 //! The arguments of `highwater dev`.
 
-use super::up::{FolderArgs, StartOptions};
+use super::options::{FolderArgs, StartOptions};
 use super::{add, control, up};
 use clap::{Args, Subcommand};
 use highwater_cli::output::Format;
@@ -14,6 +14,9 @@ use highwater_cli::output::Format;
 /// other nodes, for operators and for followers.
 ///
 /// Ctrl-C stops all nodes. With --detach they run in the background until `highwater dev stop`.
+///
+/// A test starts its own cluster with --port 0 --temporary --parent PID --output json. That prints one line with the
+/// addresses and the directory when all nodes are ready, and leaves nothing behind when the test ends or is killed.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -24,6 +27,7 @@ Examples:
   highwater dev --secure                     with TLS, logins and ACLs
   highwater dev --tiered                     with a directory as the bucket of tiered storage
   highwater dev --nodes 1 --port 19092 --detach
+  highwater dev --port 0 --temporary --parent $$ --output json
   highwater dev --set min.insync.replicas=1 --set log.retention.ms=60000
   highwater dev status
   highwater dev kill 2                       kill node 2 with SIGKILL; its data stays
@@ -68,13 +72,13 @@ enum Command {
 
 pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     match dev.command {
-        None => up::run(dev.up).await,
+        None => up::run(dev.up, format).await,
         Some(Command::Status(folder)) => control::status(&folder.dir, format).await,
-        Some(Command::Stop(folder)) => control::stop(&folder.dir).await,
-        Some(Command::Add(folder)) => add::add(&folder.dir).await,
-        Some(Command::Kill(one)) => control::kill(&one.folder.dir, one.node).await,
-        Some(Command::Pause(one)) => control::pause(&one.folder.dir, one.node).await,
-        Some(Command::Resume(one)) => control::resume(&one.folder.dir, one.node),
-        Some(Command::Start(one)) => control::start(&one.folder.dir, one.node).await,
+        Some(Command::Stop(folder)) => control::stop(&folder.dir, format).await,
+        Some(Command::Add(folder)) => add::add(&folder.dir, format).await,
+        Some(Command::Kill(one)) => control::kill(&one.folder.dir, one.node, format).await,
+        Some(Command::Pause(one)) => control::pause(&one.folder.dir, one.node, format).await,
+        Some(Command::Resume(one)) => control::resume(&one.folder.dir, one.node, format),
+        Some(Command::Start(one)) => control::start(&one.folder.dir, one.node, format).await,
     }
 }

@@ -1,9 +1,9 @@
 //! Commands for the nodes of an existing dev cluster.
 
-use super::free_ports;
-use super::process::{self, NodeProcess, RunState};
+use super::process::{self, Launch, NodeProcess};
 use super::ready::{self, Outcome};
 use super::stop::stop_nodes;
+use super::{free_ports, temporary};
 use anyhow::Context;
 use highwater_cli::cluster_access::ClusterAccess;
 use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder, Ports, dir_option};
@@ -11,6 +11,7 @@ use highwater_cli::output::{self, Format, Table, or_dash};
 use highwater_cli::{cells, cluster};
 use highwater_platform::disk;
 use highwater_proto::admin::{DescribeClusterResponse, Node};
+use highwater_text::words::counted;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -39,49 +40,49 @@ fn running(folder: &Folder, node: u16, dir: &Path) -> anyhow::Result<NodeProcess
         .with_context(|| format!("node {node} does not run; start it: highwater dev start {node}{}", dir_option(dir)))
 }
 
-pub(crate) async fn kill(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn kill(dir: &Path, node: u16, format: Format) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::KILL)?;
     anyhow::ensure!(found.gone(KILL_DEADLINE).await, "node {node} did not end after SIGKILL; its disk may hang");
-    output::line(format!(
-        "killed node {node} (pid {}); start it again: highwater dev start {node}{}",
-        found.pid.as_raw_nonzero(),
-        dir_option(dir)
-    ))
+    let text = format!("killed node {node} (pid {}); start it again: highwater dev start {node}", found.pid());
+    report(format, json!({ "node": node, "process": "stopped", "pid": found.pid() }), text + &dir_option(dir))
 }
 
-pub(crate) async fn pause(dir: &Path, node: u16) -> anyhow::Result<()> {
+/// Prints the result of a command in the chosen form.
+fn report(format: Format, value: Value, text: String) -> anyhow::Result<()> {
+    if format == Format::Json { output::json(&value) } else { output::line(text) }
+}
+
+pub(crate) async fn pause(dir: &Path, node: u16, format: Format) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::STOP)?;
     // Wait until the kernel shows the node as paused, so that a `status` right after this command does too.
     let until = Instant::now() + Duration::from_secs(1);
-    while found.state() != RunState::Paused && Instant::now() < until {
+    while !found.is_paused() && Instant::now() < until {
         sleep(Duration::from_millis(5)).await;
     }
-    output::line(format!(
-        "paused node {node} (pid {}); continue it: highwater dev resume {node}{}",
-        found.pid.as_raw_nonzero(),
-        dir_option(dir)
-    ))
+    let text = format!("paused node {node} (pid {}); continue it: highwater dev resume {node}", found.pid());
+    report(format, json!({ "node": node, "process": "paused", "pid": found.pid() }), text + &dir_option(dir))
 }
 
-pub(crate) fn resume(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) fn resume(dir: &Path, node: u16, format: Format) -> anyhow::Result<()> {
     let (folder, _) = open(dir, node)?;
     let found = running(&folder, node, dir)?;
     found.signal(Signal::CONT)?;
-    output::line(format!("resumed node {node} (pid {})", found.pid.as_raw_nonzero()))
+    let text = format!("resumed node {node} (pid {})", found.pid());
+    report(format, json!({ "node": node, "process": "running", "pid": found.pid() }), text)
 }
 
-pub(crate) async fn start(dir: &Path, node: u16) -> anyhow::Result<()> {
+pub(crate) async fn start(dir: &Path, node: u16, format: Format) -> anyhow::Result<()> {
     let (folder, file) = open(dir, node)?;
     if let Some(found) = process::find(&folder, node)? {
-        let hint = match found.state() {
-            RunState::Running => String::new(),
-            RunState::Paused => format!(", but is paused; continue it: highwater dev resume {node}{}", dir_option(dir)),
+        let hint = match found.is_paused() {
+            false => String::new(),
+            true => format!(", but is paused; continue it: highwater dev resume {node}{}", dir_option(dir)),
         };
-        anyhow::bail!("node {node} runs already (pid {}){hint}", found.pid.as_raw_nonzero());
+        anyhow::bail!("node {node} runs already (pid {}){hint}", found.pid());
     }
     free_ports::wait(&file, node).await?;
     if has_foreground_dev(&folder)? {
@@ -89,19 +90,22 @@ pub(crate) async fn start(dir: &Path, node: u16) -> anyhow::Result<()> {
         disk::write_atomic(&note, b"").with_context(|| note.display().to_string())?;
         await_gone(&note, "the running `highwater dev` did not start the node in time").await?;
     } else {
-        process::spawn(&folder, node, None)?;
+        process::spawn(&folder, node, Launch::default())?;
     }
     let quorum = controllers_running(&folder, &file)? > usize::from(file.controllers() / 2);
     let deadline = if quorum { START_DEADLINE } else { Duration::ZERO };
     let outcome = ready::wait(&folder, &file, [node], deadline, |_| ()).await?;
     let kafka = format!("127.0.0.1:{}", file.ports(node).kafka);
-    output::line(match outcome {
+    let pid = process::find(&folder, node)?.map(|found| found.pid());
+    let value = json!({ "node": node, "process": "running", "pid": pid, "ready": outcome == Outcome::Ready });
+    let text = match outcome {
         Outcome::Ready => format!("node {node} is ready at {kafka}"),
         Outcome::NotYet(_) if quorum => {
             format!("node {node} runs, but is not ready after {START_DEADLINE:?}; see {}", folder.log(node).display())
         }
         Outcome::NotYet(_) => format!("node {node} runs, but is not ready before a majority of the controllers runs"),
-    })
+    };
+    report(format, value, text)
 }
 
 fn controllers_running(folder: &Folder, file: &ClusterFile) -> anyhow::Result<usize> {
@@ -129,7 +133,7 @@ async fn await_gone(note: &Path, otherwise: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(crate) async fn stop(dir: &Path) -> anyhow::Result<()> {
+pub(crate) async fn stop(dir: &Path, format: Format) -> anyhow::Result<()> {
     let (folder, file) = Folder::open(dir)?;
     if has_foreground_dev(&folder)? {
         // The foreground `dev` ends when it sees the note. The nodes are stopped here, even if it does not react.
@@ -142,10 +146,12 @@ pub(crate) async fn stop(dir: &Path) -> anyhow::Result<()> {
         sleep(Duration::from_millis(20)).await;
     }
     folder::clear(&folder.stop_wanted())?;
-    output::line(match stopped {
+    let text = match stopped {
+        _ if temporary::is_temporary(&folder) => format!("stopped the temporary cluster in {}", dir.display()),
         0 => format!("no node of {} runs", dir.display()),
-        count => format!("stopped {count} nodes; their data stays in {}", dir.display()),
-    })
+        count => format!("stopped {}; the data stays in {}", counted(count as u64, "node"), dir.display()),
+    };
+    report(format, json!({ "stopped": stopped }), text)
 }
 
 /// One node as `status` shows it.
@@ -175,12 +181,12 @@ pub(crate) async fn status(dir: &Path, format: Format) -> anyhow::Result<()> {
         .zip(&found)
         .map(|(node, found)| Line {
             node,
-            state: match found.as_ref().map(NodeProcess::state) {
+            state: match found.as_ref().map(NodeProcess::is_paused) {
                 None => "stopped",
-                Some(RunState::Running) => "running",
-                Some(RunState::Paused) => "paused",
+                Some(false) => "running",
+                Some(true) => "paused",
             },
-            pid: found.as_ref().map(|found| found.pid.as_raw_nonzero().get()),
+            pid: found.as_ref().map(NodeProcess::pid),
             ports: file.ports(node),
             described: find(node).cloned(),
             in_cluster: described.as_ref().zip(find(node)).map(|(cluster, node)| cluster::status::state(cluster, node)),

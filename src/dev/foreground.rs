@@ -1,6 +1,6 @@
 //! The work of a foreground `highwater dev` between start and stop: it watches over the nodes, which are its children.
 
-use super::process;
+use super::process::{self, Launch};
 use highwater_cli::dev_cluster::folder::{self, ClusterFile, Folder};
 use highwater_cli::output;
 use highwater_platform::disk;
@@ -65,7 +65,8 @@ pub(crate) async fn supervise(
             }
             if process::find(folder, node)?.is_none() {
                 let again = if disk::exists(&folder.log(node)) { " again" } else { "" };
-                children.add(node, process::spawn(folder, node, Some(std::process::id()))?);
+                let launch = Launch { dies_with_caller: true, is_new_cluster: false };
+                children.add(node, process::spawn(folder, node, launch)?);
                 output::note(&format!("{} node {node} starts{again}", output::time_of_day()));
             }
             // Remove the note after the start, because the command that wrote it waits for its removal.

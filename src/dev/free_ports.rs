@@ -1,12 +1,42 @@
-//! Checks that the ports of nodes are free, before the nodes start.
+//! Chooses free ports for the nodes, or checks that theirs are free, before the nodes start.
 
-use highwater_cli::dev_cluster::folder::ClusterFile;
+use highwater_cli::dev_cluster::folder::{ClusterFile, STRIDE};
 use highwater_cli::security::plan::Port;
-use highwater_platform::network;
+use highwater_platform::network::{self, TcpListener};
+use highwater_platform::random;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const PORTS_DEADLINE: Duration = Duration::from_secs(2);
+/// Chosen ports begin here. They stay below 32768, because the kernel gives higher ones to outgoing connections, which
+/// could take the port of a node that is down.
+const FIRST_CHOICE: u16 = 10_000;
+/// The distance between two choices. It leaves room for `dev add`.
+const CHOICE_DISTANCE: u16 = 5 * STRIDE;
+const CHOICES: u16 = 170;
+
+/// Gives the cluster free ports. No other `dev` chooses them until the returned listeners are dropped, even while a node
+/// is down.
+pub(crate) async fn choose(file: &mut ClusterFile) -> anyhow::Result<Vec<TcpListener>> {
+    // A random choice keeps the clients of an earlier test from finding this cluster.
+    let start = u16::try_from(random::between(0..CHOICES.into()))?;
+    for choice in (start..CHOICES).chain(0..start) {
+        file.port = FIRST_CHOICE + choice * CHOICE_DISTANCE;
+        if let Some(reserved) = reserve(file).await {
+            return Ok(reserved);
+        }
+    }
+    anyhow::bail!("no free ports were found from {FIRST_CHOICE} on; stop some clusters, or name a port with --port")
+}
+
+/// Listens on the last port of each node's ten, which no node uses, and then checks the others.
+async fn reserve(file: &ClusterFile) -> Option<Vec<TcpListener>> {
+    let mut reserved = Vec::new();
+    for node in file.ids() {
+        reserved.push(network::listen(&format!("127.0.0.1:{}", file.ports(node).kafka + STRIDE - 1)).await.ok()?);
+    }
+    check(file, file.ids()).await.ok().map(|()| reserved)
+}
 
 /// Checks that the nodes' ports are free. The error names the first port that is taken, and the node that needs it.
 pub(crate) async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u16>) -> anyhow::Result<()> {
@@ -17,7 +47,8 @@ pub(crate) async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u1
             if let Err(error) = network::listen(&format!("127.0.0.1:{port}")).await {
                 anyhow::bail!(
                     "port {port}, which node {node} needs ({purpose}), cannot be used: {error}. \
-                     Stop the program that uses it, or give another --port (with --fresh, or another --dir)"
+                     Stop the program that uses it, or give another --port (with --fresh, or another --dir); \
+                     --port 0 chooses free ports"
                 );
             }
         }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const LOG_LINES: usize = 40;
-const POLL: Duration = Duration::from_millis(100);
+/// The pauses between two probes grow with the wait, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -26,7 +28,7 @@ pub(crate) async fn wait(
     mut tell: impl FnMut(u16),
 ) -> anyhow::Result<Outcome> {
     let access = ClusterAccess::of_dev(&folder.root, file)?;
-    let until = Instant::now() + deadline;
+    let began = Instant::now();
     let mut waiting: BTreeSet<u16> = nodes.into_iter().collect();
     loop {
         for node in waiting.clone() {
@@ -46,9 +48,9 @@ pub(crate) async fn wait(
         if waiting.is_empty() {
             return Ok(Outcome::Ready);
         }
-        if Instant::now() >= until {
+        if began.elapsed() >= deadline {
             return Ok(Outcome::NotYet(waiting));
         }
-        sleep(POLL).await;
+        sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Stops the nodes of a dev cluster.
 
-use super::process::{self, NodeProcess, RunState};
+use super::process::{self, NodeProcess};
 use highwater_cli::dev_cluster::folder::{ClusterFile, Folder};
 use rustix::process::Signal;
 use std::future::Future;
@@ -26,9 +26,8 @@ pub(crate) async fn stop_nodes(
     }
     for (_, found) in &running {
         found.signal(Signal::TERM)?;
-        if found.state() == RunState::Paused {
-            found.signal(Signal::CONT)?;
-        }
+        // A paused node handles the signal only once it runs again.
+        found.signal(Signal::CONT)?;
     }
     let count = running.len();
     let until = Instant::now() + STOP_DEADLINE;
@@ -53,16 +52,26 @@ pub(crate) async fn stop_nodes(
         () = all_gone => {}
         () = hurry => {}
     }
+    kill_nodes(folder, file, |node| tell(&format!("node {node} did not stop, so it is killed"))).await?;
+    Ok(count)
+}
+
+/// Sends SIGKILL to all running nodes, reports each, and waits until they have ended.
+pub(crate) async fn kill_nodes(folder: &Folder, file: &ClusterFile, tell: impl Fn(u16)) -> anyhow::Result<()> {
+    let mut killed = Vec::new();
     for node in file.ids() {
         if let Some(found) = process::find(folder, node)? {
-            tell(&format!("node {node} did not stop, so it is killed"));
+            tell(node);
             found.signal(Signal::KILL)?;
-            anyhow::ensure!(
-                found.gone(Duration::from_secs(5)).await,
-                "node {node} (pid {}) did not end after SIGKILL; its disk may hang",
-                found.pid.as_raw_nonzero()
-            );
+            killed.push((node, found));
         }
     }
-    Ok(count)
+    for (node, found) in killed {
+        anyhow::ensure!(
+            found.gone(Duration::from_secs(5)).await,
+            "node {node} (pid {}) did not end after SIGKILL; its disk may hang",
+            found.pid()
+        );
+    }
+    Ok(())
 }

@@ -8,8 +8,9 @@ use highwater_config::findings::Severity;
 use highwater_config::general::{DATA_THREADS, DATA_THREADS_MAX};
 use highwater_config::node::NodeConfig;
 use highwater_config::sources::Loaded;
+use highwater_platform::process;
 use highwater_telemetry::health::Health;
-use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
+use rustix::process::Pid;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -51,8 +52,11 @@ pub(crate) struct Serve {
     #[arg(long, env = "HIGHWATER_LOG_FORMAT", value_name = "FORMAT", default_value = "text", ignore_case = true)]
     log_format: log_output::LogFormat,
     /// End when this process ends, which must be the parent. `highwater dev` uses this in the foreground
-    #[arg(long, hide = true, value_name = "PID")]
+    #[arg(long, hide = true, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..))]
     parent: Option<i32>,
+    /// Form the cluster without waiting for calls of an earlier one. `highwater dev` uses this for new directories
+    #[arg(long, hide = true)]
+    new_cluster: bool,
     /// Print this line on standard output once the node is ready. The image uses this for Testcontainers
     #[arg(long, hide = true, value_name = "TEXT")]
     ready_line: Option<String>,
@@ -70,14 +74,9 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
         logging::error!("{message}");
         return ExitCode::from(EXIT_CONFIGURATION);
     }
-    if let Some(parent) = serve.parent {
-        // The kernel sends SIGKILL, which ends a paused or hanging node too. The parent may have died before this was
-        // set, so check it afterwards.
-        let armed = set_parent_process_death_signal(Some(Signal::KILL)).is_ok();
-        if !armed || getppid() != Pid::from_raw(parent) {
-            logging::error!("the process of --parent has ended, so this node does not start");
-            return ExitCode::FAILURE;
-        }
+    if serve.parent.and_then(Pid::from_raw).is_some_and(|parent| !process::die_with_parent(parent)) {
+        logging::error!("the process of --parent has ended, so this node does not start");
+        return ExitCode::FAILURE;
     }
     let Some(config) = configuration(&serve) else { return ExitCode::from(EXIT_CONFIGURATION) };
     let workers = match config.kafka.get(DATA_THREADS) {
@@ -138,7 +137,7 @@ fn configuration(serve: &Serve) -> Option<NodeConfig> {
     findings.of(Severity::Note).for_each(|text| logging::info!("{text}"));
     findings.of(Severity::Warning).for_each(|text| logging::warn!("{text}"));
     findings.of(Severity::Error).for_each(|text| logging::error!("{text}"));
-    config.filter(|_| !findings.has_errors())
+    config.filter(|_| !findings.has_errors()).map(|config| NodeConfig { is_new_cluster: serve.new_cluster, ..config })
 }
 
 /// Resolves at the first SIGTERM or SIGINT. From then on, the next one ends the process at once.

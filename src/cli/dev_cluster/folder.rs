@@ -18,7 +18,7 @@ pub const BUCKET: &str = "bucket";
 const ENCRYPTION_KEY: &str = "the key of highwater dev";
 const CLUSTER_FILE: &str = "cluster.json";
 /// Distance between the Kafka ports of two nodes.
-const STRIDE: u16 = 10;
+pub const STRIDE: u16 = 10;
 /// More voters cost latency but survive more failures; five survive two.
 const CONTROLLERS_MAX: u16 = 5;
 

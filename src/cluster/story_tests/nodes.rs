@@ -109,6 +109,7 @@ impl Cluster {
             admin_listener: listener("admin", "127.0.0.1:1".into()),
             controllers: self.controllers.clone(),
             bootstrap_controllers: Vec::new(),
+            is_new_cluster: false,
             topics: Default::default(),
             initial_users: Default::default(),
             kafka: BrokerConfigs::default(),

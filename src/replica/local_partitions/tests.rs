@@ -124,6 +124,7 @@ fn hosted_over(
         admin_listener: listener,
         controllers: Vec::new(),
         bootstrap_controllers: Vec::new(),
+        is_new_cluster: false,
         topics: Default::default(),
         initial_users: Default::default(),
         kafka: Default::default(),
