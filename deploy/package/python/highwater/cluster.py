@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 import time
@@ -67,7 +68,10 @@ class Cluster:
 
     def start(self, node: int) -> None:
         """Starts a killed node. Waits until it is ready, unless too few nodes run to form a majority."""
-        self.run("dev", "start", str(node))
+        is_ready = self.run_json("dev", "start", str(node))["ready"]
+        # Only a node that is down excuses this one.
+        if not is_ready and set(self._process_states().values()) == {"running"}:
+            raise HighwaterError(f"node {node} runs, but has not become ready; its log may say why")
 
     def pause(self, node: int) -> None:
         """Suspends a node with SIGSTOP. It keeps its connections and responds to nothing, like a host that hangs."""
@@ -81,7 +85,7 @@ class Cluster:
 
     def heal(self, *, timeout: float = TIMEOUT_S) -> None:
         """Resumes all paused nodes, starts all killed ones, and waits until all replicas are in sync."""
-        states = {node["node"]: node["process"] for node in self.run_json("dev", "status")["nodes"]}
+        states = self._process_states()
         # A starting node waits for a majority, so the paused nodes go first.
         for wanted, remedy in (("paused", self.resume), ("stopped", self.start)):
             for node, state in states.items():
@@ -167,6 +171,8 @@ class Cluster:
     def close(self) -> None:
         """Ends all nodes and removes their directory. A second call does nothing."""
         dev_process.stop(self._process)
+        # The directory is still there only if `dev` was killed.
+        shutil.rmtree(self.dir, ignore_errors=True)
 
     def __enter__(self) -> Cluster:  # noqa: PYI034 (Python 3.9 has no Self)
         return self
@@ -182,6 +188,9 @@ class Cluster:
 
     def __repr__(self) -> str:
         return f"<highwater.Cluster at {self.bootstrap}>"
+
+    def _process_states(self) -> dict[int, str]:
+        return {node["node"]: node["process"] for node in self.run_json("dev", "status")["nodes"]}
 
     def _partitions(self, topic: str) -> list[dict[str, Any]]:
         partitions: list[dict[str, Any]] = self.run_json("topic", "describe", topic)["partitions"]
