@@ -1,0 +1,48 @@
+//! Highwater on a laptop: the README's way in from the wheel, and a cluster inside the tests of four languages.
+//!
+//! The script `run` beside this file does the work, so that it also runs without cargo.
+
+use crate::support::ports::Ports;
+use crate::support::{HIGHWATER, have, run};
+
+fn check(what: &str, more: &[&str]) {
+    let mut arguments = vec![what, HIGHWATER, env!("CARGO_TARGET_TMPDIR")];
+    arguments.extend(more);
+    run(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/laptop/run"), &arguments).assert_ok(what);
+}
+
+#[test]
+fn a_newcomer_gets_from_the_wheel_to_a_killed_node_and_back() {
+    if have("python3", &["-c", "import ensurepip"]) {
+        let ports = Ports::reserve();
+        check("readme", &[&ports.first.to_string()]);
+    }
+}
+
+#[test]
+fn the_pytest_fixture_of_the_wheel_passes_its_tests_and_the_example() {
+    if have("python3", &["-m", "pip", "--version"]) {
+        check("pytest", &[]);
+    }
+}
+
+#[test]
+fn the_junit_example_survives_a_failover() {
+    if have("javac", &["-version"]) && have("mvn", &["-version"]) {
+        check("junit", &[]);
+    }
+}
+
+#[test]
+fn the_go_example_survives_a_failover() {
+    if have("go", &["version"]) {
+        check("go", &[]);
+    }
+}
+
+#[test]
+fn the_node_example_survives_a_failover() {
+    if have("npm", &["--version"]) {
+        check("node", &[]);
+    }
+}
