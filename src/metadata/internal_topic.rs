@@ -49,14 +49,14 @@ impl TopicCreator {
     }
 }
 
-/// Returns the topic to create; `None` while too few brokers are alive to hold all replicas at once. Fenced brokers
-/// count for the replication factor, so that a cluster that is starting does not create the topic with fewer replicas.
+/// Returns the topic to create; `None` until enough brokers are alive for a majority of the replicas. Fenced brokers
+/// count for the replication factor, so that the topic does not get fewer replicas while a broker is down.
 fn topic_to_create(image: &Image, topic: &InternalTopic) -> Option<TopicIntent> {
     let registered = image.brokers.values().filter(|broker| !broker.draining).count();
     let registered = i16::try_from(registered).unwrap_or(i16::MAX);
     let active = image.brokers.values().filter(|broker| broker.takes_replicas()).count();
     let replication_factor = registered.min(topic.replication_factor);
-    if replication_factor == 0 || active < usize::from(replication_factor.unsigned_abs()) {
+    if replication_factor == 0 || active <= usize::from(replication_factor.unsigned_abs()) / 2 {
         return None;
     }
     let configs = [(CLEANUP_POLICY.name(), "compact".to_string()), (COMPRESSION_TYPE.name(), "producer".to_string())];
@@ -127,7 +127,8 @@ mod tests {
         assert_eq!(factor(&[]), None);
         assert_eq!(factor(&[false]), Some(1));
         assert_eq!(factor(&[false, true]), None);
-        assert_eq!(factor(&[false, false, true]), None);
+        assert_eq!(factor(&[false, true, true]), None);
+        assert_eq!(factor(&[false, false, true]), Some(3), "the first group must not wait for a dead broker");
         assert_eq!(factor(&[false, false, false]), Some(3));
         assert_eq!(factor(&[false, false, false, true]), Some(3));
     }

@@ -24,7 +24,6 @@ test("no order is lost when the leader dies", { timeout: 120_000 }, async (t) =>
   const { leader } = topics[0].partitions[0];
   await cluster.control("kill", leader);
   await producer.send({ topic: "orders", messages: [{ value: "a lamp" }] });
-  await cluster.control("start", leader);
 
   await consumer.connect();
   await consumer.subscribe({ topics: ["orders"], fromBeginning: true });
