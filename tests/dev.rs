@@ -158,6 +158,10 @@ fn a_cluster_for_a_test_leaves_nothing_behind_when_the_test_is_killed() {
     run(HIGHWATER, &["topic", "create", "orders", "--admin", cluster.text("admin")]).assert_ok("topic create");
     let mut pids = cluster.pids();
     assert_eq!(cluster.act("kill", "2"), json!({ "node": 2, "process": "stopped", "pid": pids[1] }));
+    // The first group of a cluster needs the offsets topic, which must not wait for the dead node.
+    let consume = ["60", HIGHWATER, "consume", "orders", "--group", "first", "--until-end"];
+    let addresses = ["--admin", cluster.text("admin"), "--bootstrap", cluster.text("bootstrap")];
+    run("timeout", &[&consume[..], &addresses].concat()).assert_ok("the first group");
     let started = cluster.act("start", "2");
     assert_eq!((&started["process"], &started["ready"]), (&json!("running"), &json!(true)));
     pids.push(serde_json::from_value(started["pid"].clone()).expect("a pid"));
@@ -165,7 +169,7 @@ fn a_cluster_for_a_test_leaves_nothing_behind_when_the_test_is_killed() {
 
     cluster.parent.kill().and_then(|()| cluster.parent.wait()).expect("the parent is killed");
     assert!(wait_for("dev ends", DEADLINE, || cluster.dev.try_wait().expect("a child")).success());
-    assert!(!pids.into_iter().any(is_running));
+    assert!(!pids.iter().any(|pid| Path::new(&format!("/proc/{pid}")).exists()), "not even a zombie is left");
     assert_eq!(std::fs::read_dir(place.path()).expect("a directory").count(), 0);
 }
 

@@ -9,6 +9,7 @@ use highwater_proto::admin::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
 };
+use highwater_text::words::counted;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -124,10 +125,11 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
                     output::json(&json::with(&created, json!({ "name": name, "validate_only": validate_only })))
                 }
                 Format::Table => output::line(format!(
-                    "{} topic {name}: {} partitions with {} replicas each",
+                    "{} topic {name}: {} with {}{}",
                     if validate_only { "could create" } else { "created" },
-                    created.partitions,
-                    created.replication_factor
+                    counted(created.partitions.unsigned_abs().into(), "partition"),
+                    counted(created.replication_factor.unsigned_abs().into(), "replica"),
+                    if created.partitions == 1 { "" } else { " each" }
                 )),
             }
         }

@@ -24,6 +24,15 @@ impl Children {
         self.by_node.insert(node, child);
     }
 
+    /// Waits for all children, which must have ended or been killed. Otherwise they would stay as zombies in a container
+    /// without an init.
+    pub(crate) fn reap(self) {
+        for mut child in self.by_node.into_values() {
+            // The status of a node that was told to end is of no interest.
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+
     /// Returns the nodes that have ended since the last call, with their exit status.
     fn ended(&mut self) -> Vec<(u16, String)> {
         let ended: Vec<(u16, String)> = self

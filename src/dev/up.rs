@@ -108,7 +108,7 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
     match ready {
         Some(Ok(Outcome::Ready)) => {}
         other => {
-            end_nodes(folder, &file, wanted, stop).await?;
+            end_nodes(folder, &file, children, wanted, stop).await?;
             return match other {
                 None => Ok(()),
                 Some(Err(error)) => Err(error),
@@ -138,7 +138,7 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
         () = stop.next() => Ok(()),
         supervised = supervise(folder, &file, &mut children, &hint) => supervised,
     };
-    end_nodes(folder, &folder.latest(&file), wanted, stop).await?;
+    end_nodes(folder, &folder.latest(&file), children, wanted, stop).await?;
     folder::clear(&folder.stop_wanted())?;
     drop(lock);
     ended
@@ -148,14 +148,18 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
 async fn end_nodes(
     folder: &Folder,
     file: &ClusterFile,
+    children: Children,
     wanted: &StartOptions,
     stop: &mut StopRequests,
 ) -> anyhow::Result<()> {
     if wanted.temporary {
-        return kill_nodes(folder, file, |_| ()).await;
+        kill_nodes(folder, file, |_| ()).await?;
+    } else {
+        output::note("\nstopping all nodes; Ctrl-C again kills them");
+        stop_nodes(folder, file, output::note, stop.signals.next()).await?;
     }
-    output::note("\nstopping all nodes; Ctrl-C again kills them");
-    stop_nodes(folder, file, output::note, stop.signals.next()).await.map(drop)
+    children.reap();
+    Ok(())
 }
 
 /// Takes the folder's lock. It tries for a moment, because commands that check the lock hold it briefly.

@@ -50,7 +50,7 @@ impl FileReport {
 }
 
 pub(super) const REPAIR: &str = "if another replica is in sync, the node repairs the records from it; \
-     see \"Damaged partitions\" in docs/operations.md, and test this disk";
+     see docs/operate/damaged-partitions.md, and test this disk";
 pub(super) const COPY_AGAIN: &str = "if another replica is in sync, stop the node, move the partition's folder away \
      and start the node: it copies the partition again";
 pub(super) const REMOVE_INDEXES: &str =

@@ -243,7 +243,7 @@ pub fn warn_of_open_ports(config: &NodeConfig) {
             cluster = config.cluster_listener.bind,
             replica = config.replica_listener.bind,
             "the ports for other nodes are open: anybody who reaches them can read and change all data without a \
-             login; bring tls.between_nodes to require, as docs/operations.md describes"
+             login; bring tls.between_nodes to require, as docs/operate/secure.md describes"
         );
     }
     for listener in &config.kafka_listeners {

@@ -1,4 +1,4 @@
-//! Follows "Securing a running cluster" of `docs/operations.md`, while producers write.
+//! Follows `docs/operate/secure.md`, while producers write.
 
 use super::helpers::*;
 use crate::security::fixture::*;
