@@ -5,6 +5,8 @@
 
 mod from_kafka;
 mod reader;
+mod reference;
+mod tutorial;
 
 use crate::support::{LONG_SESSION_MS, have};
 use highwater::wire::apis;

@@ -7,4 +7,5 @@ module.exports = [
   // These tests hand functions to the browser.
   { files: ["tests/clients/browser/**"], languageOptions: { globals: browser } },
   { files: ["src/**"], languageOptions: { sourceType: "module", globals: browser } },
+  { files: ["docs/examples/**"], languageOptions: { sourceType: "module", globals: node } },
 ];
