@@ -1,6 +1,5 @@
 //! This process with its memory, CPU time and stop, and other processes of the machine.
 
-use super::disk;
 use super::os::{Os, OsCalls};
 pub use super::os::{RunState, Usage};
 use super::simulated::{self, if_simulated};
@@ -19,7 +18,7 @@ pub fn usage() -> io::Result<Usage> {
 
 /// Returns the limit on open files and sockets that is in force; `None` if there is none.
 pub fn open_files_limit() -> Option<u64> {
-    if_simulated!(|_| disk::raise_open_files_limit().ok());
+    if_simulated!(|_| super::disk::raise_open_files_limit().ok());
     rustix::process::getrlimit(rustix::process::Resource::Nofile).current
 }
 
