@@ -167,7 +167,7 @@ fn a_cluster_for_a_test_leaves_nothing_behind_when_the_test_is_killed() {
     pids.push(serde_json::from_value(started["pid"].clone()).expect("a pid"));
     assert_eq!(cluster.act("pause", "3")["process"], "paused");
 
-    cluster.parent.kill().and_then(|()| cluster.parent.wait()).expect("the parent is killed");
+    cluster.parent.kill().expect("the parent is killed, and stays as a zombie");
     assert!(wait_for("dev ends", DEADLINE, || cluster.dev.try_wait().expect("a child")).success());
     assert!(!pids.iter().any(|pid| Path::new(&format!("/proc/{pid}")).exists()), "not even a zombie is left");
     assert_eq!(std::fs::read_dir(place.path()).expect("a directory").count(), 0);
@@ -184,9 +184,11 @@ fn the_next_temporary_cluster_removes_only_the_directory_of_a_killed_one() {
 
     killed.dev.kill().and_then(|()| killed.dev.wait()).expect("dev is killed");
     wait_for("its nodes die with it", DEADLINE, || (!killed.pids().into_iter().any(is_running)).then_some(()));
-    assert!(Path::new(killed.text("dir")).exists());
+    let saved = format!("{}-saved", killed.text("dir"));
+    run("cp", &["-a", killed.text("dir"), &saved]).assert_ok("the directory is still there");
     let _next = ForTest::start(place.path(), "1");
     assert_eq!([&killed, &idle].map(|one| Path::new(one.text("dir")).exists()), [false, true]);
+    assert!(Path::new(&saved).exists(), "a copy under another name stays");
 }
 
 #[test]
@@ -202,6 +204,16 @@ fn a_fresh_cluster_keeps_its_port_and_only_a_new_one_forms_at_once() {
     };
     assert!(start(&["--fresh"]), "serve gets --new-cluster");
     assert!(!start(&["--port", "0"]), "a wiped node of this cluster must wait for the calls of others");
+}
+
+#[test]
+fn a_refused_start_removes_nothing() {
+    let cluster = Cluster::start("dev-refused,fresh", 1, &[]);
+    cluster.dev(&["stop"]).assert_ok("stop");
+    std::fs::create_dir_all(cluster.dir.join("security/mine")).expect("a directory");
+    assert_fails_with(&cluster.dev(&["--nodes", "1", "--detach", "--fresh", "--secure"]), &["is not empty"]);
+    assert_fails_with(&cluster.dev(&["--nodes", "1", "--detach", "--fresh", "--disks", "1"]), &["commas"]);
+    assert!(cluster.node_dir(1).join("data").exists());
 }
 
 #[test]

@@ -97,7 +97,10 @@ pub(crate) async fn start(dir: &Path, node: u16, format: Format) -> anyhow::Resu
     let outcome = ready::wait(&folder, &file, [node], deadline, |_| ()).await?;
     let kafka = format!("127.0.0.1:{}", file.ports(node).kafka);
     let pid = process::find(&folder, node)?.map(|found| found.pid());
-    let value = json!({ "node": node, "process": "running", "pid": pid, "ready": outcome == Outcome::Ready });
+    let value = json!({
+        "node": node, "process": "running", "pid": pid, "ready": outcome == Outcome::Ready,
+        "kafka_port": file.ports(node).kafka, "admin_port": file.ports(node).admin,
+    });
     let text = match outcome {
         Outcome::Ready => format!("node {node} is ready at {kafka}"),
         Outcome::NotYet(_) if quorum => {

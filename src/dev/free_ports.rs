@@ -4,6 +4,7 @@ use highwater_cli::dev_cluster::folder::{ClusterFile, STRIDE};
 use highwater_cli::security::plan::Port;
 use highwater_platform::network::{self, TcpListener};
 use highwater_platform::random;
+use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -44,7 +45,7 @@ pub(crate) async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u1
         let ports = file.ports(node);
         let ssl = file.secure.then_some(("client certificates", ports.kafka.saturating_add(Port::Ssl as u16)));
         for (purpose, port) in ports.named().into_iter().chain(ssl) {
-            if let Err(error) = network::listen(&format!("127.0.0.1:{port}")).await {
+            if let Err(error) = try_port(port).await {
                 anyhow::bail!(
                     "port {port}, which node {node} needs ({purpose}), cannot be used: {error}. \
                      Stop the program that uses it, or give another --port (with --fresh, or another --dir); \
@@ -54,6 +55,15 @@ pub(crate) async fn check(file: &ClusterFile, nodes: impl IntoIterator<Item = u1
         }
     }
     Ok(())
+}
+
+async fn try_port(port: u16) -> io::Result<()> {
+    let address = format!("127.0.0.1:{port}");
+    // macOS lets a program listen on loopback beside one that listens on all addresses, and so take its clients.
+    if cfg!(target_os = "macos") && network::dial(&address, PORTS_DEADLINE).await.is_ok() {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+    network::listen(&address).await.map(drop)
 }
 
 /// Waits until a killed node's ports are free. They are released when its last thread has ended, a moment after the

@@ -4,8 +4,8 @@
 //! the child, and Java, Go and Python start children from any thread.
 
 use anyhow::Context;
-use rustix::io::Errno;
-use rustix::process::{Pid, getppid, test_kill_process};
+use highwater_platform::process::{OtherProcess, RunState};
+use rustix::process::{Pid, getppid};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -25,9 +25,12 @@ impl Parent {
         })
     }
 
-    /// A process that has ended keeps its pid until somebody waits for it. Its children get a new parent at once.
+    /// The children of a process get a new parent when it ends, which is cheaper to check than its state.
     fn runs(&self) -> bool {
-        if self.is_direct { getppid() == Some(self.pid) } else { test_kill_process(self.pid) != Err(Errno::SRCH) }
+        match self.is_direct {
+            true => getppid() == Some(self.pid),
+            false => !matches!(OtherProcess::open(self.pid).state(), Ok(RunState::Ended)),
+        }
     }
 
     pub(crate) async fn ended(&self) {

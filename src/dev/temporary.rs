@@ -11,9 +11,10 @@ const PREFIX: &str = "highwater-temporary-";
 
 /// Creates a directory that only this user can read. First removes those that a killed `dev` has left behind.
 pub(crate) fn create() -> anyhow::Result<PathBuf> {
-    let place = std::env::temp_dir();
+    // An empty TMPDIR would mean the working directory.
+    let place = Some(std::env::temp_dir()).filter(|place| !place.as_os_str().is_empty()).unwrap_or("/tmp".into());
     for entry in disk::list(&place).unwrap_or_default() {
-        if entry.is_folder && entry.name.starts_with(PREFIX) {
+        if entry.is_folder && is_generated(&entry.name) {
             // The directory may be in use, or belong to another user.
             let _ = remove_if_abandoned(&place.join(entry.name));
         }
@@ -44,5 +45,10 @@ pub(crate) async fn remove(folder: &Folder) -> anyhow::Result<()> {
 }
 
 pub(crate) fn is_temporary(folder: &Folder) -> bool {
-    folder.root.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX))
+    folder.root.file_name().is_some_and(|name| is_generated(&name.to_string_lossy()))
+}
+
+/// Tells whether [`create`] has made this name. A copy that a user has saved under a longer name must stay.
+fn is_generated(name: &str) -> bool {
+    name.strip_prefix(PREFIX).is_some_and(|id| id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }

@@ -73,9 +73,18 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
     if wanted.fresh && !wanted.secure && held.as_ref().is_some_and(|held| held.secure) {
         output::note("the old cluster was secure, but the new one is open; for a secure one, give --fresh --secure");
     }
+    let was_secure = held.as_ref().is_some_and(|held| held.secure);
     let mut file = combine_settings(wanted, held)?;
     let _reserved = if file.port == ANY_PORT { free_ports::choose(&mut file).await? } else { Vec::new() };
     free_ports::check(&file, file.ids()).await?;
+    // All refusals come before --fresh removes anything.
+    anyhow::ensure!(
+        file.disks.is_none() || !folder.root.to_string_lossy().contains(','),
+        "--disks cannot be used in {dir}, because commas separate the paths of log directories; give another --dir"
+    );
+    if file.secure && !was_secure {
+        NewFolder::create(&secure::folder(&folder.root))?;
+    }
     if wanted.fresh {
         if !wanted.keep_bucket {
             folder.remove_bucket()?;

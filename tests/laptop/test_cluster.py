@@ -1,5 +1,6 @@
 """Tests the class `Cluster` of the installed wheel."""
 
+import multiprocessing
 import select
 import signal
 import socket
@@ -84,6 +85,18 @@ def test_errors_say_what_is_wrong(cluster):
         cluster.leader("missing", timeout=0)
     with pytest.raises(HighwaterError, match="`highwater consume small` did not end within 0.2 s"):
         cluster.run("consume", "small", timeout=0.2)
+
+
+def test_a_forked_child_uses_the_cluster_and_cannot_end_it(cluster):
+    def work():
+        with cluster:
+            cluster.create_topic("forked")
+
+    child = multiprocessing.get_context("fork").Process(target=work, daemon=True)
+    child.start()
+    child.join(60)
+    assert child.exitcode == 0
+    assert "forked" in cluster.run("topic", "list")
 
 
 def test_a_failed_start_gives_the_reason():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -52,6 +53,8 @@ class Cluster:
         if isinstance(options, str):
             raise TypeError(f"options must be a list of arguments, such as {options.split()}")
         self._process, described = dev_process.start(["--nodes", str(nodes), *_pairs("--set", configs), *options])
+        # A forked child may use the cluster, but only its parent can wait for `dev`.
+        self._owner_pid = os.getpid()
         self.bootstrap = described["bootstrap"]
         self.admin = described["admin"]
         self.console = described["console"]
@@ -94,10 +97,17 @@ class Cluster:
         self.wait_in_sync(timeout=timeout)
 
     def create_topic(
-        self, name: str, partitions: int = 1, *, replication_factor: int | None = None, configs: Configs | None = None
+        self,
+        name: str,
+        partitions: int | None = None,
+        *,
+        replication_factor: int | None = None,
+        configs: Configs | None = None,
     ) -> None:
-        """Creates a topic, and waits until its leaders serve it. By default it has up to three replicas."""
-        options = ["--partitions", str(partitions), *_pairs("--config", configs)]
+        """Creates a topic, and waits until its leaders serve it. Numbers that are left out are the cluster's defaults."""
+        options = _pairs("--config", configs)
+        if partitions is not None:
+            options += ["--partitions", str(partitions)]
         if replication_factor is not None:
             options += ["--replication-factor", str(replication_factor)]
         self.run("topic", "create", name, *options)
@@ -131,7 +141,7 @@ class Cluster:
 
     def run(self, *arguments: str, input: str = "", timeout: float = TIMEOUT_S) -> str:
         """Runs a `highwater` command against this cluster, and returns its output. Raises CommandError if it fails."""
-        if self._process.poll() is not None:
+        if os.getpid() == self._owner_pid and self._process.poll() is not None:
             raise HighwaterError("the cluster has ended, so it takes no more commands")
         if arguments[:1] == ("dev",):
             arguments += ("--dir", str(self.dir))
@@ -169,7 +179,9 @@ class Cluster:
         return "".join(parts)
 
     def close(self) -> None:
-        """Ends all nodes and removes their directory. A second call does nothing."""
+        """Ends all nodes and removes their directory. A second call does nothing, nor does one in a forked child."""
+        if os.getpid() != self._owner_pid:
+            return
         dev_process.stop(self._process)
         # The directory is still there only if `dev` was killed.
         shutil.rmtree(self.dir, ignore_errors=True)
