@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-/// The allocator. The broker allocates from many threads at once, which the system's allocator serves worse.
+/// The allocator. The broker allocates from many threads at once, which the allocator of glibc serves worse. macOS
+/// keeps its own, because jemalloc needs headers that only Apple's SDK has.
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
