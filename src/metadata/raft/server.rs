@@ -113,6 +113,18 @@ impl RaftService {
     }
 }
 
+/// Refuses entries that do not follow the request's previous entry. openraft would store them behind a hole in the log.
+///
+/// A deposed leader can send such a request: its replication tasks run on for a moment, but no longer keep it from
+/// purging the entries that they are about to read.
+fn check_no_gap(request: &AppendEntriesRequest<Types>) -> Result<(), Status> {
+    let next = request.prev_log_id.map_or(0, |previous| previous.index.saturating_add(1));
+    match (next..=u64::MAX).zip(&request.entries).find(|(index, entry)| entry.log_id.index != *index) {
+        Some((index, _)) => Err(Status::invalid_argument(format!("the request lacks entry {index} of the Raft log"))),
+        None => Ok(()),
+    }
+}
+
 fn stopped(e: &Fatal<RaftNodeId>) -> Status {
     Status::unavailable(format!("the Raft core stopped: {e}"))
 }
@@ -129,6 +141,7 @@ impl raft_server::Raft for RaftService {
         let (leader_is_cut_off, confirmed_at_ms) = (request.get_ref().cut_off, request.get_ref().confirmed_at_ms);
         let times = std::mem::take(&mut request.get_mut().applied_at_ms);
         let request: AppendEntriesRequest<Types> = self.decode_request(request)?;
+        check_no_gap(&request)?;
         // A leader that is cut off commits nothing. It is not counted as heard, so that the voters that hear each other
         // elect another one.
         if !leader_is_cut_off {
@@ -188,5 +201,24 @@ impl raft_server::Raft for RaftService {
 
     async fn ping(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         Ok(Response::new(RaftMessage::default()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use openraft::{CommittedLeaderId, EntryPayload};
+
+    #[test]
+    fn entries_behind_a_gap_are_refused() {
+        let log_id = |index| LogId::new(CommittedLeaderId::new(1, RaftNodeId::from(1)), index);
+        let is_taken = |previous: Option<u64>, indexes: &[u64]| {
+            let entry = |index: &u64| Entry { log_id: log_id(*index), payload: EntryPayload::Blank };
+            let (prev_log_id, entries) = (previous.map(log_id), indexes.iter().map(entry).collect());
+            check_no_gap(&AppendEntriesRequest { vote: Vote::default(), prev_log_id, entries, leader_commit: None })
+                .is_ok()
+        };
+        assert!(is_taken(None, &[0, 1]) && is_taken(Some(14), &[15, 16]) && is_taken(Some(14), &[]));
+        assert!(!is_taken(Some(14), &[25, 26]) && !is_taken(Some(14), &[15, 17]) && !is_taken(None, &[1]));
     }
 }
