@@ -2,8 +2,8 @@
 
 use anyhow::Context;
 use highwater_cli::dev_cluster::folder::Folder;
-use highwater_platform::disk;
 use highwater_platform::process::{OtherProcess, RunState};
+use highwater_platform::{disk, threads};
 use rustix::process::{Pid, Signal};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep};
 /// these nodes. So are Kafka's variables, some of which would apply too.
 const VARIABLES: &str = "HIGHWATER_";
 const LOG_VARIABLES: [&str; 2] = ["HIGHWATER_LOG", "HIGHWATER_LOG_FORMAT"];
+/// Checks whether a started node has loaded its program, one each millisecond.
+const EXEC_CHECKS: u32 = 2_000;
 
 /// A node's process, which was checked to be this node's when it was found.
 #[derive(Debug)]
@@ -95,9 +97,16 @@ pub(crate) fn spawn(folder: &Folder, node: u16, launch: Launch) -> anyhow::Resul
         }
     }
     command.stdin(Stdio::null()).stdout(log).stderr(also).current_dir(folder.node(node)).process_group(0);
-    let child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+    let mut child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let path = folder.pid(node);
     disk::write_atomic(&path, format!("{}\n", child.id()).as_bytes()).with_context(|| path.display().to_string())?;
+    // Under an emulator the child may still show the command line of its parent, and would be taken for ended.
+    for _ in 0..EXEC_CHECKS {
+        if find(folder, node)?.is_some() || child.try_wait()?.is_some() {
+            break;
+        }
+        threads::sleep(Duration::from_millis(1));
+    }
     Ok(child)
 }
 
