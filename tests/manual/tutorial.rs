@@ -101,7 +101,11 @@ fn kill_a_second_node(reader: &Reader, page: &mut Page) {
     status.wait_for("node 3 is killed", |output| output.contains("killed node 3"));
     // The producer starts early, so that it tries during the seconds in which the status waits for a quorum.
     let producer = reader.start(&page.step("wait").commands);
-    status.wait_for("the status reports the lost quorum", |output| output.contains(kill.shown.trim_end()));
+    status.wait_for("the status reports the lost quorum", |output| output.contains("NO QUORUM"));
+    // A node gives no verdict in its first seconds, and this test is faster than a person.
+    reader.wait_for("the status shows the page's verdict", || {
+        reader.ask(&["cluster", "status"]).contains(kill.shown.trim_end()).then_some(())
+    });
     assert!(!producer.output().contains(" written to "), "one node confirms no write");
     reader.run(&page.step("return").commands);
     producer.wait_for("the waiting write is confirmed", |output| output.contains(" written to orders"));

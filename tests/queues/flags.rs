@@ -10,7 +10,7 @@ const STEPS: &[(&str, &str)] = &[
     ("!topic describe t", "no topic"),
     ("!topic create t --replication-factor 2", "2"),
     ("!topic create t --config retention.ms=1 --config retention.ms=-1", "more than once"),
-    ("topic create t --partitions 1 --replication-factor 1 --config retention.ms=-1", "1 partitions"),
+    ("topic create t --partitions 1 --replication-factor 1 --config retention.ms=-1", "1 partition with"),
     ("topic config set t retention.ms=5 --validate-only", "could change"),
     ("topic describe t", "retention.ms=-1"),
     ("topic config list t --all", "segment.bytes"),
