@@ -47,14 +47,20 @@ enum Command {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Let the controller even out the brokers by itself
+    /// Turn the balancer on, so that the controller evens out the brokers by itself
     On,
-    /// Begin no more moves; those under way complete
+    /// Turn the balancer off; moves that have begun still complete
     Off,
     /// Keep the replicas and preferred leaders of a topic where they are; `broker remove` still moves them
-    Pin { topic: String },
+    Pin {
+        /// The name of the topic
+        topic: String,
+    },
     /// Let the balancer move a pinned topic again
-    Unpin { topic: String },
+    Unpin {
+        /// The name of the topic
+        topic: String,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -57,20 +57,25 @@ Examples:
     CanStop(can_stop::CanStop),
     /// Move leadership away from a broker, and place no new replicas on it, until it is undrained
     Drain {
+        /// The id of the broker
         broker: i32,
         /// Wait until the broker leads nothing
         #[arg(long)]
         wait: bool,
     },
     /// Let a drained broker lead partitions and get new replicas again
-    Undrain { broker: i32 },
+    Undrain {
+        /// The id of the broker
+        broker: i32,
+    },
     /// Move all replicas of a broker to other brokers, then remove it from the cluster
     ///
     /// The broker may be alive or dead. The command prints its progress every second. After Ctrl-C the moves continue.
     /// Run the command again to complete the removal, or with --cancel to undo it.
     ///
-    /// A live broker cannot be removed, because its process would register again. When it has no replicas left, the
-    /// command tells you to stop the process, and waits for that. With --stop it stops the process itself.
+    /// A broker cannot be removed while its process runs, because it would register again. When the broker has no
+    /// replicas left, the command tells you to stop the process, and waits for that. With --stop the command stops the
+    /// process for you.
     ///
     /// At the end the node leaves the metadata quorum. If it is a voter, another node gets its vote. If there is no
     /// such node, the command warns; run it again when you have started one.

@@ -31,9 +31,10 @@ pub struct Clients {
 enum Command {
     /// List clients with their versions, and the latency and errors that they report
     List {
-        /// A part of the client id, user, address, software or instance id
+        /// List only clients whose client id, user, address, software or instance id contains this text
         #[arg(long, value_name = "TEXT")]
         filter: Option<String>,
+        /// The order of the clients
         #[arg(long, default_value = "name", value_parser = ["name", "latency", "errors"])]
         sort: String,
         /// The most clients to list
@@ -46,24 +47,29 @@ enum Command {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         client: String,
     },
-    /// Ask clients for their metrics; replaces the subscription with this name
+    /// Ask clients to send their metrics; an existing subscription with the same name is replaced
     Subscribe {
+        /// A name of your choice for the subscription
         name: String,
-        /// Prefixes of the names of metrics, such as org.apache.kafka.producer.
+        /// Ask only for metrics whose names begin with this prefix, such as org.apache.kafka.producer; may be repeated
         #[arg(long, value_name = "PREFIX", value_delimiter = ',', default_value = "*")]
         metrics: Vec<String>,
-        /// The time between two pushes of a client, such as 500ms or 1m
+        /// How often each client sends its metrics, such as 500ms or 1m
         #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = times::duration_ms)]
         interval: i64,
-        /// Ask only clients that pass this test; may be repeated. The selectors are client_id, client_instance_id,
-        /// client_software_name, client_software_version, client_source_address and client_source_port
+        /// Ask only clients for which the whole value of the selector matches this regular expression. If you repeat
+        /// the option, all must match. The selectors are client_id, client_instance_id, client_software_name,
+        /// client_software_version, client_source_address and client_source_port
         #[arg(long = "match", value_name = "SELECTOR=PATTERN")]
         matches: Vec<String>,
     },
     /// List the subscriptions
     Subscriptions,
     /// Delete a subscription
-    Unsubscribe { name: String },
+    Unsubscribe {
+        /// The name of the subscription
+        name: String,
+    },
 }
 
 pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {

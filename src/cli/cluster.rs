@@ -36,7 +36,7 @@ pub struct Cluster {
 enum Command {
     /// Show health, nodes, controller, quorum and partitions, as one node sees them; exit code 1 if it has no quorum
     Status,
-    /// Print events as they happen, until Ctrl-C; if the node is lost, continue at another one
+    /// Print events as they happen, until Ctrl-C; if the connection to a node is lost, continue with another node
     Watch {
         /// Begin with the events after this Raft index, instead of with new ones
         #[arg(long, value_name = "INDEX")]

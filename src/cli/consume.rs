@@ -43,6 +43,7 @@ Examples:
   highwater consume jobs --share workers --max 1
   highwater consume orders --partition 3 --offset 120 --max 10 -o json")]
 pub struct Consume {
+    /// The topic to read
     topic: String,
     /// Start at the first record of each partition
     #[arg(long, short = 'b', conflicts_with = "offset")]

@@ -34,7 +34,7 @@ pub struct Doctor {
     /// [default name: highwater-bundle-TIME.tar.gz]
     #[arg(long, value_name = "FILE", value_parser = options::path)]
     bundle: Option<Option<PathBuf>>,
-    /// The least severity that ends the command with exit code 1
+    /// Exit with code 1 if there is a finding of this severity or worse
     #[arg(long, value_enum, value_name = "SEVERITY", default_value = "warning")]
     fail_on: FailOn,
 }

@@ -28,7 +28,7 @@ pub(crate) enum Command<T: Args> {
     Set {
         #[command(flatten)]
         target: T,
-        /// The configs, such as retention.ms=86400000
+        /// The configs to set, each as its name, an equals sign and its value
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = name_and_value)]
         configs: Vec<(String, String)>,
         /// Check the change, and do not make it

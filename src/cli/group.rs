@@ -47,7 +47,10 @@ enum Command {
         kind: Vec<String>,
     },
     /// Show a group's members with their assignments, its committed offsets with their lag, and its last rebalances
-    Describe { name: String },
+    Describe {
+        /// The name of the group
+        name: String,
+    },
     /// List, set and unset the configs of a group
     Config(config::Config),
     /// Change the committed offsets of a group without members; without --execute, only show the new offsets
@@ -56,7 +59,7 @@ enum Command {
     /// Send the dead letters of a share group back to their topics; without --execute, only count them
     #[command(after_help = redrive::EXAMPLES)]
     Redrive(redrive::Redrive),
-    /// Delete a group without members, and its committed offsets; they cannot be restored
+    /// Delete a group that has no members, with its committed offsets; this cannot be undone
     Delete(delete::Delete),
 }
 

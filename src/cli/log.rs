@@ -27,10 +27,17 @@ pub struct Log {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Print the batches of a log, the rows of an index, or the content of a small file
+    /// Print the batches of a segment, or the entries of an index, a producer snapshot, a checkpoint or the journal
     Dump(dump::Dump),
-    /// Check files, and say for each that it is good, or what is wrong, where, and what to do
+    /// Check the files of a log for damage
+    ///
+    /// The command prints a line for each file. For a damaged file it also prints the fault, its place in the file, and
+    /// what to do. The exit code is 1 if a file is damaged or a path cannot be read.
+    ///
+    /// The command changes nothing, and the node may be running or stopped.
     Verify {
+        /// The files to check. Give a partition's folder for all its files, or a node's data folder for all its
+        /// partitions
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },

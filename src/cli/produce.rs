@@ -37,11 +37,12 @@ Examples:
   seq 1 100000 | highwater produce numbers --acks 1
   highwater consume orders --from-beginning --until-end -o json | highwater produce copy --json")]
 pub struct Produce {
+    /// The topic to write to
     topic: String,
     /// Split each line at this text into key and value; blank lines are skipped
     #[arg(long, short = 'k', value_name = "TEXT")]
     key_separator: Option<String>,
-    /// Keep every byte except the LF that ends a line, also a CR before it and a byte order mark
+    /// Remove only the LF that ends each line; keep a CR before it, and a byte order mark
     #[arg(long)]
     raw: bool,
     /// Read lines as `consume -o json` prints them: with key, value, headers and timestamp

@@ -26,6 +26,7 @@ pub struct Profile {
 enum Command {
     /// Save --admin, --bootstrap and the path of --client-config under a name
     Add {
+        /// A name for the profile, made of letters, digits, dots, underscores and hyphens
         #[arg(value_parser = name)]
         name: String,
         /// Replace a profile of this name
@@ -34,16 +35,20 @@ enum Command {
     },
     /// List the profiles
     List,
-    /// Use a profile for commands that name no cluster, except in the directory of a dev cluster
+    /// Choose the profile for commands that name no cluster; a cluster in ./highwater-dev still comes first
     Use {
+        /// The name of the profile
         #[arg(required_unless_present = "none")]
         name: Option<String>,
         /// Use no profile any more
         #[arg(long, conflicts_with = "name")]
         none: bool,
     },
-    /// Forget a profile; its client settings stay
-    Remove { name: String },
+    /// Remove a profile; the file of its --client-config is not deleted
+    Remove {
+        /// The name of the profile
+        name: String,
+    },
 }
 
 pub fn run(profile: Profile, global: &GlobalOptions) -> anyhow::Result<()> {

@@ -32,20 +32,23 @@ enum Command {
     Describe,
     /// Make a node a voter; it must have joined the cluster before
     Add {
+        /// The id of the node
         node: i32,
-        /// Add the node only if it has this data folder
+        /// Add the node only if its data folder has this id, which `highwater quorum describe` shows
         #[arg(long, value_name = "UUID", default_value = "")]
         directory: String,
         /// Time in which the node must catch up
         #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u32).range(1..=600))]
         timeout: u32,
     },
-    /// Take the vote from a node; a broker still follows the metadata log
+    /// Take the vote from a node; if the node is a broker, it keeps following the metadata log
     ///
-    /// Also forgets a member without a vote, if it is stopped and is not a registered broker.
+    /// If the node has no vote, is stopped and is not a registered broker, the command removes it from the members of
+    /// the quorum.
     Remove {
+        /// The id of the node
         node: i32,
-        /// Remove the voter only if it votes with this data folder
+        /// Remove the voter only if its data folder has this id, which `highwater quorum describe` shows
         #[arg(long, value_name = "UUID", default_value = "")]
         directory: String,
         /// Remove the voter even if no majority of the remaining voters answers; until one does, metadata cannot change
@@ -55,13 +58,14 @@ enum Command {
         #[arg(long)]
         if_exists: bool,
     },
-    /// Pass the vote of a lost data folder to the node's new folder
+    /// Make a node a voter again after it has lost its data folder and started with a new one
     Replace {
+        /// The id of the node that has lost its data folder
         node: i32,
-        /// Replace the old folder even if it still answers
+        /// Move the vote even if a node with the old data folder still answers
         #[arg(long)]
         force: bool,
-        /// Time in which the new folder must catch up
+        /// Time in which the node must catch up with the metadata log
         #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u32).range(1..=600))]
         timeout: u32,
     },

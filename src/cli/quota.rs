@@ -40,6 +40,7 @@ enum Command {
     Set {
         #[command(flatten)]
         entity: EntityOptions,
+        /// The quotas, such as producer_byte_rate=10MB; `highwater quota --help` lists their names and units
         #[arg(required = true, value_name = "QUOTA=RATE", value_parser = name_and_rate)]
         quotas: Vec<(String, f64)>,
     },

@@ -44,13 +44,13 @@ enum Command {
         /// Show the partitions of this topic
         topic: Option<String>,
     },
-    /// Upload all acknowledged records, and write a checkpoint; a restore then loses nothing from before
+    /// Back up now: upload all acknowledged records of tiered topics, and write a checkpoint for `cluster restore`
     Sync {
         /// Give up after this time, such as 30s or 1h
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = times::duration_ms)]
         wait: i64,
     },
-    /// Check that the bucket has all objects; exit code 1 if one is missing or damaged, or if there is none
+    /// Check that the bucket has all objects; exit code 1 if one is missing or damaged, or if nothing is uploaded yet
     Verify {
         /// Check only this topic
         topic: Option<String>,

@@ -42,6 +42,7 @@ pub struct Topic {
 enum Command {
     /// Create a topic
     Create {
+        /// The name of the new topic
         name: String,
         /// Number of partitions [default: the brokers' num.partitions]
         #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(1..))]
@@ -63,7 +64,10 @@ enum Command {
         internal: bool,
     },
     /// Show the configs of a topic, and the leader, replicas and offsets of each partition
-    Describe { name: String },
+    Describe {
+        /// The name of the topic
+        name: String,
+    },
     /// List, set and unset the configs of a topic
     #[command(after_help = "\
 Examples:
@@ -73,6 +77,7 @@ Examples:
     Config(config::Config),
     /// Add partitions; new records may go to other partitions than older ones with the same key
     Grow {
+        /// The name of the topic
         name: String,
         /// The new total number of partitions
         #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(1..))]
@@ -93,16 +98,18 @@ Examples:
   highwater topic elect orders                             the preferred replicas lead again, if in sync
   highwater topic elect orders --partition 2 --unclean     acknowledged records may be lost")]
     Elect(elect::Elect),
-    /// Delete the records of a topic, and keep the topic; they cannot be restored
+    /// Delete the records of a topic, and keep the topic; this cannot be undone
     #[command(after_help = "\
 Examples:
   highwater topic purge orders
   highwater topic purge orders --partition 2 --before-offset 1000")]
     Purge(purge::Purge),
-    /// Delete a topic and all its records; they cannot be restored
+    /// Delete a topic and all its records; this cannot be undone
     Delete {
+        /// The name of the topic
         name: String,
-        /// Do not ask before giving up dead records of share groups, or a mirror whose source may lack its records
+        /// Do not ask for confirmation, even if a share group loses dead letters or dead records, or the topic is a
+        /// mirror whose source may no longer have the records
         #[arg(long)]
         yes: bool,
     },

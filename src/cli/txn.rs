@@ -36,7 +36,10 @@ enum Command {
         older_than: Option<u64>,
     },
     /// Show a transactional id, and the partitions of its open transaction
-    Describe { transactional_id: String },
+    Describe {
+        /// The producer's transactional.id, as `highwater txn list` shows it
+        transactional_id: String,
+    },
     /// Find transactions that are open in a partition, and that no coordinator will end
     FindHanging {
         /// Look only at producers that have written nothing for this long

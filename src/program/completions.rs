@@ -11,6 +11,7 @@ Examples:
   highwater completions zsh > ~/.zfunc/_highwater
   highwater completions fish > ~/.config/fish/completions/highwater.fish")]
 pub(crate) struct Completions {
+    /// The shell that will run the script
     #[arg(ignore_case = true)]
     shell: Shell,
 }

@@ -32,7 +32,7 @@ Examples:
   highwater top --topic orders          who writes and reads this topic
   highwater top -o json | jq .clients")]
 pub struct Top {
-    /// Print one snapshot, also in a terminal
+    /// Print one snapshot and exit, instead of showing the live view
     #[arg(long)]
     once: bool,
     /// Time between two updates

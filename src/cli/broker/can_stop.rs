@@ -26,12 +26,13 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct CanStop {
-    /// A broker, or a node that is only a controller
+    /// The id of a broker, or of a node that is only a controller
     node: i32,
     /// Keep asking until the node can stop, for at most this time, such as 10m
     #[arg(long, value_name = "TIME", value_parser = times::duration_ms)]
     wait: Option<i64>,
-    /// Accept outages that no waiting avoids: of topics without a replica to spare, and with fewer than three voters
+    /// Accept an outage that waiting cannot avoid, because a topic has no more replicas than its min.insync.replicas,
+    /// or the quorum has fewer than three voters
     #[arg(long)]
     allow_downtime: bool,
 }

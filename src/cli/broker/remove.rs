@@ -19,11 +19,12 @@ const FAILURES_MAX: u32 = 10;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Remove {
+    /// The id of the broker
     pub broker: i32,
     /// Stop the broker's process once it is empty, instead of waiting for you to do so
     #[arg(long)]
     stop: bool,
-    /// End once the broker is empty, and leave it running and registered
+    /// Only move the replicas away; leave the broker running and in the cluster
     #[arg(long, conflicts_with_all = ["stop", "force"])]
     empty_only: bool,
     /// Succeed if the broker is removed already, so that a script can repeat the command

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Show the checkpoint, look for its objects, and change nothing
+    /// Show what would be restored, check that the bucket has the objects, and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation
@@ -29,7 +29,7 @@ pub(crate) struct Restore {
     /// Restore this older checkpoint, such as one from before a topic was deleted
     #[arg(long, value_name = "NUMBER")]
     checkpoint: Option<u64>,
-    /// Never change the bucket, so that its owner can go on; for a drill, or to look at old records
+    /// Never change the bucket, so that the cluster that owns it can keep running; for a drill, or to read old records
     #[arg(long)]
     read_only: bool,
     /// Restore only this topic, as a copy in the running cluster
@@ -43,10 +43,11 @@ pub(crate) struct Restore {
     /// Go on although objects are missing or damaged; consumers cannot read their records
     #[arg(long)]
     allow_damage: bool,
-    /// Turn off the retention of topics whose records it would delete at once
+    /// Keep records that have outlived their retention, by turning off the retention of their topics
     #[arg(long)]
     keep_expired: bool,
-    /// Restore the groups' newest offsets; jobs repeat less work, but may lose results that were not uploaded
+    /// Restore the groups' offsets as of the checkpoint, not as of the earlier time up to which all records were
+    /// uploaded. Consumers repeat less work, but results that they wrote in between may be lost
     #[arg(long)]
     newest_offsets: bool,
 }

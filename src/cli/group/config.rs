@@ -12,7 +12,8 @@ use highwater_config::share::DEAD_LETTER_TOPIC;
 pub(crate) struct Config {
     #[command(subcommand)]
     command: Command<GroupName>,
-    /// Remove the dead-letter topic without asking for confirmation, even if that gives up waiting letters
+    /// Do not ask before unsetting the group's dead-letter topic, even if dead letters that are not written yet are
+    /// lost
     #[arg(long, global = true)]
     yes: bool,
 }

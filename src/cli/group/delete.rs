@@ -10,8 +10,9 @@ use tonic::Code;
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
+    /// The name of the group
     name: String,
-    /// Give up dead letters that are not written yet, without asking for confirmation
+    /// Do not ask for confirmation, even if a share group loses dead letters that are not written yet
     #[arg(long)]
     yes: bool,
 }

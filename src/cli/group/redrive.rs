@@ -58,7 +58,7 @@ pub(crate) struct Redrive {
     /// The share group
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// Send the records to this topic instead of their own
+    /// Send the records to this topic instead of the topics that they came from
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
     /// Read the letters from this topic instead of the group's present dead-letter topic
@@ -67,11 +67,11 @@ pub(crate) struct Redrive {
     /// Stop after this many records
     #[arg(long, short = 'n', value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
-    /// Believe the letters about this topic, even if the group has no offsets there or the topic was recreated; may be
-    /// repeated
+    /// Accept letters that name this topic as their origin, even if the group has no offsets in it or the topic was
+    /// recreated; may be repeated
     #[arg(long, value_name = "TOPIC")]
     trust_topic: Vec<String>,
-    /// Pass letters that would stop the command, such as one whose record is too large; later runs do not return to them
+    /// Skip letters that would stop the command, such as one whose record is too large; later runs do not retry them
     #[arg(long)]
     skip_refused: bool,
     /// Count the records, and change nothing; this is the default

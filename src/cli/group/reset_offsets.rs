@@ -43,7 +43,7 @@ pub(crate) struct ResetOffsets {
     /// Change the offsets
     #[arg(long)]
     execute: bool,
-    /// Give up dead letters that are not written yet, without asking for confirmation
+    /// Do not ask for confirmation, even if a share group loses dead letters that are not written yet
     #[arg(long, requires = "execute", conflicts_with = "dry_run")]
     yes: bool,
 }

@@ -25,6 +25,8 @@ const DECOMPRESSED_MAX: usize = 256 << 20;
 /// `isvalid` says whether its CRC and its length are right. Damaged bytes are named and stepped over.
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
+    /// The files to print. Give a partition's folder for all its segments, or a node's data folder for all its
+    /// partitions
     #[arg(required = true, value_name = "FILE")]
     pub(super) files: Vec<PathBuf>,
     /// Print the records of each batch too, with keys, values and headers
@@ -33,7 +35,7 @@ pub(crate) struct Dump {
     /// Start at this offset
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     offset: Option<i64>,
-    /// Stop after this many lines about batches, or about records with --records
+    /// Stop after this many batches or entries; with --records, after this many records
     #[arg(long, short = 'n', value_name = "N")]
     max: Option<u64>,
 }

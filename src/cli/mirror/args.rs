@@ -23,9 +23,9 @@ pub struct Mirror {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List missing permissions and everything that would not carry over; changes nothing
+    /// Check a source before you copy it: list missing permissions and all that would not be copied; changes nothing
     Check(NewLink),
-    /// Check a source, and begin to copy it
+    /// Create a link, which copies topics from another cluster, its source; the source is checked first
     Create {
         #[command(flatten)]
         link: NewLink,
@@ -33,9 +33,9 @@ pub(crate) enum Command {
         #[arg(long)]
         replace: bool,
     },
-    /// Show the state and the lag of topics, and which groups may move
+    /// Show the state and the lag of the copied topics, and which groups can move to this cluster
     Status {
-        /// The link [default: all]
+        /// The name of the link [default: all]
         name: Option<String>,
         /// Show only these topics, with their partitions
         #[arg(value_name = "TOPIC")]
@@ -44,15 +44,15 @@ pub(crate) enum Command {
         #[arg(long)]
         partitions: bool,
     },
-    /// Compare records, ends, keys, group offsets, configs and ACLs; the exit code is 1 unless all are equal
+    /// Compare records, group offsets, configs and ACLs with the source; exit code 1 unless all are equal
     Verify(Verify),
-    /// Stop copying for now
+    /// Stop copying until `mirror resume`
     Pause(Target),
-    /// Go on after a pause, a stop or an interrupted promotion
+    /// Go on copying topics that are paused or were stopped by a problem; also cancels an unfinished promotion
     Resume(Target),
-    /// Wait until nothing is missing, and make the topics writable
+    /// Take the topics over: wait until this cluster has all records of the source, and then make them writable
     Promote(Promote),
-    /// Make the topics writable without the source; records that were not copied yet stay behind
+    /// Make the topics writable at once, without waiting for the source; they lack records that were not copied yet
     Failover {
         #[command(flatten)]
         target: Target,
@@ -60,16 +60,16 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Make a former source the mirror of the cluster that took over; send this to the former source
+    /// Make a former source the mirror of the cluster that took over; run this against the former source
     Reverse {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
         settings: Settings,
-        /// Delete the records of this cluster that the other one never got
+        /// Delete the newest records of this cluster, which the other cluster never got
         #[arg(long, alias = "truncate")]
         cut_tail: bool,
-        /// Delete the oldest records of this cluster that the other one has deleted already
+        /// Delete the oldest records of this cluster, which the other cluster has deleted already
         #[arg(long)]
         cut_head: bool,
     },
@@ -80,7 +80,7 @@ pub(crate) enum Command {
         /// Delete the topics that are not promoted, instead of refusing
         #[arg(long)]
         delete_copies: bool,
-        /// Delete them even if the source lacks their records, or cannot be asked
+        /// With --delete-copies, delete the topics even if the source lacks their records, or cannot be asked
         #[arg(long, requires = "delete_copies")]
         accept_loss: bool,
     },
@@ -102,10 +102,10 @@ pub(crate) struct Settings {
     /// Copy the topics whose whole names match this regular expression, also future ones; may be repeated
     #[arg(long = "topics", value_name = "PATTERN")]
     topic_patterns: Vec<String>,
-    /// Leave out the topics that match this one
+    /// Leave out the topics that match this regular expression
     #[arg(long, value_name = "PATTERN")]
     exclude_topics: Option<String>,
-    /// Copy the offsets of the groups that match; may be repeated [default: none]
+    /// Copy the offsets of the groups that match this regular expression; may be repeated [default: none]
     #[arg(long, value_name = "PATTERN")]
     groups: Vec<String>,
     /// A file in each node's mirror.credentials.dir, with a client's settings for TLS and SASL
@@ -121,7 +121,7 @@ pub(crate) struct Settings {
 
 #[derive(Debug, Args)]
 pub(crate) struct Target {
-    /// The link
+    /// The name of the link
     pub name: String,
     /// Only these topics [default: all]
     #[arg(value_name = "TOPIC")]
@@ -132,7 +132,7 @@ pub(crate) struct Target {
 pub(crate) struct Verify {
     #[command(flatten)]
     pub target: Target,
-    /// Give a running link this time to copy what the source had when the command began; at most 5m
+    /// Wait up to this long for a running link to copy what the source had when the command began; at most 5m
     #[arg(long = "wait", value_name = "DURATION", default_value = "20s", value_parser = wait_ms)]
     pub wait_ms: u32,
 }

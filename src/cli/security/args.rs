@@ -40,7 +40,8 @@ enum Command {
     Init(Init),
     /// Issue the certificate and configuration of one node
     Node {
-        /// The node's id and its names or IP addresses; it advertises the first. An id alone keeps the known names
+        /// The node's id and its host names or IP addresses. The node advertises the first of them. Give the id alone
+        /// to keep the names that the node has
         #[arg(value_name = "ID[=HOST,…]", value_parser = node_or_id)]
         node: (i32, Vec<String>),
         /// New folder for the files [default: D/node-ID]
@@ -65,7 +66,7 @@ enum Command {
         /// Revoke all client certificates that were issued for this name so far
         #[arg(value_parser = name, required_unless_present = "certificate")]
         name: Option<String>,
-        /// Revoke the certificate of a client or a node in this file; D/issued has a copy of each
+        /// Revoke the certificate in this file, which may be a client's or a node's; D/issued has a copy of each
         #[arg(long, value_name = "FILE", conflicts_with = "name")]
         certificate: Option<PathBuf>,
     },
@@ -82,13 +83,14 @@ struct Validity {
 
 #[derive(Debug, Args)]
 struct Init {
-    /// A node's id and its names or IP addresses; it advertises the first; repeat this for each node
+    /// A node's id and its host names or IP addresses. The node advertises the first of them. Repeat the option for
+    /// each node
     #[arg(long = "node", value_name = "ID=HOST,…", value_parser = node, default_value = "1=127.0.0.1,localhost")]
     nodes: Vec<(i32, Vec<String>)>,
     /// Name of the first user, a super user
     #[arg(long, default_value = "admin", value_parser = name)]
     user: String,
-    /// First of a node's five ports; nodes on one host are ten apart
+    /// The first of each node's five ports; on a host with several nodes, each further node begins ten ports higher
     #[arg(long, short = 'p', default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
     /// Folder into which you will copy a node's files on its machine [default: they stay in D/node-ID]
@@ -106,10 +108,11 @@ struct Token {
     /// The token's name in the audit log
     #[arg(value_parser = name)]
     name: String,
-    /// viewer, operator or admin
+    /// The token's role: viewer, operator or admin
     #[arg(long, required_unless_present = "revoke")]
     role: Option<Role>,
-    /// Also let the token read the records of all topics, and send records if it is an operator's; no role includes this
+    /// Also let the token read the records of all topics, which no role allows by itself. With the role operator or
+    /// admin, the token may then send records too
     #[arg(long, conflicts_with = "revoke")]
     records: bool,
     /// Remove the token of this name

@@ -15,7 +15,8 @@ pub(crate) struct Claim {
     /// Only show what the claim would lose; exit code 1 if it would need --accept-loss
     #[arg(long, conflicts_with_all = ["yes", "accept_loss"])]
     dry_run: bool,
-    /// Claim the bucket although it lacks records of this cluster, or is ahead of its data directories
+    /// Claim the bucket even if it lacks records of this cluster, or the cluster runs on an old copy of its data
+    /// directories
     #[arg(long)]
     accept_loss: bool,
     /// Do not ask for confirmation

@@ -17,7 +17,8 @@ const DELETING_CONFIGS: [&str; 3] = [RETENTION_MS.name(), RETENTION_BYTES.name()
 pub(crate) struct Config {
     #[command(subcommand)]
     command: Command<TopicName>,
-    /// Unset retention or cleanup.policy without asking for confirmation, even if the inherited values delete records
+    /// Do not ask before unsetting retention.ms, retention.bytes or cleanup.policy, even if the brokers' value deletes
+    /// records
     #[arg(long, global = true)]
     yes: bool,
 }

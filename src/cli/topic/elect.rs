@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(crate) struct Elect {
+    /// The name of the topic
     name: String,
     /// Elect a leader only for this partition; may be repeated [default: all partitions that need an election]
     #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Elect leaders for partitions without one, even if they were not in sync; acknowledged records may be lost for
+    /// If a partition has no leader, elect a replica even if it was not in sync; acknowledged records may be lost for
     /// good
     #[arg(long)]
     unclean: bool,

@@ -10,14 +10,16 @@ use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(crate) struct Purge {
+    /// The name of the topic
     name: String,
     /// Purge only this partition; may be repeated [default: all]
     #[arg(long, value_name = "NUMBER", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Delete only the records below this offset
+    /// Delete only the records below this offset; needs --partition
     #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// Delete unsent dead letters, or dead records that no letter has a copy of, without asking for confirmation
+    /// Do not ask for confirmation, even if this deletes dead letters that were not sent back, or dead records of a
+    /// share group that have no copy in a dead letter
     #[arg(long)]
     yes: bool,
 }

@@ -15,8 +15,10 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Args)]
 pub(crate) struct Reassign {
+    /// The name of the topic
     name: String,
-    /// Move only this partition [default: all, with each of the brokers as preferred leader in turn]
+    /// Move only this partition. Without it, all partitions move, and the brokers of --replicas take turns as preferred
+    /// leader
     #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// The brokers that get the replicas, the preferred leader first
