@@ -217,6 +217,26 @@ fn a_refused_start_removes_nothing() {
 }
 
 #[test]
+fn the_demo_prints_no_text_between_json() {
+    let place = tempfile::tempdir().expect("a directory");
+    let file = |name| std::fs::File::create(place.path().join(name)).expect("a file");
+    let read = |name| std::fs::read_to_string(place.path().join(name)).expect("the output");
+    let parent = Command::new("cat").stdin(Stdio::piped()).spawn().expect("cat starts");
+    let dev = Command::new(HIGHWATER)
+        .args(["dev", "--nodes", "1", "--port", "0", "--temporary", "--demo", "--output", "json"])
+        .args(["--parent", &parent.id().to_string()])
+        .env("TMPDIR", place.path())
+        .stdout(file("out"))
+        .stderr(file("err"))
+        .spawn()
+        .expect("dev starts");
+    let _running = ForTest { dev, parent, described: Value::Null };
+    wait_for("the demo reports", DEADLINE, || (read("out") + &read("err")).contains("/s  out ").then_some(()));
+    let described: Value = serde_json::from_str(&read("out")).expect("standard output is JSON alone");
+    assert_eq!(described["nodes"][0]["node"], 1);
+}
+
+#[test]
 fn options_for_tests_are_refused_where_they_cannot_work() {
     assert_fails_with(&run(HIGHWATER, &["dev", "--temporary", "--detach"]), &["--temporary", "--detach"]);
     assert_fails_with(&run(HIGHWATER, &["dev", "--temporary", "--dir", "d"]), &["--temporary", "--dir"]);

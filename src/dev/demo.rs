@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_cli::cluster_access::{ClusterAccess, call_error};
 use highwater_cli::events;
 use highwater_cli::events::watcher::Watcher;
-use highwater_cli::output;
+use highwater_cli::output::{self, Format};
 use highwater_client::consumer::{Fetched, Start, read_partition, start_offset};
 use highwater_client::metadata::{ClusterView, Metadata};
 use highwater_client::producer::{Acked, Acks, Options, Producer, Queued, RecordToSend};
@@ -184,7 +184,7 @@ async fn generate(queue: mpsc::Sender<Queued>, run: u64, per_second: u64) {
 }
 
 /// Loads the cluster until it is dropped. Returns only errors that no retry would cure.
-pub(crate) async fn run(access: ClusterAccess) -> anyhow::Result<()> {
+pub(crate) async fn run(access: ClusterAccess, format: Format) -> anyhow::Result<()> {
     create_topic(&access).await?;
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), TOPIC);
     let partitions = metadata.partitions(DEADLINE).await?;
@@ -229,15 +229,13 @@ pub(crate) async fn run(access: ClusterAccess) -> anyhow::Result<()> {
                 Ok(message) => {
                     message.events.iter().for_each(|event| tally.count_election(event));
                     for line in event_lines(&message) {
-                        output::line(format!("{}  {line}", output::time_of_day()))?;
+                        print(&line, format)?;
                     }
                 }
                 Err(status) if status.code() != tonic::Code::OutOfRange => return Err(call_error(status)),
                 Err(_) => watcher.skip_to_now(),
             },
-            _ = ticks.tick() => {
-                output::line(format!("{}  {}", output::time_of_day(), tally.line(&metadata.view(), clock::now())))?;
-            }
+            _ = ticks.tick() => print(&tally.line(&metadata.view(), clock::now()), format)?,
             ended = &mut failed => {
                 ended?;
                 anyhow::bail!("the demo's producer ended");
@@ -248,6 +246,16 @@ pub(crate) async fn run(access: ClusterAccess) -> anyhow::Result<()> {
             }
         }
     }
+}
+
+/// Prints a line with the time. A program that asked for JSON must find nothing else on standard output.
+fn print(text: &str, format: Format) -> anyhow::Result<()> {
+    let line = format!("{}  {text}", output::time_of_day());
+    match format {
+        Format::Table => output::line(line)?,
+        Format::Json => output::note(&line),
+    }
+    Ok(())
 }
 
 /// Returns the news for a person: changes of nodes and of the controller, and the number of elections.

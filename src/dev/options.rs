@@ -41,7 +41,7 @@ pub(crate) struct StartOptions {
     /// Run the nodes in the background
     #[arg(long, conflicts_with = "demo")]
     pub detach: bool,
-    /// Remove all data in the folder first; the cluster keeps only its port
+    /// First remove the folder's cluster, with everything in D/node-N, D/bucket and D/security; only its port stays
     #[arg(long)]
     pub fresh: bool,
     /// Run a producer and a consumer, and print their progress every second

@@ -140,7 +140,7 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
     if wanted.detach {
         return Ok(());
     }
-    let demo = async { if wanted.demo { demo::run(access).await } else { std::future::pending().await } };
+    let demo = async { if wanted.demo { demo::run(access, format).await } else { std::future::pending().await } };
     let hint = folder::dir_option(&wanted.folder.dir);
     let ended = tokio::select! {
         ended = demo => ended,
