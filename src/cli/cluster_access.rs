@@ -68,7 +68,7 @@ impl ClusterAccess {
             AddressSource::parse(Origin::Variables, admin.as_deref(), bootstrap.as_deref()),
             AddressSource::parse(origin, named_admin.as_deref(), named_bootstrap.as_deref()),
         ];
-        let dev = match ClusterFile::read(Path::new(DEFAULT_FOLDER)) {
+        let dev = match ClusterFile::read_default() {
             _ if is_named => None,
             // If the dev cluster's file is damaged, commands for other clusters must still work.
             Err(_) if sources.iter().any(|source| source.of(port).is_some()) => None,
@@ -212,7 +212,7 @@ fn profile(global: &GlobalOptions, has_addresses: bool) -> anyhow::Result<Option
     let named = global.profile.as_deref().filter(|name| !name.is_empty());
     let has_settings = global.client_config.is_some();
     anyhow::ensure!(named.is_none() || !has_settings, "both a profile and client settings are given; choose one");
-    let has_dev_cluster = || !matches!(ClusterFile::read(Path::new(DEFAULT_FOLDER)), Ok(None));
+    let has_dev_cluster = || !matches!(ClusterFile::read_default(), Ok(None));
     if named.is_none() && (has_addresses || has_settings || has_dev_cluster()) {
         return Ok(None);
     }

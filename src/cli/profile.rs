@@ -8,7 +8,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use highwater_security::client_settings::ClientSettings;
 use serde_json::{Value, json};
-use std::path::{Path, absolute};
+use std::path::absolute;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -66,7 +66,7 @@ pub fn run(profile: Profile, global: &GlobalOptions) -> anyhow::Result<()> {
         }
         Command::Use { name: Some(name), .. } => {
             file.get(&name)?;
-            if !matches!(ClusterFile::read(Path::new(DEFAULT_FOLDER)), Ok(None)) {
+            if !matches!(ClusterFile::read_default(), Ok(None)) {
                 output::note(&format!("note: commands in this directory still use the cluster in {DEFAULT_FOLDER}"));
             }
             format!("commands that name no cluster use the profile {}", file.default.insert(name))

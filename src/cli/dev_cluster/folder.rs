@@ -80,6 +80,12 @@ impl ClusterFile {
         Ok(Some(file))
     }
 
+    /// Reads the file of the cluster in the working directory. A directory that the user may not enter has none.
+    pub fn read_default() -> anyhow::Result<Option<ClusterFile>> {
+        let folder = Path::new(DEFAULT_FOLDER);
+        if disk::exists(folder) { ClusterFile::read(folder) } else { Ok(None) }
+    }
+
     pub fn write(&self, folder: &Path) -> anyhow::Result<()> {
         let path = folder.join(CLUSTER_FILE);
         let bytes = serde_json::to_vec_pretty(self).context("cannot encode the cluster file")?;
