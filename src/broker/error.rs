@@ -17,7 +17,10 @@ use std::path::PathBuf;
 pub enum BrokerError {
     #[error("{path} is in use by another process: stop that one, or give this node a data folder of its own")]
     FolderInUse { path: PathBuf },
-    #[error("{path}: {source}; check that the folder exists, is writable, and its disk is healthy")]
+    #[error(
+        "{path}: {source}; check that the folder exists, is writable, and its disk is healthy. Under systemd, the \
+         unit's ReadWritePaths must name a folder outside /var/lib/highwater"
+    )]
     Folder { path: PathBuf, source: io::Error },
     #[error(
         "the disk of {path} failed (see above): this node stops, so that replicas elsewhere take over. Replace the \

@@ -37,7 +37,7 @@ const EXIT_AT_ONCE: i32 = 130;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater serve --config /etc/highwater.toml
+  highwater serve --config /etc/highwater/highwater.toml
   highwater serve --config server.properties
   highwater serve --config n1.toml --set rack=a --set num.partitions=6
   HIGHWATER_NODE_ID=1 HIGHWATER_DATA_DIR=/var/lib/highwater highwater serve")]
