@@ -60,6 +60,7 @@ fill_prefix() { # DIRECTORY
   install -D "$binary" "$1/bin/highwater"
   install -D -m 644 "$here/highwater.service" "$1/lib/systemd/system/highwater.service"
   install -D -m 644 "$here/highwater.toml" "$1/share/highwater/highwater.toml"
+  install "$here/set-up" "$1/share/highwater"
   "${program[@]}" completions bash >"$1/share/bash-completion/completions/highwater"
   "${program[@]}" completions zsh >"$1/share/zsh/site-functions/_highwater"
   "${program[@]}" completions fish >"$1/share/fish/vendor_completions.d/highwater.fish"
@@ -88,9 +89,7 @@ make_deb() {
   fill_prefix "$tree/usr"
   mv "$tree/usr/share/zsh"/{site-functions,vendor-completions}
   mv "$tree/usr/share/doc/highwater"/{LICENSE,copyright}
-  install -D -m 644 "$here/highwater.toml" "$tree/etc/highwater/highwater.toml"
   install -D -t "$tree/DEBIAN" "$here"/{postinst,prerm,postrm}
-  echo /etc/highwater/highwater.toml >"$tree/DEBIAN/conffiles"
   (cd "$tree" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
   cat >"$tree/DEBIAN/control" <<END
 Package: highwater
@@ -112,7 +111,6 @@ END
 # rpmbuild reads the required libraries and their symbol versions from the binary.
 make_rpm() {
   fill_prefix "$scratch/tree/usr"
-  install -D -m 644 "$here/highwater.toml" "$scratch/tree/etc/highwater/highwater.toml"
   rpmbuild -bb --target "$processor-linux" --define "_topdir $scratch/rpm" --define "_tmppath $scratch" \
     --define "_dbpath $scratch/database" --define "tree $scratch/tree" --define "highwater_version ${version/-/\~}" \
     --define "_rpmdir $1" --define "_rpmfilename highwater-$version-1.$processor.rpm" \

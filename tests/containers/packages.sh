@@ -24,7 +24,14 @@ expect 'not go with a given binary' "$build" --processor aarch64 "$highwater" "$
 expect 'is not a Linux program' "$build" "$root/README.md" "$work/refused"
 expect 'is not Highwater' "$build" /bin/true "$work/refused"
 expect "error: cannot build the form 'image'" env DOCKER_HOST="unix://$work/none" "$build" --forms image "$highwater" "$work/refused"
+expect 'two directories' "$build" --directory "$work/other" "$highwater" "$work/refused"
 test -z "$(ls "$work/refused")"
+
+echo "a later build does not vouch for a file that was damaged meanwhile"
+"$build" --forms dependencies "$highwater" "$work/damaged" >/dev/null
+truncate --size 10 "$work"/damaged/*.tsv
+"$build" --forms wheel "$highwater" "$work/damaged" >/dev/null
+expect 'tsv: FAILED' env -C "$work/damaged" sha256sum --check SHA256SUMS
 
 (cd "$root" && bash -euc "$(block install.md 'build the packages') '$highwater' '$work/packages'")
 test "$(in_packages "$(block install.md 'check the files')" | grep -c ': OK$')" = 6
@@ -54,6 +61,11 @@ boot single
 expect '^highwater [0-9]' on single "$(block install.md 'unpack the tarball')"
 on single "$(block install.md 'install the tarball')"
 on single "$(block deploy/systemd.md 'one node')"
+echo "an upgrade by tarball keeps the config, and commands work in a directory that the user cannot enter"
+on single 'echo "# edited" >>/etc/highwater/highwater.toml'
+expect 'Restart one node at a time' on single "$(block install.md 'install the tarball')"
+on single 'grep -x "# edited" /etc/highwater/highwater.toml'
+on single 'chmod 700 /root && runuser -u highwater -- /usr/local/bin/highwater topic list'
 on single 'man -w highwater-serve && bash -n /usr/local/share/bash-completion/completions/highwater'
 on single 'cd /usr/local/share/highwater && test -s prometheus/alerts.yml && test -s grafana/highwater.json'
 on single 'systemd-analyze verify highwater.service && systemd-analyze security --threshold=20 highwater | tail -n 1'
@@ -64,6 +76,14 @@ on single 'echo HIGHWATER_LOG_DIRS=/var/lib/highwater,/mnt/disk-2/highwater >/et
   test -n "$(ls /mnt/disk-2/highwater)"
   echo "nonsense = 1" >/etc/highwater/highwater.toml && ! systemctl restart highwater'
 test "$(property single ActiveState) $(property single ExecMainStatus)" = 'failed 2'
+echo "a package warns of the tarball, and old data never gets the sample config"
+on single 'rm /etc/highwater/highwater.toml'
+expect 'hides /usr/bin/highwater' on single 'dpkg -i highwater_*.deb'
+on single 'test ! -e /etc/highwater/highwater.toml'
+on single "$(block install.md 'remove the tarball')"
+test -z "$(on single 'find /usr/local -name "*highwater*"')"
+on single "$(block deploy/systemd.md 'empty the node')"
+on single 'test -z "$(ls -A /var/lib/highwater)"'
 docker rm -f highwater-test-single >/dev/null
 
 echo "the .rpm behaves like the .deb"
@@ -75,13 +95,12 @@ install_rpm=$(block install.md 'install the rpm' | sed 's/--upgrade/& --nodeps -
 expect 'systemctl enable' on rpm "$install_rpm"
 test "$(property rpm ActiveState)" = inactive
 expect '^root:highwater 750$' on rpm 'stat -c "%U:%G %a" /etc/highwater'
-expect '^cn /etc/highwater/highwater.toml$' on rpm 'rpm -q --qf "[%{FILEFLAGS:fflags} %{FILENAMES}\n]" highwater'
 on rpm "$(block deploy/systemd.md 'one node')"
 on rpm 'man -w highwater-serve && echo "# edited" >>/etc/highwater/highwater.toml'
 pid=$(property rpm MainPID)
 expect 'Restart one node at a time' on rpm "$install_rpm"
 test "$(property rpm MainPID)" = "$pid"
-on rpm 'grep -x "# edited" /etc/highwater/highwater.toml && rpm --erase highwater'
+on rpm 'rpm --erase highwater && grep -x "# edited" /etc/highwater/highwater.toml'
 test "$(property rpm ActiveState)" = inactive
 on rpm 'test ! -e /usr/bin/highwater && test -e /var/lib/highwater/meta.json && id highwater'
 docker rm -f highwater-test-rpm >/dev/null
@@ -121,3 +140,4 @@ on host-a "$(block deploy/systemd.md restart)"
 expect 'stopped cleanly' on host-a 'journalctl -u highwater'
 expect '^a book$' on host-c 'highwater consume orders --from-beginning --until-end'
 on host-c 'apt-get -qq purge -y highwater && ! systemctl is-active highwater && test -e /var/lib/highwater/meta.json'
+on host-c 'cmp node-3.toml /etc/highwater/highwater.toml'
