@@ -57,8 +57,7 @@ impl Story {
     /// Returns the token of the recovery. `earlier` is that of the one before.
     async fn lose_and_recover(&self, round: usize, earlier: &str, chance: &mut Random) -> String {
         let (run, cluster) = (&self.run, &self.run.cluster);
-        let (cluster_id, voters) =
-            within(STEP_MAX, "no node described the cluster", async || self.voters().await).await;
+        let (cluster_id, voters) = within(STEP_MAX, "the voters did not settle", async || self.voters().await).await;
         // A checkpoint in the bucket would show that the other side runs, and the command would refuse.
         let disaster = Disaster::choose(cluster, cluster_id, &voters, !run.plan.has_workload("tier"), chance);
         let (survivors, lost) = (&disaster.survivors, disaster.lost_ids());
@@ -120,9 +119,14 @@ impl Story {
         report.token
     }
 
-    /// Returns the cluster's id and its voters.
+    /// Returns the cluster's id and its voters. Fails while a wiped node waits for the vote of its old directory,
+    /// because a recovery would rightly count that node as lost, although it survives.
     async fn voters(&self) -> Result<(String, BTreeSet<i32>), String> {
         let view = self.run.cluster.describe().await.ok_or("no node is ready")?;
+        let directories = |node| view.quorum.iter().filter(|member| member.node == node).count();
+        if let Some(old) = view.quorum.iter().find(|member| member.voter && directories(member.node) > 1) {
+            return Err(format!("node {} has a second directory", old.node));
+        }
         Ok((view.cluster_id, view.quorum.iter().filter(|member| member.voter).map(|member| member.node).collect()))
     }
 
