@@ -81,7 +81,7 @@ impl ClusterFile {
     }
 
     /// Reads the file of the cluster in the working directory. A directory that the user may not enter has none.
-    pub fn read_default() -> anyhow::Result<Option<ClusterFile>> {
+    pub(crate) fn read_default() -> anyhow::Result<Option<ClusterFile>> {
         let folder = Path::new(DEFAULT_FOLDER);
         if disk::exists(folder) { ClusterFile::read(folder) } else { Ok(None) }
     }
