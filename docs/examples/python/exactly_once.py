@@ -18,6 +18,7 @@ producer = Producer({
     **connection,
     "transactional.id": "billing-" + os.environ.get("INSTANCE", "1"),
     "transaction.timeout.ms": 30000,
+    "delivery.timeout.ms": 10000,
     "partitioner": "murmur2_random",
 })
 consumer = Consumer({

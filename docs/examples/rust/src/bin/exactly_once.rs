@@ -45,6 +45,7 @@ fn main() -> KafkaResult<()> {
         .clone()
         .set("transactional.id", format!("billing-{}", std::env::var("INSTANCE").unwrap_or("1".into())))
         .set("transaction.timeout.ms", "30000")
+        .set("delivery.timeout.ms", "10000")
         .set("partitioner", "murmur2_random")
         .create()?;
     let consumer: BaseConsumer<Batch> = connection
