@@ -1,7 +1,7 @@
 # Highwater's image: the binary on a slim Debian, without root and without an init (the broker handles SIGTERM itself).
 # It also has the paths and scripts on which compose files and Testcontainers rely in Kafka's images.
-# BINARY_STAGE=prebuilt takes target/release/highwater as it is instead of building here (CI does; BuildKit skips the
-# unused stage, so the Rust image is not pulled then).
+# BINARY_STAGE=prebuilt takes highwater and THIRD-PARTY-LICENSES from target/release instead of building them here (CI
+# does; BuildKit skips the unused stage, so the Rust image is not pulled then).
 ARG BINARY_STAGE=build
 # deploy/package/build names the Debian of another processor here.
 ARG BASE_IMAGE=debian:bookworm-slim
@@ -22,9 +22,11 @@ COPY fuzz fuzz
 # jemalloc fixes the largest page size when it is built, and arm64 kernels have pages of up to 64 KiB.
 RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
  && cargo build --release --locked --bin highwater && strip -o /highwater target/release/highwater
+COPY deploy/package/licenses.py deploy/package/
+RUN python3 deploy/package/licenses.py "$(uname -m)" >/THIRD-PARTY-LICENSES
 
 FROM scratch AS prebuilt
-COPY target/release/highwater /highwater
+COPY target/release/highwater target/release/THIRD-PARTY-LICENSES /
 
 FROM ${BINARY_STAGE} AS binary
 
@@ -35,6 +37,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 COPY deploy/image /usr/local/lib/highwater
 RUN /usr/local/lib/highwater/lay-out
 COPY --from=binary /highwater /usr/local/bin/highwater
+COPY LICENSE /usr/share/doc/highwater/
+COPY --from=binary /THIRD-PARTY-LICENSES /usr/share/doc/highwater/
 # A number, so that Kubernetes can verify runAsNonRoot.
 USER 10001
 # The second path is where compose files for cp-kafka expect a volume.

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # Part of `build`: a function make_FORM writes one file into the directory that it is given, and may use $scratch.
+# $licenses is the file with the licence texts of the third-party code in the binary.
 # shellcheck disable=SC2034,SC2154 # `build` and binary.sh share these variables.
 
 all_forms=(wheel tarball deb rpm dependencies image)
@@ -10,13 +11,6 @@ obstacle_to() { # FORM PROCESSOR
     wheel) [ -n "$(python_with_wheel)" ] || echo "it needs Python 3.11 or newer with the package wheel (python3-wheel)" ;;
     deb) have dpkg-deb || echo "dpkg-deb is missing; install the package dpkg" ;;
     rpm) have rpmbuild || echo "rpmbuild is missing; install the package rpm or rpm-build" ;;
-    dependencies)
-      if ! have cargo; then
-        echo "cargo is missing, and only cargo can tell which crates a build uses"
-      elif [ -n "$version" ] && ! grep -qxF "version = \"$version\"" "$root/Cargo.toml"; then
-        echo "the binary has the version $version, and these sources have another"
-      fi
-      ;;
     image)
       if ! docker info >/dev/null 2>&1; then
         echo "no Docker engine answers"
@@ -48,7 +42,7 @@ make_wheel() {
   wheel_version=$(sed -E 's/-([a-z]+)\.?/\1/' <<<"$version")
   install -D "$binary" "$tree/highwater-$wheel_version.data/scripts/highwater"
   tar -C "$here/python" --exclude __pycache__ -c highwater | tar -C "$tree" --no-same-permissions -x
-  install -D -m 644 "$root/LICENSE" "$tree/highwater-$wheel_version.dist-info/LICENSE"
+  install -D -m 644 -t "$tree/highwater-$wheel_version.dist-info" "$root/LICENSE" "$licenses"
   "$python" "$here/wheel_metadata.py" "$here/python/pyproject.toml" "$tree/highwater-$wheel_version.dist-info" \
     "$wheel_version" "${tags[@]}"
   "$python" -m wheel pack --dest-dir "$1" "$tree" >/dev/null
@@ -66,13 +60,14 @@ fill_prefix() { # DIRECTORY
   "${program[@]}" completions fish >"$1/share/fish/vendor_completions.d/highwater.fish"
   "${program[@]}" man "$1/share/man/man1" >/dev/null
   gzip -9n "$1"/share/man/man1/*.1
-  cp -r --no-preserve=mode "$root"/{README.md,CHANGELOG.md,LICENSE,docs} "$1/share/doc/highwater"
+  cp -r --no-preserve=mode "$root"/{README.md,CHANGELOG.md,LICENSE,docs} "$licenses" "$1/share/doc/highwater"
   # Small systems leave share/doc out, so the files that other programs read lie elsewhere.
   cp -r --no-preserve=mode "$root"/deploy/{prometheus,grafana} "$1/share/highwater"
   # The manual names and links these files by their paths in the repository.
   mkdir "$1/share/doc/highwater/deploy"
   ln -s ../../../highwater/{prometheus,grafana} "$1/share/doc/highwater/deploy"
   (cd "$root" && cp -r --parents --no-preserve=mode deploy/helm proto/highwater/admin "$1/share/doc/highwater")
+  PYTHONPATH=$root/docs/theme python3 -B "$here/source_links.py" "$1/share/doc/highwater"
 }
 
 make_tarball() {
@@ -88,7 +83,9 @@ make_deb() {
   if [[ $libraries = *libgcc_s* ]]; then depends+=', libgcc-s1 | libgcc1'; fi
   fill_prefix "$tree/usr"
   mv "$tree/usr/share/zsh"/{site-functions,vendor-completions}
-  mv "$tree/usr/share/doc/highwater"/{LICENSE,copyright}
+  # Small systems keep only this file of share/doc.
+  (cd "$tree/usr/share/doc/highwater" && { cat LICENSE && echo && cat THIRD-PARTY-LICENSES; } >copyright)
+  rm "$tree/usr/share/doc/highwater"/{LICENSE,THIRD-PARTY-LICENSES}
   install -D -t "$tree/DEBIAN" "$here"/{postinst,prerm,postrm}
   (cd "$tree" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
   cat >"$tree/DEBIAN/control" <<END
@@ -111,20 +108,16 @@ END
 # rpmbuild reads the required libraries and their symbol versions from the binary.
 make_rpm() {
   fill_prefix "$scratch/tree/usr"
+  mkdir -p "$scratch/tree/usr/share/licenses/highwater"
+  mv "$scratch/tree/usr/share/doc/highwater"/{LICENSE,THIRD-PARTY-LICENSES} "$scratch/tree/usr/share/licenses/highwater"
   rpmbuild -bb --target "$processor-linux" --define "_topdir $scratch/rpm" --define "_tmppath $scratch" \
     --define "_dbpath $scratch/database" --define "tree $scratch/tree" --define "highwater_version ${version/-/\~}" \
     --define "_rpmdir $1" --define "_rpmfilename highwater-$version-1.$processor.rpm" \
     "$here/highwater.spec" >"$scratch/log" 2>&1 || { cat "$scratch/log" >&2 && fail "rpmbuild failed"; }
 }
 
-# Lists the crates that a build with the default features links. Macros, build scripts and tests add no crates to it.
 make_dependencies() {
-  {
-    printf 'crate\tversion\tlicence\n'
-    cargo tree --quiet --locked --manifest-path "$root/Cargo.toml" --package highwater --edges normal,no-proc-macro \
-      --target "$processor-unknown-linux-gnu" --color never --prefix none --format $'{p}\t{l}' |
-      sed -E '/^[^ ]+ v[^ ]+ \(\//d; s/ \(\*\)$//; s/ v/\t/' | sort -u
-  } >"$1/highwater-$version-dependencies-$processor.tsv"
+  "$here/licenses.py" "$processor" --list >"$1/highwater-$version-dependencies-$processor.tsv"
 }
 
 # An engine keeps one processor's image under a name. So the other processor's Debian comes under its own official name.
@@ -141,6 +134,8 @@ make_image() {
   architecture=$(debian_name "$processor")
   tag=highwater:$version-$architecture
   install -D "$binary" "$scratch/context/target/release/highwater"
+  cp "$licenses" "$scratch/context/target/release"
+  cp "$root/LICENSE" "$scratch/context"
   install -D -t "$scratch/context/deploy/image" "$root"/deploy/image/*
   DOCKER_BUILDKIT=1 docker build --platform "linux/$architecture" --file "$root/deploy/Dockerfile" --tag "$tag" \
     --build-arg BINARY_STAGE=prebuilt --build-arg "BASE_IMAGE=$(base_image "$processor")" "$scratch/context" \

@@ -50,5 +50,6 @@ fi
 /usr/share/fish/vendor_completions.d/highwater.fish
 /usr/share/zsh/site-functions/_highwater
 /usr/share/highwater
+%license /usr/share/licenses/highwater
 %doc /usr/share/doc/highwater
 %doc /usr/share/man/man1/*

@@ -83,7 +83,8 @@ run_block() { # PAGE NAME
 # The image is built from a copy, so that a debug binary never lies where a release is expected.
 copy_context() {
   mkdir -p "$work/context/target/release"
-  cp -r "$root/deploy" "$root/.dockerignore" "$work/context"
+  cp -r "$root/deploy" "$root/.dockerignore" "$root/LICENSE" "$work/context"
+  "$root/deploy/package/licenses.py" "$(uname -m)" >"$work/context/target/release/THIRD-PARTY-LICENSES"
   strip -o "$work/context/target/release/highwater" "$highwater"
 }
 

@@ -17,6 +17,21 @@ boot() {
 in_packages() { (cd "$work/packages" && bash -euo pipefail -c "$1"); }
 build=$root/deploy/package/build
 architecture=$(dpkg --print-architecture)
+PATH=$PATH:${2:-${CARGO_TARGET_DIR:-$root/target}/tmp}/site/bin
+command -v lychee >/dev/null || { echo "lychee is missing; .ci/tools installs it" >&2 && exit 1; }
+
+# The holders are those of jemalloc, lz4, zstd, ring's BoringSSL and the standard library. fxhash has no licence file.
+has_licenses() { # FILE
+  local text
+  for text in 'Jason Evans' 'Yann Collet' 'Meta Platforms' 'LICENSE-BoringSSL' 'Rust Standard Library' \
+    '^fxhash .*: the standard text of Apache-2.0'; do
+    expect "$text" cat "$1"
+  done
+  diff <(in_packages 'tail -n +2 ./*-dependencies-*.tsv' | cut -f 1,2 | tr '\t' ' ' | sort) \
+    <(sed -n 's/^Crate: //p' "$1" | sort)
+  # lz4 and zstd bring this licence along, but it does not apply to the linked code.
+  test "$(grep -c 'GNU GENERAL PUBLIC LICENSE' "$1")" = 0
+}
 
 echo "wrong arguments and missing tools are named"
 expect "unknown form 'snap'" "$build" --forms wheel,snap "$highwater" "$work/refused"
@@ -26,6 +41,11 @@ expect 'is not Highwater' "$build" /bin/true "$work/refused"
 expect "error: cannot build the form 'image'" env DOCKER_HOST="unix://$work/none" "$build" --forms image "$highwater" "$work/refused"
 expect 'two directories' "$build" --directory "$work/other" "$highwater" "$work/refused"
 test -z "$(ls "$work/refused")"
+
+echo "a crate without a licence file and without a known licence is an error"
+expect 'odd 1.0.0 has no licence file' env -C "$root/deploy/package" python3 -B -c 'import licenses, pathlib, sys
+crate = {"name": "odd", "version": "1.0.0", "license": "Odd-1.0", "manifest_path": sys.argv[1] + "/Cargo.toml"}
+licenses.texts_of(crate, pathlib.Path(sys.argv[1]))' "$work/refused"
 
 echo "a later build does not vouch for a file that was damaged meanwhile"
 "$build" --forms dependencies "$highwater" "$work/damaged" >/dev/null
@@ -39,6 +59,27 @@ echo "the list has the linked crates, and not those of macros and tests"
 expect '^tokio\s[0-9.]+\sMIT$' in_packages 'cat ./*-dependencies-*.tsv'
 test "$(in_packages 'cut -f 1 ./*-dependencies-*.tsv' | grep -cxE 'serde_derive|rdkafka|highwater.*')" = 0
 
+echo "the tarball and the packages have the licences, and no dead links"
+mkdir -p "$work"/unpacked/{tarball/usr,deb,rpm}
+tar -xzf "$work"/packages/*-linux-*.tar.gz -C "$work/unpacked/tarball/usr" --strip-components=1
+dpkg-deb --extract "$work"/packages/*.deb "$work/unpacked/deb"
+rpm2archive - <"$(echo "$work"/packages/*.rpm)" | tar -xz -C "$work/unpacked/rpm"
+has_licenses "$work/unpacked/tarball/usr/share/doc/highwater/THIRD-PARTY-LICENSES"
+has_licenses "$work/unpacked/deb/usr/share/doc/highwater/copyright"
+has_licenses "$work/unpacked/rpm/usr/share/licenses/highwater/THIRD-PARTY-LICENSES"
+expect THIRD-PARTY-LICENSES rpm --dbpath "$work/rpm" -qp --licensefiles "$work"/packages/*.rpm
+# file:///DIRECTORY is an example of a value.
+lychee --offline --include-fragments --no-progress --exclude '^file:///DIRECTORY' "$work"/unpacked/*/usr/share/doc
+manual=$work/unpacked/deb/usr/share/doc/highwater/docs
+expect '`chaos/README.md` in the sources' cat "$manual/reliability.md"
+cmp "$root/docs/SUMMARY.md" "$manual/SUMMARY.md"
+
+echo "the synopsis of a manual page shows no option without its value"
+zcat "$work"/unpacked/deb/usr/share/man/man1/*.gz | sed 's/\\f[BIR]//g; s/\\-/-/g' >"$work/man"
+test "$(grep -cE -- '--(dir|config|admin)\]' "$work/man")" = 0
+expect '^highwater topic create \[OPTIONS\] <NAME>$' cat "$work/man"
+expect '^-d, --dir <' cat "$work/man"
+
 echo "the wheel holds the program itself, and claims no older glibc than that needs"
 glibc=$(objdump -T "$highwater" | grep -o 'GLIBC_2\.[0-9]*' | cut -d . -f 2 | sort -n | tail -n 1)
 expect "manylinux_2_${glibc}_$(uname -m).whl" ls "$work/packages"
@@ -46,10 +87,13 @@ expect '^highwater [0-9]' in_packages "$(block install.md 'install the wheel')"
 mv "$work/packages/venv" "$work"
 expect 'ELF64' readelf --file-header "$work/venv/bin/highwater"
 "$work/venv/bin/python" -c 'from highwater import Cluster'
+has_licenses "$work"/venv/lib/*/site-packages/highwater-*.dist-info/THIRD-PARTY-LICENSES
 
 echo "the image comes from its file"
 docker rmi "highwater:$("$highwater" --version | cut -d ' ' -f 2)-$architecture" >/dev/null
 load_image "$architecture"
+docker run --rm --entrypoint cat highwater:test /usr/share/doc/highwater/THIRD-PARTY-LICENSES >"$work/licenses"
+has_licenses "$work/licenses"
 mkdir "$work/context"
 expect 'a book' run_block deploy/compose.md 'one node'
 remove_all
@@ -69,6 +113,19 @@ on single 'chmod 700 /root && runuser -u highwater -- /usr/local/bin/highwater t
 on single 'man -w highwater-serve && bash -n /usr/local/share/bash-completion/completions/highwater'
 on single 'cd /usr/local/share/highwater && test -s prometheus/alerts.yml && test -s grafana/highwater.json'
 on single 'systemd-analyze verify highwater.service && systemd-analyze security --threshold=20 highwater | tail -n 1'
+echo "a passing error is retried without a limit, however quickly the starts follow each other"
+on single 'mkdir -p /etc/systemd/system/highwater.service.d
+  printf "[Service]\nRestartSec=100ms\n" >/etc/systemd/system/highwater.service.d/quick.conf
+  systemctl daemon-reload && systemctl stop highwater
+  chmod 0 /var/lib/highwater/meta.json && systemctl start --no-block highwater'
+until_true 60 "the node was started ten times" prints '^[0-9]{2,}$' property single NRestarts
+on single 'chmod 600 /var/lib/highwater/meta.json'
+until_true 60 "the node runs again" prints '^active$' property single ActiveState
+echo "a wrong node_id is not retried"
+on single 'echo HIGHWATER_NODE_ID=2 >/etc/default/highwater && ! systemctl restart highwater'
+expect 'belongs to node 1' on single 'journalctl --sync && journalctl -u highwater'
+expect '^2$' property single ExecMainStatus
+expect '^failed$' property single ActiveState
 echo "a second disk needs the permission, and a wrong config is not retried"
 on single "$(block deploy/systemd.md 'another disk')"
 on single 'echo HIGHWATER_LOG_DIRS=/var/lib/highwater,/mnt/disk-2/highwater >/etc/default/highwater

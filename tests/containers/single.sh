@@ -7,6 +7,7 @@ node='highwater-test-broker'
 build_image
 expect 'a book' run_block deploy/compose.md 'one node'
 expect '^Uid:\s10001\s' docker exec $node cat /proc/1/status
+expect '^Crate: tokio ' docker exec $node cat /usr/share/doc/highwater/THIRD-PARTY-LICENSES
 expect '^highwater$' docker exec $node cat /proc/1/comm
 ln -s "$highwater" "$work/bin/kafka-topics"
 expect '^orders$' kafka-topics --list --bootstrap-server "$(docker port $node 9092)"
