@@ -295,8 +295,13 @@ impl Partition {
         self.state.lock().flushing.durability()
     }
 
-    pub(super) fn high_watermark(&self) -> Offset {
-        self.state.lock().watermarks.high()
+    /// Returns the mark for the checkpoint. A follower that catches up learns of commits before it has synced their
+    /// records, and a power cut may take those without any damage.
+    pub(super) fn high_watermark_to_store(&self) -> Offset {
+        let state = self.state.lock();
+        let catches_up = state.flushing.durability() == Durability::Sync && !state.role.is_in_sync();
+        let high = state.watermarks.high();
+        state.log.as_ref().filter(|_| catches_up).map_or(high, |log| high.min(log.durable_end()))
     }
 
     /// Fails while the log is truncated. Only followers truncate, so the client is told to look for the leader.

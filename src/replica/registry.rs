@@ -46,6 +46,8 @@ pub(super) struct PartitionRegistry {
     pub failed_opens: AtomicUsize,
     /// How many logs wait to be opened, or are being opened.
     pub opening: AtomicUsize,
+    /// Held while the high watermarks are stored, because a stop may overtake the periodic checkpoint.
+    storing: Mutex<()>,
     partitions: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
 }
 
@@ -75,6 +77,7 @@ impl PartitionRegistry {
             previous_high_watermarks: Mutex::default(),
             failed_opens: AtomicUsize::new(0),
             opening: AtomicUsize::new(0),
+            storing: Mutex::default(),
             partitions: RwLock::default(),
         }
     }
@@ -106,9 +109,13 @@ impl PartitionRegistry {
     }
 
     pub(crate) fn store_high_watermarks(&self) {
-        let mut marks = self.previous_high_watermarks.lock().clone();
-        marks.extend(self.all().iter().map(|p| (p.id, p.high_watermark())));
-        if let Err(error) = self.folders.store_high_watermarks(&marks) {
+        let _storing = self.storing.lock();
+        let collect = || {
+            let mut marks = self.previous_high_watermarks.lock().clone();
+            marks.extend(self.all().iter().map(|p| (p.id, p.high_watermark_to_store())));
+            marks
+        };
+        if let Err(error) = self.folders.store_high_watermarks(collect) {
             logging::warn!(%error, "the high watermarks could not be stored; check the disk");
         }
     }

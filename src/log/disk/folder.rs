@@ -3,6 +3,7 @@
 //! The topic id alone identifies the topic; the name before it is for people. Entries with other names are left alone.
 
 use self::context::{Context, note_loss};
+use self::high_watermarks::HighWatermarkFile;
 use self::new_folders::NewFolders;
 use self::open_files::OpenFiles;
 use self::open_logs::OpenLogs;
@@ -126,6 +127,7 @@ impl LogFolder {
             remover: Remover::start().map_err(failed)?,
             recent: Arc::default(),
             journal: Journal::new(&path, journaled_max, free_space.clone()).map_err(failed)?,
+            high_watermarks: HighWatermarkFile::new(&path),
             new_folders: NewFolders::new(&path),
             shared_sync: SharedSync::open(&path).map_err(failed)?,
             free_space,
@@ -376,25 +378,23 @@ impl LogFolder {
         Ok(true)
     }
 
-    /// Loads the high-watermark checkpoint that this node wrote before it stopped. A damaged one counts as none, with a
-    /// warning: a replica without it begins at its log start, and learns the high watermark from the leader.
+    /// Loads the high-watermark checkpoint that this node wrote before it stopped.
     pub fn load_high_watermarks(&self) -> Result<BTreeMap<TopicPartition, Offset>, FolderError> {
-        let path = self.inner.path.join(high_watermarks::FILE_NAME);
-        let bytes = disk::read_file(&path).map_err(|source| FolderError::Io { path: path.clone(), source })?;
-        Ok(bytes.map_or_else(BTreeMap::new, |bytes| {
-            high_watermarks::decode(&bytes).unwrap_or_else(|| {
-                logging::warn!(path = %path.display(), "the high-watermark checkpoint is damaged and is ignored");
-                BTreeMap::new()
-            })
-        }))
+        let file = &self.inner.context.high_watermarks;
+        file.load().map_err(|source| FolderError::Io { path: file.path().into(), source })
+    }
+
+    /// See [`HighWatermarkFile::begin_collecting`].
+    pub(crate) fn begin_collecting_high_watermarks(&self) {
+        self.inner.context.high_watermarks.begin_collecting();
     }
 
     pub fn store_high_watermarks(&self, marks: &BTreeMap<TopicPartition, Offset>) -> Result<(), FolderError> {
-        let text = high_watermarks::encode(marks);
-        let path = self.inner.path.join(high_watermarks::FILE_NAME);
-        let written = self.inner.context.free_space.ask(text.len() as u64);
-        written
-            .and_then(|()| disk::write_atomic(&path, text.as_bytes()))
+        let Context { high_watermarks: file, free_space, .. } = &*self.inner.context;
+        let path = file.path().into();
+        free_space
+            .ask(high_watermarks::bytes_max(marks.len()))
+            .and_then(|()| file.store(marks.clone()))
             .map_err(|source| FolderError::Io { path, source })
     }
 

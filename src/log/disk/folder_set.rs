@@ -233,8 +233,14 @@ impl FolderSet {
         Ok(marks)
     }
 
-    /// Stores each high watermark in the folder of its replica, or in the first one if the replica has no folder.
-    pub fn store_high_watermarks(&self, marks: &BTreeMap<TopicPartition, Offset>) -> Result<(), FolderError> {
+    /// Stores each high watermark in the folder of its replica, or in the first one if the replica has no folder. A log
+    /// that is cut while `collect` runs gets no mark above the cut. Two calls must not overlap.
+    pub fn store_high_watermarks(
+        &self,
+        collect: impl FnOnce() -> BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), FolderError> {
+        self.numbered().for_each(|(_, folder)| folder.begin_collecting_high_watermarks());
+        let marks = &collect();
         if let [only] = &*self.members {
             return only.online()?.store_high_watermarks(marks);
         }

@@ -34,10 +34,20 @@ impl PartitionLog {
                 "cannot store the note of damage; after a restart the damage must be found again"
             );
         }
+        if self.damage().is_some_and(Damage::is_cut) {
+            self.context.high_watermarks.note_cut(self.id, self.log_end());
+        }
     }
 
     /// Forgets the damage, because it is gone or nothing can be done about it.
     pub fn forget_damage(&mut self) {
+        // Other records may take the place of lost ones.
+        if self.damage().is_some_and(Damage::is_cut)
+            && let Err(error) = self.context.high_watermarks.lower(self.id, self.log_end())
+        {
+            logging::warn!(folder = %self.folder.display(), %error, "cannot lower the stored high watermark");
+            self.go_offline_unless_transient(&error);
+        }
         let note = self.integrity.forget();
         self.update_damage_note(note);
     }

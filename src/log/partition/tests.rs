@@ -4,6 +4,7 @@ mod appending;
 mod compacting;
 mod damage;
 mod gaps;
+mod high_watermarks;
 mod inspecting;
 mod journaling;
 mod keyed_model;

@@ -164,6 +164,7 @@ impl PartitionLog {
     /// and disk may differ.
     pub(super) fn apply_truncation(&mut self, cut: TruncationPlan) -> io::Result<()> {
         let TruncationPlan { kept, position, end, newest, producers } = cut;
+        self.context.high_watermarks.lower(self.id, end)?;
         self.context.journal.release(self.id)?;
         let active = self.segments[kept - 1].clone();
         // Keep the descriptor that the remaining bytes were written through: it alone is sure to be told of a failed
@@ -208,6 +209,10 @@ impl PartitionLog {
     }
 
     fn restart(&mut self, offset: Offset) -> io::Result<()> {
+        // A crash on the way leaves a log that ends at zero.
+        if self.log_end() > Offset::ZERO {
+            self.context.high_watermarks.lower(self.id, Offset::ZERO)?;
+        }
         self.context.journal.release(self.id)?;
         let fresh = Segment::empty(&self.context.files, &self.folder, offset);
         let empty = SegmentList::new(vec![fresh.clone()], offset..offset, Offset::ZERO);

@@ -11,7 +11,7 @@ use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::intent::IntentError;
-use highwater_platform::clock;
+use highwater_platform::{clock, simulated};
 use std::ops::Range;
 
 /// Bytes read in one step of a check.
@@ -99,6 +99,7 @@ impl Partition {
             let Some(log) = state.log.as_mut() else { return };
             let end = log.log_end();
             if end < known && log.damage().is_none() {
+                simulated::reached("log ends below its high watermark");
                 let reason = format!("the log ends at {end}, below the high watermark {known} known before the stop");
                 log.note_damage(Damage { from: end, to: end, reason });
             }

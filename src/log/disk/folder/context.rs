@@ -1,5 +1,6 @@
 //! The state that all logs of one data folder share. The first disk error takes all of them offline.
 
+use super::high_watermarks::HighWatermarkFile;
 use super::new_folders::NewFolders;
 use super::open_files::OpenFiles;
 use super::remover::Remover;
@@ -21,6 +22,7 @@ pub(crate) struct Context {
     pub shared_sync: SharedSync,
     pub recent: Arc<RecentBatches>,
     pub journal: Arc<Journal>,
+    pub high_watermarks: HighWatermarkFile,
     /// Asked before a log grows, because some free space is kept for the metadata store.
     pub free_space: Arc<FreeSpace>,
     /// Set by the first disk error of any log. From then on no log of the folder takes writes (replication.md, rule

@@ -1,10 +1,107 @@
 //! The high watermarks of all partitions in one file, as lines of text. A replica that starts again goes on from them.
+//!
+//! A stored mark may be too low, but never too high. The next start would take a shorter log for a damaged one, or
+//! take the records that were appended in place of the former ones for committed. So a log lowers its mark before it
+//! gives up records, as it does after an unclean election.
 
 use highwater_ids::*;
+use highwater_platform::disk;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 pub(crate) const FILE_NAME: &str = "high-watermarks";
+
+type Marks = BTreeMap<TopicPartition, Offset>;
+
+/// The file of one log directory. Its lock is taken under a partition's lock, and never the other way round.
+pub(crate) struct HighWatermarkFile {
+    path: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The content of the file; `None` until it is read, and after a failed write.
+    stored: Option<Marks>,
+    /// The ends of logs that were cut since the newest marks were collected. Every write keeps to them.
+    cuts: Marks,
+}
+
+impl HighWatermarkFile {
+    pub(crate) fn new(folder: &Path) -> HighWatermarkFile {
+        HighWatermarkFile { path: folder.join(FILE_NAME), state: Mutex::default() }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the file. A damaged one counts as none, with a warning: a replica without a mark begins at its log start,
+    /// and learns the high watermark from the leader.
+    pub(crate) fn load(&self) -> io::Result<Marks> {
+        let Some(bytes) = disk::read_file(&self.path)? else { return Ok(Marks::new()) };
+        Ok(decode(&bytes).unwrap_or_else(|| {
+            logging::warn!(path = %self.path.display(), "the high-watermark checkpoint is damaged and is ignored");
+            Marks::new()
+        }))
+    }
+
+    /// Forgets the cuts so far. Call it before the marks for [`store`](Self::store) are collected, which reflect them.
+    pub(crate) fn begin_collecting(&self) {
+        self.state.lock().cuts.clear();
+    }
+
+    pub(crate) fn store(&self, marks: Marks) -> io::Result<()> {
+        self.write(&mut self.state.lock(), marks)
+    }
+
+    /// Notes that a log ends at `end`, for the next write. After a crash of the machine, one write then serves all
+    /// logs that have lost their ends.
+    pub(crate) fn note_cut(&self, id: TopicPartition, end: Offset) {
+        self.state.lock().cuts.entry(id).and_modify(|known| *known = end.min(*known)).or_insert(end);
+    }
+
+    /// Makes sure that no later start finds a mark above `end` for this partition.
+    pub(crate) fn lower(&self, id: TopicPartition, end: Offset) -> io::Result<()> {
+        self.note_cut(id, end);
+        let state = &mut *self.state.lock();
+        let mut marks = state.stored.take().unwrap_or_else(|| self.load().unwrap_or_default());
+        let mark = marks.get(&id).copied();
+        if mark.is_some_and(|mark| mark <= end) {
+            state.stored = Some(marks);
+            return Ok(());
+        }
+        // Without a mark here, a replica that has just moved would get the one in its former directory.
+        marks.entry(id).or_insert(Offset::ZERO);
+        match self.write(state, marks) {
+            // A full disk must not stop a truncation, which may free the space. The next checkpoint makes a new file.
+            Err(error) if disk::is_full(&error) && mark.is_some() => {
+                disk::remove_file(&self.path)?;
+                disk::sync_dir(&self.path.with_file_name(""))
+            }
+            Err(error) if disk::is_full(&error) => Ok(()),
+            written => written,
+        }
+    }
+
+    fn write(&self, state: &mut State, mut marks: Marks) -> io::Result<()> {
+        for (id, end) in &state.cuts {
+            marks.entry(*id).and_modify(|mark| *mark = (*end).min(*mark));
+        }
+        state.stored = None;
+        disk::write_atomic(&self.path, encode(&marks).as_bytes())?;
+        state.stored = Some(marks);
+        Ok(())
+    }
+}
+
+/// Returns an upper bound for the size of the file with so many marks.
+pub(crate) fn bytes_max(marks: usize) -> u64 {
+    64 * (marks as u64 + 1)
+}
 
 /// Encodes a version, the number of marks, and a line for each partition: topic id, partition, high watermark.
 pub(crate) fn encode(marks: &BTreeMap<TopicPartition, Offset>) -> String {

@@ -89,6 +89,17 @@ fn new_replicas_are_spread_by_free_space() {
 }
 
 #[test]
+fn a_cut_hides_the_high_watermark_in_the_former_folder_of_a_replica() {
+    let node = Node::with_records();
+    let set = node.start();
+    let former = set.members()[1].online().unwrap();
+    former.store_high_watermarks(&[(id(0), Offset(12))].into()).unwrap();
+    assert_eq!(set.load_high_watermarks().unwrap()[&id(0)], Offset(12));
+    open(&set, 0).truncate_to(Offset(5)).unwrap();
+    assert_eq!(set.load_high_watermarks().unwrap()[&id(0)], Offset::ZERO);
+}
+
+#[test]
 fn an_emptied_folder_loses_its_replicas_until_that_is_reported() {
     let node = Node::with_records();
     assert_eq!(lost(&node.open()), []);
