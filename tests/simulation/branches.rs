@@ -48,6 +48,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("ISR proposal refused", "the controller refused an ISR proposal"),
     ("replica begins at the log start", "starts again at the leader's log start"),
     ("damage found", "records on this disk are damaged"),
+    ("log ends below its high watermark", ""),
     ("damage repaired in place", "the damaged records were replaced with the leader's copy"),
     ("damage cut off", "this log was truncated where the damage begins"),
     ("leadership given up", "fitter replicas lead where there are any"),

@@ -37,6 +37,7 @@ pub async fn play(plan: Plan) {
     for cluster in run.clusters() {
         checks::agreement(cluster, run.plan.has_fault(Kind::Flip)).await;
     }
+    checks::no_false_loss(&run.plan);
 
     run.begin(Phase::Finale);
     wait_for(&run, &workloads, None, FINISHING_MAX).await;

@@ -137,7 +137,7 @@ impl Kind {
         (Kind::Cut..=Kind::Reset).contains(&self)
     }
 
-    fn takes_data(self) -> bool {
+    pub fn takes_data(self) -> bool {
         matches!(self, Kind::FailingDisk | Kind::Flip | Kind::Wipe)
     }
 }

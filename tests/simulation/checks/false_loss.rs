@@ -1,0 +1,13 @@
+//! A node reports lost records only if a fault has taken some.
+
+use crate::machine::seam;
+use crate::plan::Plan;
+use crate::report::fail;
+
+/// Replicas that report a loss leave the ISR. If all of them do so wrongly, a shorter one may lead.
+pub fn no_false_loss(plan: &Plan) {
+    let may_lose = plan.shape.is_page_cache() || plan.faults.iter().any(|fault| fault.kind.takes_data());
+    if !may_lose && seam::reached().contains_key("log ends below its high watermark") {
+        fail("false loss", "a node has logged `known before the stop`, but no fault has taken data");
+    }
+}
