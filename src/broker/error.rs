@@ -69,6 +69,14 @@ pub enum BrokerError {
     Runtime(io::Error),
 }
 
+impl BrokerError {
+    /// Whether this node must not use its data directory, however often it is started.
+    pub fn is_wrong_directory(&self) -> bool {
+        use BrokerError::{MetadataLost, NewerFormat, OtherNode, Retired};
+        matches!(self, OtherNode { .. } | NewerFormat { .. } | MetadataLost { .. } | Retired { .. })
+    }
+}
+
 pub(crate) fn port_error(listener: &ListenerConfig, cause: io::Error) -> BrokerError {
     BrokerError::Port { listener: listener.name.clone(), address: listener.bind.clone(), cause }
 }

@@ -115,8 +115,8 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
         Err(error) => {
             logging::error!(%node, "stopped: {error:#}");
             // With this code systemd does not start the node again, which would not help.
-            let is_retired = matches!(error.downcast_ref(), Some(BrokerError::Retired { .. }));
-            if is_retired { ExitCode::from(EXIT_CONFIGURATION) } else { ExitCode::FAILURE }
+            let is_permanent = error.downcast_ref().is_some_and(BrokerError::is_wrong_directory);
+            if is_permanent { ExitCode::from(EXIT_CONFIGURATION) } else { ExitCode::FAILURE }
         }
     }
 }
