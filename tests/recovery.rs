@@ -10,6 +10,7 @@ use rdkafka::producer::{BaseProducer, Producer};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
@@ -130,6 +131,21 @@ fn serve(cluster: &Cluster, node: u16) -> Process {
     Process::start(&format!("node {node}"), command, directory.join("log"))
 }
 
+/// Takes the brokers' calls to the controllers and never responds, as a machine does that is off. The calls hang until
+/// they time out, or the result is dropped.
+fn swallow_calls(cluster: &Cluster) -> [Vec<TcpStream>; 3] {
+    let listeners = [3, 4, 5].map(|node| TcpListener::bind(("127.0.0.1", cluster.kafka_port(node) + 1)).unwrap());
+    listeners.iter().for_each(|listener| listener.set_nonblocking(true).unwrap());
+    let mut calls = [const { Vec::new() }; 3];
+    wait_for("both brokers call each controller", DEADLINE, || {
+        for (listener, calls) in listeners.iter().zip(&mut calls) {
+            calls.extend(listener.incoming().map_while(Result::ok));
+        }
+        calls.iter().all(|calls| calls.len() >= 2).then_some(())
+    });
+    calls
+}
+
 #[test]
 fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
     let cluster = Cluster::reserve("recover-dedicated", 2);
@@ -143,6 +159,7 @@ fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
     load.wait_acked_in(PARTITIONS, DEADLINE);
 
     nodes.retain(|node, _| *node < 3);
+    let _hanging = swallow_calls(&cluster);
     for node in 3..=5 {
         fs::remove_dir_all(cluster.node_dir(node)).unwrap();
         nodes.insert(node, serve(&cluster, node));
@@ -151,6 +168,7 @@ fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
         wait_for("the controller waits for its cluster", DEADLINE, || {
             cluster.log(node).contains("cluster recover").then_some(())
         });
+        assert!(!cluster.log(node).contains("forming a new cluster"), "{}", cluster.log(node));
     }
     let plan = json(&cluster, 2, "cluster recover --lost 3,4,5");
     assert_eq!(plan["topics"][0]["partitions"][0]["verdict"], "complete", "{plan}");

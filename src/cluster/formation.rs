@@ -11,7 +11,7 @@
 
 use self::decision::{Decision, PeerState, decide};
 use super::joining::join;
-use super::node::{ClusterMember, parse_cluster};
+use super::node::{ClusterMember, GREET_TIMEOUT, parse_cluster};
 use super::refill::LostFolder;
 use super::wait_logger::WaitLogger;
 use highwater_client::peers;
@@ -32,7 +32,9 @@ mod decision;
 /// Pause between two attempts.
 const LOOK_EVERY_MS: std::ops::Range<u64> = 150..300;
 /// The time in which the members of a cluster that has lost its controllers find a new one; see `recovery/greetings.rs`.
-const CALLS_COME_WITHIN: Duration = Duration::from_millis(400);
+/// Their last call may have begun while this machine dropped packets, and the next one waits for its timeout.
+const CALLS_COME_WITHIN: Duration = GREET_TIMEOUT.saturating_add(Duration::from_millis(400));
+const LOOK_FOR_CALLS_EVERY: Duration = Duration::from_millis(20);
 /// Times that a node asks for its earlier folders, if it was admitted but never got the answer.
 const ASKED_AGAIN_MAX: u32 = 10;
 /// Looks without the cluster's metadata after which a node asks to join again.
@@ -160,7 +162,7 @@ async fn pause(node: &ClusterMember) {
 async fn wait_for_calls(node: &ClusterMember) {
     let shown = async {
         while node.caller().is_none() && node.cluster.known().is_none() {
-            tokio::time::sleep(CALLS_COME_WITHIN / 20).await;
+            tokio::time::sleep(LOOK_FOR_CALLS_EVERY).await;
         }
     };
     let _shown_or_not = tokio::time::timeout(CALLS_COME_WITHIN, shown).await;

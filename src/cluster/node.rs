@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use tonic::Status;
 use uuid::Uuid;
 
+/// The longest wait for the response to a greeting.
+pub(crate) const GREET_TIMEOUT: Duration = Duration::from_secs(1);
 /// Callers repeat their calls many times in a second.
 const CALL_COUNTS_FOR: Duration = Duration::from_secs(5);
 

@@ -8,6 +8,7 @@
 
 use super::hearing;
 use super::recoverer::{Ending, Recoverer};
+use crate::node::GREET_TIMEOUT;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -22,8 +23,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-const GREET_TIMEOUT: Duration = Duration::from_secs(1);
-/// Together these two must stay below the wait of an empty controller in `formation.rs`.
+/// Together with `GREET_TIMEOUT`, these two must stay below the wait of an empty controller in `formation.rs`.
 const SILENCE: Duration = Duration::from_millis(150);
 const VOTER_PAUSE: Duration = Duration::from_millis(100);
 const OTHER_PAUSE: Duration = Duration::from_secs(1);

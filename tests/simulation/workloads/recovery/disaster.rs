@@ -88,8 +88,7 @@ impl Disaster {
 
     /// Kubernetes starts wiped nodes at once. They must wait for the survivors, and form no cluster of their own.
     async fn start_some_blank(&self, chance: &mut Random) {
-        // The controller may not have noticed the loss yet. But a machine needs longer to boot than a call to time out.
-        machine::sleep(Duration::from_millis(*chance.choose(&[1_100, 1_100, 3_000]))).await;
+        machine::sleep(Duration::from_millis(*chance.choose(&[0, 1_100, 3_000]))).await;
         let are_all = chance.one_in(2);
         let blank = Vec::from_iter(self.lost.iter().filter(|_| are_all || chance.one_in(2)));
         blank.iter().for_each(|node| self.wipe(node));
