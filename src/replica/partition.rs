@@ -299,9 +299,9 @@ impl Partition {
     /// records, and a power cut may take those without any damage.
     pub(super) fn high_watermark_to_store(&self) -> Offset {
         let state = self.state.lock();
-        let catches_up = state.flushing.durability() == Durability::Sync && !state.role.is_in_sync();
+        let is_synced = state.flushing.durability() == Durability::Sync;
         let high = state.watermarks.high();
-        state.log.as_ref().filter(|_| catches_up).map_or(high, |log| high.min(log.durable_end()))
+        state.log.as_ref().filter(|_| is_synced).map_or(high, |log| high.min(log.durable_end()))
     }
 
     /// Fails while the log is truncated. Only followers truncate, so the client is told to look for the leader.

@@ -198,7 +198,7 @@ impl Reconciler {
         self.drop_all(to_drop).await;
         if !gone.is_empty() {
             self.note_failed();
-            self.deletions.delete(&self.registry.folders, &self.image, gone).await;
+            self.delete(gone).await;
         }
         self.open(to_open);
         self.update_readiness().await;
@@ -263,6 +263,13 @@ impl Reconciler {
             let _never_served_again = partition.stop(false);
             self.announce(&partition, before, RoleSnapshot::Stopped);
             ids.push(partition.id);
+        }
+        self.delete(ids).await;
+    }
+
+    async fn delete(&mut self, ids: Vec<TopicPartition>) {
+        for id in &ids {
+            self.registry.previous_high_watermarks.lock().remove(id);
         }
         self.deletions.delete(&self.registry.folders, &self.image, ids).await;
     }
@@ -375,7 +382,7 @@ impl Reconciler {
         self.note_failed();
         self.fetchers.kick();
         if !gone.is_empty() {
-            self.deletions.delete(&self.registry.folders, &self.image, gone).await;
+            self.delete(gone).await;
         }
         self.update_readiness().await;
     }

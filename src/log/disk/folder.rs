@@ -389,6 +389,11 @@ impl LogFolder {
         self.inner.context.high_watermarks.begin_collecting();
     }
 
+    /// See [`HighWatermarkFile::reset`].
+    pub(crate) fn reset_high_watermarks(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+        self.offline_if_failed(self.inner.context.high_watermarks.reset(ids))
+    }
+
     pub fn store_high_watermarks(&self, marks: &BTreeMap<TopicPartition, Offset>) -> Result<(), FolderError> {
         let Context { high_watermarks: file, free_space, .. } = &*self.inner.context;
         let path = file.path().into();

@@ -171,6 +171,13 @@ impl FolderSet {
         outcomes.into_iter().collect()
     }
 
+    /// Zeroes the stored high watermarks of replicas that are about to be deleted or set aside. Call it while their
+    /// logs are closed.
+    pub fn reset_high_watermarks(&self, ids: &[TopicPartition]) {
+        // An error takes the directory offline, and is logged there.
+        self.online().for_each(|folder| drop(folder.reset_high_watermarks(ids)));
+    }
+
     /// Leaves replicas to [`FolderSet::retry_deletions`]. Their topics must be deleted, so that they never come back.
     pub fn delete_later(&self, ids: impl IntoIterator<Item = TopicPartition>) {
         self.places.lock().undeleted.extend(ids);

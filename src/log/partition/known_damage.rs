@@ -25,17 +25,16 @@ impl PartitionLog {
 
     /// Remembers damage, over a restart too. Of two damaged places, the one at the lower offset counts.
     pub fn note_damage(&mut self, damage: Damage) {
-        if let Some(damage) = self.integrity.note(damage)
-            && let Err(error) = damage.store(&self.folder)
-        {
+        let Some(damage) = self.integrity.note(damage) else { return };
+        match damage.store(&self.folder) {
+            // The note now tells of the lost records, in place of the stored high watermark.
+            Ok(()) if damage.is_cut() => self.context.high_watermarks.note_cut(self.id, self.log_end()),
+            Ok(()) => {}
             // In memory the damage counts all the same. After a restart it would have to be found again.
-            logging::warn!(
+            Err(error) => logging::warn!(
                 folder = %self.folder.display(), %error,
                 "cannot store the note of damage; after a restart the damage must be found again"
-            );
-        }
-        if self.damage().is_some_and(Damage::is_cut) {
-            self.context.high_watermarks.note_cut(self.id, self.log_end());
+            ),
         }
     }
 
@@ -45,7 +44,6 @@ impl PartitionLog {
         if self.damage().is_some_and(Damage::is_cut)
             && let Err(error) = self.context.high_watermarks.lower(self.id, self.log_end())
         {
-            logging::warn!(folder = %self.folder.display(), %error, "cannot lower the stored high watermark");
             self.go_offline_unless_transient(&error);
         }
         let note = self.integrity.forget();

@@ -69,7 +69,8 @@ pub(crate) fn open(
             // A crash came between the removal of all records and that of the file.
             state::remove(folder)?;
         }
-        return Ok(recovery.empty());
+        let lost = noted.map(|damage| Damage { from: Offset::ZERO, to: Offset::ZERO, ..damage });
+        return Ok(Opened { damage: lost, ..recovery.empty() });
     }
     if clean
         && let (Some(checkpoint), Some(epochs)) = (checkpoint, epochs.clone())

@@ -29,6 +29,9 @@ impl Deletions {
         let may_return = of_deleted_topics.len() < ids.len();
         let (folders, (running, ended)) = (folders.clone(), tokio::sync::oneshot::channel::<()>());
         threads::spawn_blocking_in(&mut self.0, move || {
+            if may_return {
+                folders.reset_high_watermarks(&ids);
+            }
             delete_folders(&folders, &ids, of_deleted_topics);
             drop(running);
         });
@@ -73,6 +76,7 @@ pub(crate) async fn set_strays_aside(folders: FolderSet, image: &Image, me: Brok
         return;
     }
     let _done_or_logged = threads::spawn_blocking(move || {
+        folders.reset_high_watermarks(&strays);
         for id in strays {
             match folders.keep_as_stray(id, clock::wall_ms()) {
                 Ok(Some(StrayFolder { path, bytes })) => logging::warn!(

@@ -133,8 +133,10 @@ fn open_one(
     let log = folder.log(job.id, &job.topic, log_config(&job.config))?;
     let image = node.image.load_full();
     let high_watermark = job.known.max(job.recovered_end.min(log.log_end()));
+    // Decided here, because a new leader may cut its log.
+    let lost_end = if log.log_end() < job.known { job.known } else { Offset::ZERO };
     let partition = Partition::new(node, queues, job.id, job.topic.clone(), log, high_watermark, &job.config);
     partition.apply(&image, clock::now());
-    partition.note_damage_at_opening(job.known);
+    partition.note_damage_at_opening(lost_end);
     Ok(partition)
 }

@@ -5,7 +5,7 @@
 //! gives up records, as it does after an unclean election.
 
 use highwater_ids::*;
-use highwater_platform::disk;
+use highwater_platform::{disk, threads};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +24,7 @@ pub(crate) struct HighWatermarkFile {
 
 #[derive(Default)]
 struct State {
-    /// The content of the file; `None` until it is read, and after a failed write.
+    /// The content of the file; `None` until it is read, and while a failed write leaves it in doubt.
     stored: Option<Marks>,
     /// The ends of logs that were cut since the newest marks were collected. Every write keeps to them.
     cuts: Marks,
@@ -67,34 +67,65 @@ impl HighWatermarkFile {
     /// Makes sure that no later start finds a mark above `end` for this partition.
     pub(crate) fn lower(&self, id: TopicPartition, end: Offset) -> io::Result<()> {
         self.note_cut(id, end);
-        let state = &mut *self.state.lock();
-        let mut marks = state.stored.take().unwrap_or_else(|| self.load().unwrap_or_default());
-        let mark = marks.get(&id).copied();
-        if mark.is_some_and(|mark| mark <= end) {
-            state.stored = Some(marks);
-            return Ok(());
-        }
         // Without a mark here, a replica that has just moved would get the one in its former directory.
-        marks.entry(id).or_insert(Offset::ZERO);
-        match self.write(state, marks) {
-            // A full disk must not stop a truncation, which may free the space. The next checkpoint makes a new file.
-            Err(error) if disk::is_full(&error) && mark.is_some() => {
-                disk::remove_file(&self.path)?;
-                disk::sync_dir(&self.path.with_file_name(""))
+        self.write_cuts_if(|marks| marks.get(&id).is_none_or(|mark| *mark > end))
+    }
+
+    /// Zeroes the marks of replicas that leave this broker, because they may come back empty.
+    pub(crate) fn reset(&self, ids: &[TopicPartition]) -> io::Result<()> {
+        ids.iter().for_each(|id| self.note_cut(*id, Offset::ZERO));
+        self.write_cuts_if(|marks| ids.iter().any(|id| marks.get(id).is_some_and(|mark| *mark > Offset::ZERO)))
+    }
+
+    /// Only a failed write or sync is an error. A full disk must not stop a cut, which may free the space, and a cut
+    /// needs no file of marks that cannot be opened or read.
+    fn write_cuts_if(&self, is_needed: impl FnOnce(&Marks) -> bool) -> io::Result<()> {
+        let is_refusal = |error: &io::Error| disk::is_full(error) || disk::is_open_failure(error);
+        let go_on = |error| logging::warn!(path = %self.path.display(), %error, "cannot lower a stored high watermark");
+        threads::blocking(|| {
+            let state = &mut *self.state.lock();
+            let marks = match state.stored.take().map_or_else(|| self.load(), Ok) {
+                Ok(marks) if is_needed(&marks) => marks,
+                unchanged => {
+                    state.stored = unchanged.map_err(go_on).ok();
+                    return Ok(());
+                }
+            };
+            let written = match self.write(state, marks) {
+                Err(error) if is_refusal(&error) => self.zero_in_place(&state.cuts),
+                written => written,
+            };
+            match written {
+                Err(error) if is_refusal(&error) => go_on(error),
+                written => written?,
             }
-            Err(error) if disk::is_full(&error) => Ok(()),
-            written => written,
-        }
+            Ok(())
+        })
     }
 
     fn write(&self, state: &mut State, mut marks: Marks) -> io::Result<()> {
         for (id, end) in &state.cuts {
-            marks.entry(*id).and_modify(|mark| *mark = (*end).min(*mark));
+            marks.entry(*id).and_modify(|mark| *mark = (*end).min(*mark)).or_insert(Offset::ZERO);
         }
         state.stored = None;
         disk::write_atomic(&self.path, encode(&marks).as_bytes())?;
         state.stored = Some(marks);
         Ok(())
+    }
+
+    /// Overwrites the digits of the marks above `cuts`, which takes no space. A torn write raises none of them.
+    fn zero_in_place(&self, cuts: &Marks) -> io::Result<()> {
+        let Some(bytes) = disk::read_file(&self.path)? else { return Ok(()) };
+        let (file, mut line_end) = (disk::File::open(&self.path)?, 0);
+        for line in std::str::from_utf8(&bytes).unwrap_or_default().split_terminator('\n') {
+            line_end += line.len();
+            if decode_line(line).is_some_and(|(id, mark)| cuts.get(&id).is_some_and(|end| mark > *end)) {
+                let digits = line.bytes().rev().take_while(u8::is_ascii_digit).count();
+                file.write_at(&vec![b'0'; digits], (line_end - digits) as u64)?;
+            }
+            line_end += 1;
+        }
+        file.sync_data()
     }
 }
 
@@ -121,13 +152,17 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
     let count: usize = lines.next()?.parse().ok()?;
     let mut marks = BTreeMap::new();
     for line in lines {
-        let mut fields = line.split(' ');
-        let topic = TopicId(Uuid::try_parse(fields.next()?).ok()?);
-        let id = TopicPartition::new(topic, fields.next()?.parse().ok()?);
-        let mark = Offset(fields.next()?.parse().ok()?);
+        let (id, mark) = decode_line(line)?;
         if mark.0 < 0 || marks.insert(id, mark).is_some() {
             return None;
         }
     }
     (marks.len() == count).then_some(marks)
+}
+
+fn decode_line(line: &str) -> Option<(TopicPartition, Offset)> {
+    let mut fields = line.split(' ');
+    let topic = TopicId(Uuid::try_parse(fields.next()?).ok()?);
+    let id = TopicPartition::new(topic, fields.next()?.parse().ok()?);
+    Some((id, Offset(fields.next()?.parse().ok()?)))
 }

@@ -5,6 +5,7 @@ use crate::disk::folder::LogFolder;
 use crate::partition::log::PartitionLog;
 use crate::testing::{Batch, config, flush, new_folder, open, valid};
 use highwater_ids::*;
+use highwater_platform::disk;
 use highwater_platform::disk::faults::{Fault, arm};
 use uuid::Uuid;
 
@@ -64,10 +65,28 @@ fn the_mark_of_lost_records_stays_until_the_loss_is_forgotten() {
 }
 
 #[test]
-fn a_cut_on_a_full_disk_removes_the_marks() {
-    let (data, folder) = new_folder(false);
+fn a_cut_on_a_full_disk_zeroes_only_its_own_mark() {
+    let (_data, folder) = new_folder(false);
     let mut log = log_with_mark(&folder, 30);
-    let _full = arm(data.path(), Fault::full_after(0));
+    let _full = arm(&folder.path().join("high-watermarks.tmp"), Fault::full_after(0));
     log.truncate_to(Offset(10)).unwrap();
-    assert_eq!((log.log_end(), stored(&folder)), (Offset(10), Vec::new()));
+    assert_eq!((log.log_end(), stored(&folder)), (Offset(10), vec![0, 30]));
+}
+
+#[test]
+fn a_log_without_segments_keeps_its_note_of_a_loss() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    disk::create_dir_all(&log.folder).unwrap();
+    log.note_damage(Damage { from: Offset::ZERO, to: Offset::ZERO, reason: "lost".into() });
+    drop(log);
+    assert_eq!(open(&folder, config()).damage().map(|damage| damage.reason.as_str()), Some("lost"));
+}
+
+#[test]
+fn a_replica_that_leaves_keeps_no_mark() {
+    let (_data, folder) = new_folder(false);
+    drop(log_with_mark(&folder, 30));
+    folder.reset_high_watermarks(&[id(0)]).unwrap();
+    assert_eq!(stored(&folder), [0, 30]);
 }
