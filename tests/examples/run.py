@@ -311,6 +311,10 @@ def two_copies(reader):
             second = reader.start("exactly once")
             wait_for_progress(reader, second)
             first.send(signal.SIGCONT)
+            # The first copy may see a timeout before it sees the fence. Its new producer then fences the second copy.
+            wait_for("one copy exits", lambda: not (first.runs() and second.runs()))
+            if first.runs():
+                first, second = second, first
             assert first.finish() == 1, "the fenced copy exits"
         else:
             second = reader.start("exactly once", INSTANCE="2")

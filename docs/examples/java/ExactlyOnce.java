@@ -1,14 +1,17 @@
 import java.time.Duration;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.Producer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -43,9 +46,15 @@ public class ExactlyOnce {
              var consumer = new KafkaConsumer<>(consuming, new StringDeserializer(), new StringDeserializer())) {
             // This fences an earlier run of this instance, and ends the transaction that it left open.
             producer.initTransactions();
-            consumer.subscribe(List.of("orders"));
+            // With a listener, the consumer gives up partitions only inside poll(), when no transaction is open.
+            consumer.subscribe(List.of("orders"), new ConsumerRebalanceListener() {
+                @Override
+                public void onPartitionsRevoked(Collection<TopicPartition> partitions) { }
+
+                @Override
+                public void onPartitionsAssigned(Collection<TopicPartition> partitions) { }
+            });
             while (!stopping) {
-                // A rebalance takes partitions away only inside poll(), when no transaction is open.
                 var orders = consumer.poll(Duration.ofSeconds(1));
                 if (!orders.isEmpty()) {
                     process(orders, consumer, producer);
