@@ -8,7 +8,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .clusters import Cluster
+from . import sustained
+from .clusters import NODES, Cluster
 from .machine import ENVIRONMENT, Failure, run
 
 # Java's generator takes a count and no time. This rate gives it runs of about the usual length.
@@ -117,6 +118,10 @@ def java(this: Run) -> dict:
     return totals(records, records * 100, records / float(summary[1].replace(",", ".")))
 
 
+def sustain(this: Run) -> dict:
+    return sustained.measure(this.cluster, this.topic, this.seconds, this.bytes_max * len(NODES))
+
+
 def totals(records: int, size: int, seconds: float) -> dict:
     """Returns the figures of another client under the keys of `highwater bench`."""
     rates = {"records_per_second": records / seconds, "megabytes_per_second": size / seconds / 1e6}
@@ -126,7 +131,7 @@ def totals(records: int, size: int, seconds: float) -> dict:
 @dataclass(frozen=True)
 class Case:
     client: Callable[[Run], dict]
-    # The cases of a stage share a cluster. "latency" writes little; "throughput" and "tls" write gigabytes.
+    # The cases of a stage share a cluster. "latency" writes little; the others write gigabytes.
     stage: str
     systems: tuple[str, ...] = tuple(SYSTEMS)
     partitions: int = 6
@@ -152,4 +157,6 @@ CASES = {
     "librdkafka": Case(librdkafka, "throughput", USUAL_MODES),
     "java": Case(java, "throughput", USUAL_MODES),
     "tls": Case(large_requests("bulk", 1024), "tls", USUAL_MODES),
+    "sustained": Case(sustain, "sustained", USUAL_MODES + ("older",), sustained.PARTITIONS),
 }
+DEFAULT_CASES = [name for name in CASES if name != "sustained"]

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
-from . import clusters, machine, table
-from .cases import CASES, SYSTEMS, Run
+from . import clusters, machine, sustained, table
+from .cases import CASES, DEFAULT_CASES, SYSTEMS, Run
 from .clusters import Cluster, Tools
 from .machine import Failure, MemoryWarmer, run
 
@@ -28,6 +28,9 @@ CLUSTERS = [
     ("older", ["throughput"]),
     ("highwater", ["tls"]),
     ("kafka", ["tls"]),
+    ("highwater", ["sustained"]),
+    ("older", ["sustained"]),
+    ("kafka", ["sustained"]),
 ]
 # A warm-up goes on while a run beats the best earlier one by this factor.
 IMPROVEMENT_MIN = 1.05
@@ -54,10 +57,11 @@ class Sitting:
             has_tls = stages == ["tls"]
             self.say(f"starting {server}{' with TLS' * has_tls}")
             binary = self.options.older if server == "older" else self.tools.highwater
+            settings = sustained.BROKER_SETTINGS if stages == ["sustained"] else {}
             starting = (
-                clusters.kafka(self.tools, has_tls)
+                clusters.kafka(self.tools, has_tls, settings)
                 if server == "kafka"
-                else clusters.highwater(self.tools, binary, has_tls)
+                else clusters.highwater(self.tools, binary, has_tls, settings)
             )
             try:
                 with starting as cluster:
@@ -72,6 +76,11 @@ class Sitting:
         unwarmed = {case for case, _ in work if warm_seconds}
         for case, system in work:
             try:
+                if case == "sustained" and case in unwarmed:
+                    # Short runs of the same batches warm the JVMs, because this case takes too long to repeat.
+                    unwarmed.remove(case)
+                    with closing(self.runs(cluster, "bulk", system)) as runs:
+                        self.warm_up("bulk", runs, warm_seconds)
                 with closing(self.runs(cluster, case, system)) as runs:
                     if case in unwarmed:
                         unwarmed.remove(case)
@@ -87,11 +96,15 @@ class Sitting:
 
     def runs(self, cluster: Cluster, name: str, system: str) -> Iterator[dict]:
         """Yields the results of one run after the other. A case that fills the disk gets a new topic for each."""
-        case, bytes_max = CASES[name], int(self.options.disk_gb * 1e9 / len(clusters.NODES))
+        case, configs = CASES[name], SYSTEMS[system].topic_configs
+        seconds, disk_gb = self.options.seconds, self.options.disk_gb
+        if name == "sustained":
+            seconds, disk_gb = self.options.sustained_seconds, self.options.sustained_gb
+            configs += sustained.topic_configs(disk_gb * 1e9)
         is_wanted = True
         while is_wanted:
-            with cluster.topic(case.partitions, SYSTEMS[system].topic_configs) as topic:
-                this = Run(cluster, topic, self.options.seconds, bytes_max)
+            with cluster.topic(case.partitions, configs) as topic:
+                this = Run(cluster, topic, seconds, int(disk_gb * 1e9 / len(clusters.NODES)))
                 # A log has its files only from its first record on.
                 for _ in range(5):
                     if not this.bench("produce", "--records", case.partitions, "--rate", 5_000)["failed_records"]:
@@ -126,7 +139,8 @@ class Sitting:
     def missing_rounds(self, case: str, system: str) -> int:
         if case not in self.options.cases or system not in self.options.systems:
             return 0
-        return max(0, self.options.rounds - len(table.Results(self.rounds).of(case, system)))
+        rounds = 1 if case == "sustained" else self.options.rounds
+        return max(0, rounds - len(table.Results(self.rounds).of(case, system)))
 
     def record(self, result: dict) -> None:
         self.rounds.append(result)
@@ -174,7 +188,13 @@ def parse(description: str) -> argparse.Namespace:
     )
     add("--older", type=path, metavar="FILE", help="another Highwater binary, for a further column")
     add("--systems", type=names(SYSTEMS), default=list(SYSTEMS), metavar="LIST", help=f"some of {','.join(SYSTEMS)}")
-    add("--cases", type=names(CASES), default=list(CASES), metavar="LIST", help=f"some of {','.join(CASES)}")
+    add(
+        "--cases",
+        type=names(CASES),
+        default=DEFAULT_CASES,
+        metavar="LIST",
+        help=f"some of {','.join(CASES)} (all but sustained)",
+    )
     add(
         "--rounds",
         type=int,
@@ -196,6 +216,14 @@ def parse(description: str) -> argparse.Namespace:
         default=4.5,
         metavar="GB",
         help="records that a run may write, with all their replicas (4.5)",
+    )
+    add("--sustained-seconds", type=float, default=600, metavar="S", help="length of the one run of `sustained` (600)")
+    add(
+        "--sustained-gb",
+        type=float,
+        default=20,
+        metavar="GB",
+        help="records that retention keeps in `sustained`, with all their replicas (20)",
     )
     add(
         "--no-warm-memory",
@@ -227,6 +255,8 @@ def parse(description: str) -> argparse.Namespace:
     options = parser.parse_args()
     if min(options.rounds, options.seconds - 0.001, options.disk_gb) <= 0 or options.warm_seconds < 0:
         parser.error("--rounds, --seconds and --disk-gb must be above 0, and --warm-seconds must not be below")
+    if options.sustained_seconds < 1 or options.sustained_gb < 1:
+        parser.error("--sustained-seconds and --sustained-gb must be at least 1")
     if options.table and not (options.results and options.results.is_file()):
         parser.error("--table needs --results with an existing file")
     options.systems = [name for name in options.systems if name != "older" or options.older]
@@ -245,8 +275,12 @@ def prepare(options: argparse.Namespace) -> tuple[Tools, dict]:
         raise Failure(f"{options.highwater} is missing; run `cargo build --release`, or give --highwater")
     options.dir.mkdir(parents=True, exist_ok=True)
     options.results.parent.mkdir(parents=True, exist_ok=True)
-    if shutil.disk_usage(options.dir).free < (options.disk_gb + 2) * 1e9:
-        raise Failure(f"{options.dir} needs {options.disk_gb + 2:g} GB of free space; lower --disk-gb, or give --dir")
+    needs = [(options.disk_gb, "--disk-gb")]
+    if "sustained" in options.cases:
+        needs.append((options.sustained_gb + sustained.DISK_SLACK_BYTES / 1e9, "--sustained-gb"))
+    disk_gb, flag = max(needs)
+    if shutil.disk_usage(options.dir).free < (disk_gb + 2) * 1e9:
+        raise Failure(f"{options.dir} needs {disk_gb + 2:g} GB of free space; lower {flag}, or give --dir")
     conditions = {"Highwater": run(options.highwater, "--version").split()[1]}
     if options.older:
         conditions["older Highwater"] = run(options.older, "--version").split()[1]
@@ -255,9 +289,14 @@ def prepare(options: argparse.Namespace) -> tuple[Tools, dict]:
         java, version = clusters.fetch_kafka(options.java, options.kafka_version, options.dir)
         conditions["Kafka"] = f"{version} on {run(options.java, '--version').splitlines()[0]}, heaps of 1 GiB"
     conditions["machine"] = machine.describe(options.dir)
-    conditions["a run"] = (
-        f"{options.seconds:g} s, or {options.disk_gb / len(clusters.NODES):.2g} GB of values if that comes first"
-    )
+    if options.cases != ["sustained"]:
+        conditions["a run"] = (
+            f"{options.seconds:g} s, or {options.disk_gb / len(clusters.NODES):.2g} GB of values if that comes first"
+        )
+    if "sustained" in options.cases:
+        conditions["`sustained`"] = (
+            f"one run of {options.sustained_seconds:g} s; retention keeps {options.sustained_gb:g} GB with all replicas"
+        )
     return Tools(options.highwater, java, options.dir, options.port), conditions
 
 

@@ -59,6 +59,15 @@ ROWS: list[tuple[str, str, Figure]] = [
     ("librdkafka", "CPU, s/GB", cpu_per_gb),
     ("java", "records of 100 B, records/s", records),
     ("java", "CPU, s/GB", cpu_per_gb),
+    ("sustained", "`bulk` with retention and two consumers, MB/s produced", megabytes),
+    ("sustained", "the same in the run's slowest tenth", lambda result: min(result["tenths_megabytes_per_second"])),
+    ("sustained", "MB/s consumed by both", lambda result: result["consumed_megabytes_per_second"]),
+    ("sustained", "ack p99 ms", lambda result: result["ack_latency_ms"]["p99"]),
+    ("sustained", "following consumer, p99 ms behind", percentile("p99")),
+    ("sustained", "lagging consumer, most seconds behind", lambda result: result["lag_seconds_max"]),
+    ("sustained", "CPU, s/GB produced", cpu_per_gb),
+    ("sustained", "peak memory, MB", lambda result: result["memory_peak_mb"]),
+    ("sustained", "peak disk space, GB", lambda result: result["disk_peak_gb"]),
 ]
 RATIOS = [
     ("page cache ÷ Kafka", "page-cache", "kafka"),
