@@ -8,25 +8,36 @@ and zstandard.
 
 import argparse
 import json
-import socket
+import statistics
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
+
+sys.dont_write_bytecode = True
+
+from comparison.clusters import LEFT_BYTES_MAX
+from comparison.machine import disk_bytes
+from comparison.reader import FETCH_BYTES_MAX, Reader
 
 PATIENCE_SECONDS = 180
 TIERED = ["remote.storage.enable=true", "local.retention.bytes=1", "segment.bytes=33554432"]
 PAGE_SEGMENTS = 1024
 SEGMENT_BYTES = 32 << 20
 SEGMENT_RECORDS = 32_000
+READERS = 100
+PARTITIONS = 6
+# While uploads keep up, each partition has at most one segment that fills and one that is being uploaded.
+PENDING_BYTES_MAX = 2 * PARTITIONS * SEGMENT_BYTES
 
 
 def wait_for(what: str, condition: Callable[[], Any]) -> float:
@@ -46,14 +57,14 @@ def flags(name: str, values: list[str]) -> list[str]:
 class Cluster:
     def __init__(self, options: argparse.Namespace, directory: Path) -> None:
         self.program, self.port, self.directory = options.highwater, options.port, directory
-        self.bucket = directory / "bucket"
+        self.bucket, self.settings = directory / "bucket", options.set
 
     def dev(self, *arguments: str) -> None:
         subprocess.run([self.program, "dev", *arguments, "--dir", self.directory], check=True, capture_output=True)
 
     def start(self, nodes: int, settings: list[str]) -> None:
         common = ["--detach", "--tiered", "--nodes", str(nodes), "--port", str(self.port)]
-        self.dev(*common, *flags("--set", ["highwater.balance.enable=false", *settings]))
+        self.dev(*common, *flags("--set", ["highwater.balance.enable=false", *settings, *self.settings]))
 
     def run(self, command: str, *more: str, node: int = 1) -> Any:
         port = self.port + 10 * (node - 1)
@@ -76,14 +87,13 @@ class Cluster:
         lines = Path(f"/proc/{pid}/status").read_text().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon")) / 1024
 
-    def fill(self, gigabytes: float) -> int:
-        """Fills topic t on one node, and waits until only the bucket has its records. Returns their number."""
+    def fill(self, gigabytes: float) -> None:
+        """Fills topic t on one node, and waits until only the bucket has its records."""
         records = int(gigabytes * 1e9 / 1024)
         self.run("topic create t --partitions 1 --replicas 1", *flags("--config", TIERED))
         self.run(f"bench produce t --case bulk --connections 1 --records {records}")
         self.run("tier sync")
         wait_for("the disk is trimmed", lambda: self.partition()["offsets"]["size_bytes"] <= SEGMENT_BYTES)
-        return records
 
     def time_new_replica(self, replicas: str) -> float:
         began = time.monotonic()
@@ -102,25 +112,59 @@ def cluster_of(options: argparse.Namespace) -> Iterator[Cluster]:
             subprocess.run([options.highwater, "dev", "stop", "--dir", directory], check=False, capture_output=True)
 
 
-def produce(options: argparse.Namespace) -> None:
+def write_once(cluster: Cluster, load: str, is_tiered: bool) -> tuple[Any, bool]:
+    """Puts the load on a new topic. Returns the result, and whether uploads kept up."""
+    cluster.run(f"topic create t --partitions {PARTITIONS} --replicas 3", *flags("--config", TIERED[:is_tiered]))
+    pending_peak = 0
+    with ThreadPoolExecutor(1) as pool:
+        bench = pool.submit(cluster.run, f"bench produce t {load}")
+        # The plain topic's rounds ask too, so that both have the same extra work.
+        while not wait([bench], 0.5).done:
+            pending_peak = max(pending_peak, sum(topic["pending_bytes"] for topic in cluster.run("tier status")["topics"]))
+    result, uploaded = bench.result(), sum(topic["remote_bytes"] for topic in cluster.run("tier status")["topics"])
+    line = f"{result['megabytes_per_second']:.0f} MB/s, p99 {result['latency_ms']['p99']:.1f} ms, {result['errors']} errors"
+    # A short run stays below the bound even without uploads, so most of its records must be in the bucket too.
+    has_kept_up = pending_peak <= PENDING_BYTES_MAX and 2 * uploaded >= result["total_bytes"]
+    if is_tiered:
+        doubt = "FELL BEHIND" if pending_peak > PENDING_BYTES_MAX else "had too few records to tell"
+        line += (
+            f"; {uploaded / 1e6:.0f} of {result['total_bytes'] / 1e6:.0f} MB uploaded, at most {pending_peak / 1e6:.0f} MB "
+            f"waited: uploads {'kept up' if has_kept_up else doubt}"
+        )
+    print(f"{'tiered' if is_tiered else 'plain'}: {line}", flush=True)
+    cluster.run("topic delete t")
+    wait_for("the topic's files are deleted", lambda: disk_bytes(cluster.directory) < LEFT_BYTES_MAX)
+    return result, has_kept_up
+
+
+def alternate(options: argparse.Namespace, load: str) -> None:
+    """Compares a plain and a tiered topic under one load. Each goes first in every other round."""
+    results: dict[bool, list] = {False: [], True: []}
     with cluster_of(options) as cluster:
-        cluster.start(3, ["highwater.tier.checkpoint.interval.ms=2000", "highwater.tier.checkpoint.retention.ms=0"])
-        for load in ["--case bulk", f"--case bulk --batch-records 16 --rate {options.rate}"]:
-            for is_tiered in [False, True] * options.rounds:
-                cluster.run("topic create t --partitions 6 --replicas 3", *flags("--config", TIERED[:1] if is_tiered else []))
-                result = cluster.run(f"bench produce t {load} --warm-up 2s --duration {options.seconds}s")
-                waiting = sum(topic["pending_bytes"] for topic in cluster.run("tier status")["topics"])
-                print(
-                    f"{load}, {'tiered' if is_tiered else 'plain'}: {result['megabytes_per_second']:.0f} MB/s, "
-                    f"p99 {result['latency_ms']['p99']:.1f} ms, "
-                    f"{waiting / 1e6:.0f} of {result['total_bytes'] / 1e6:.0f} MB not yet uploaded"
-                )
-                cluster.run("topic delete t")
+        cluster.start(3, ["highwater.tier.checkpoint.interval.ms=1000", "highwater.tier.checkpoint.retention.ms=0"])
+        for number in range(options.rounds):
+            for is_tiered in (True, False) if number % 2 else (False, True):
+                timed_load = f"{load} --warm-up 2s --duration {options.seconds}s"
+                results[is_tiered].append(write_once(cluster, timed_load, is_tiered))
+    plain, tiered = (statistics.median(result["megabytes_per_second"] for result, _ in runs) for runs in results.values())
+    print(
+        f"{load}, medians: plain {plain:.0f} MB/s, tiered {tiered:.0f} MB/s, ratio {tiered / plain:.2f}; "
+        f"uploads kept up in {sum(has_kept_up for _, has_kept_up in results[True])} of {options.rounds} rounds"
+    )
+
+
+def produce(options: argparse.Namespace) -> None:
+    alternate(options, "--case bulk")
+
+
+def steady(options: argparse.Namespace) -> None:
+    alternate(options, f"--case bulk --batch-records 16 --rate {options.rate}")
 
 
 @contextmanager
-def slow_store(root: Path, port: int, delay_seconds: float) -> Iterator[None]:
-    """Serves the objects below `root` as the S3 bucket `b`, for reads only."""
+def slow_store(root: Path, port: int, delay_seconds: float) -> Iterator[list[int]]:
+    """Serves the objects below `root` as the S3 bucket `b`, for reads only. Yields the sizes of its responses."""
+    sizes: list[int] = []
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -134,6 +178,7 @@ def slow_store(root: Path, port: int, delay_seconds: float) -> Iterator[None]:
                 return
             size, wanted = path.stat().st_size, self.headers.get("Range")
             first, last = map(int, wanted.removeprefix("bytes=").split("-")) if wanted else (0, size - 1)
+            sizes.append(last + 1 - first)
             self.send_response(206 if wanted else 200)
             self.send_header("Content-Length", str(last + 1 - first))
             self.send_header("Content-Range", f"bytes {first}-{last}/{size}")
@@ -155,56 +200,74 @@ def slow_store(root: Path, port: int, delay_seconds: float) -> Iterator[None]:
     with Server(("127.0.0.1", port), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield
+            yield sizes
         finally:
             server.shutdown()
 
 
-def fetch(connection: socket.socket, offset: int) -> int:
-    """Sends a Fetch of version 4 for up to 1 MiB of t-0, and returns the bytes of records in the response."""
-    header, topics = struct.pack(">hhih", 1, 4, 0, -1), struct.pack(">ih1siiqi", 1, 1, b"t", 1, 0, offset, 1 << 20)
-    request = header + struct.pack(">iiiib", -1, 500, 1, 1 << 20, 0) + topics
-    connection.sendall(struct.pack(">i", len(request)) + request)
-    with connection.makefile("rb") as stream:
-        response = stream.read(struct.unpack(">i", stream.read(4))[0])
-    return max(struct.unpack_from(">i", response, 45)[0], 0)
-
-
-def read_from(port: int, offset: int, seconds: float) -> int:
-    """Reads on for this long, and at least until the first record. Returns the bytes."""
+def read_range(port: int, offsets: range, seconds: float) -> int:
+    """Reads these offsets of t-0 for at most this long, but at least one batch. Returns the bytes."""
     total, deadline = 0, time.monotonic() + seconds
-    with socket.create_connection(("127.0.0.1", port), timeout=PATIENCE_SECONDS) as connection:
-        while total == 0 or time.monotonic() < deadline:
-            total += fetch(connection, offset + total // 1036)
+    with closing(Reader([port], "t", 0, offsets.start)) as reader:
+        while total == 0 or (reader.offset < offsets.stop and time.monotonic() < deadline):
+            total += sum(batch.size_bytes for batch in reader.fetch())
             if time.monotonic() > deadline + PATIENCE_SECONDS:
                 raise TimeoutError("no record")
     return total
 
 
-def read(options: argparse.Namespace) -> None:
-    with cluster_of(options) as cluster, slow_store(cluster.bucket, options.port + 90, 0.05):
+@contextmanager
+def remote_topic(options: argparse.Namespace) -> Iterator[tuple[Cluster, int, list[int]]]:
+    """Yields a node that reads topic t from a slow store, the first offset on its disk, and the store's responses."""
+    with cluster_of(options) as cluster, slow_store(cluster.bucket, options.port + 90, 0.05) as responses:
         cluster.start(1, [])
-        records = cluster.fill(options.gigabytes)
+        cluster.fill(options.gigabytes)
         gigabytes = cluster.partition()["remote_bytes"] / 1e9
         print(f"upload of {gigabytes:.2f} GB: {cluster.requests('put') / gigabytes:.0f} writes for each GB")
+        local_start = cluster.run("tier status t")["topics"][0]["partitions"][0]["local_start"]
         cluster.dev("stop")
         store = ["url=s3://b", f"endpoint=http://127.0.0.1:{options.port + 90}", "access.key.id=a", "secret.access.key=b"]
         cluster.start(1, [f"highwater.tier.{setting}" for setting in store])
-        idle = cluster.memory_mib()
-        for label, offset in [("after a start", records // 2 + 9_000), ("in another segment", records // 4 + 9_000)]:
-            seconds = wait_for("a record", lambda offset=offset: read_from(options.port, offset, 0))
+        yield cluster, local_start, responses
+
+
+def read(options: argparse.Namespace) -> None:
+    with remote_topic(options) as (cluster, end, _):
+        for label, offset in [("after a start", end // 2 + 9_000), ("in another segment", end // 4 + 9_000)]:
+            seconds = wait_for("a record", lambda offset=offset: read_range(options.port, range(offset, end), 0))
             print(f"first record {label}: {seconds * 1000:.0f} ms")
-        gets = cluster.requests("get")
+        gigabytes, gets = cluster.partition()["remote_bytes"] / 1e9, cluster.requests("get")
         speed = cluster.run("bench consume t")["megabytes_per_second"]
         print(f"one consumer: {speed:.0f} MB/s, {(cluster.requests('get') - gets) / gigabytes:.0f} reads for each GB")
-        with ThreadPoolExecutor(100) as pool:
-            began, peak = time.monotonic(), idle
-            readers = [pool.submit(read_from, options.port, records // 125 * n, options.seconds) for n in range(100)]
-            while not all(reader.done() for reader in readers):
-                peak = max(peak, cluster.memory_mib())
-                time.sleep(0.05)
-        speed = sum(reader.result() for reader in readers) / 1e6 / (time.monotonic() - began)
-        print(f"100 readers: {speed:.0f} MB/s; the node has {idle:.0f} MiB before, and {peak:.0f} MiB at most")
+
+
+def readers(options: argparse.Namespace) -> None:
+    """Compares one reader with many. Each has offsets of its own, which the node's disk no longer has."""
+    speeds = []
+    with remote_topic(options) as (cluster, end, responses):
+        for count in [1, READERS]:
+            # A restart empties the cache.
+            cluster.dev("stop")
+            cluster.start(1, [])
+            responses.clear()
+            idle = peak = cluster.memory_mib()
+            with ThreadPoolExecutor(count) as pool:
+                began, ranges = time.monotonic(), [range(end * n // count, end * (n + 1) // count) for n in range(count)]
+                reads = [pool.submit(read_range, options.port, offsets, options.seconds) for offsets in ranges]
+                while wait(reads, 0.05).not_done:
+                    peak = max(peak, cluster.memory_mib())
+            seconds, sizes = time.monotonic() - began, [done.result() / 1e6 for done in reads]
+            total, downloaded = sum(sizes), sum(responses) / 1e6
+            speeds.append(total / seconds)
+            print(
+                f"{count} reading: {speeds[-1]:.0f} MB/s; {total:.0f} MB in {seconds:.1f} s, {min(sizes):.1f} MB at least "
+                f"for each; the store sent {downloaded:.0f} MB; "
+                f"the node has {idle:.0f} MiB before, and {peak:.0f} MiB at most"
+            )
+            # A reader's last fetch may reach up to 1 MiB into the next reader's offsets.
+            if downloaded < total - count * FETCH_BYTES_MAX / 1e6:
+                sys.exit("the readers got more than the store sent, so they did not all read from the bucket")
+    print(f"{READERS} readers ÷ one reader: {speeds[1] / speeds[0]:.2f}")
 
 
 def replica(options: argparse.Namespace) -> None:
@@ -290,16 +353,17 @@ def million(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    cases = {case.__name__: case for case in [produce, read, replica, million]}
+    cases = {case.__name__: case for case in [produce, steady, read, readers, replica, million]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cases", nargs="+", choices=cases)
     parser.add_argument("--highwater", default="target/release/highwater", help="the binary")
     parser.add_argument("--dir", help="where the temporary directories go; it must be on a disk")
     parser.add_argument("--port", type=int, default=19092, help="the first of a hundred free ports")
-    parser.add_argument("--gigabytes", type=float, default=1, help="the size of the topic for `read` and `replica`")
+    parser.add_argument("--gigabytes", type=float, default=1, help="the topic's size for `read`, `readers` and `replica`")
     parser.add_argument("--seconds", type=int, default=5, help="the length of a timed load")
-    parser.add_argument("--rounds", type=int, default=2, help="the repetitions of `produce`")
-    parser.add_argument("--rate", type=int, default=10_000, help="the records a second of the steady load of `produce`")
+    parser.add_argument("--rounds", type=int, default=3, help="the repetitions of `produce` and `steady`")
+    parser.add_argument("--rate", type=int, default=10_000, help="the records a second of `steady`")
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a broker config; may be repeated")
     options = parser.parse_args()
     for case in options.cases:
         cases[case](options)
