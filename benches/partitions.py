@@ -33,6 +33,10 @@ def arguments():
     parser.add_argument("--partitions", type=int, default=10000)
     parser.add_argument("--record-bytes", type=int, default=100)
     parser.add_argument("--idle-seconds", type=int, default=10)
+    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE",
+                        help="a broker config for all nodes; may be repeated")
+    parser.add_argument("--until-first-record", action="store_true",
+                        help="stop once the first record of every partition is acknowledged")
     return parser.parse_args()
 
 
@@ -98,7 +102,7 @@ def lay_out(options, folder):
         return subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
 
     try:
-        dev("--detach", "--port", str(options.port))
+        dev("--detach", "--port", str(options.port), *("--set=" + setting for setting in options.set))
         return [Node(options.highwater, folder, row) for row in json.loads(dev("status", "--output", "json"))["nodes"]]
     finally:
         dev("stop")
@@ -174,6 +178,8 @@ def measure(options, nodes):
         # Each topic has its own producer, because librdkafka looks at all its partitions for each request.
         for first in range(0, count, PARTITIONS_PER_TOPIC):
             produce(client, partitions[first:first + PARTITIONS_PER_TOPIC], bytes(options.record_bytes))
+    if options.until_first_record:
+        return
     # The high watermarks are stored within five seconds.
     time.sleep(5)
     show_idle(nodes, options.idle_seconds)
