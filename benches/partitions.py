@@ -23,6 +23,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
 PARTITIONS_PER_TOPIC = 1000
 PATIENCE_SECONDS = 60
+WARM_UP_TOPIC = "warm-up"
 
 
 def arguments():
@@ -131,12 +132,24 @@ def create(client, partitions):
         admin.create_topics([NewTopic(topic, last + 1, 3)])[topic].result()
 
 
-def produce(client, partitions, value):
-    producer, errors = Producer({**client, "enable.idempotence": True}), []
-    producer.list_topics(partitions[0][0], PATIENCE_SECONDS)
-    for topic, number in partitions:
+def connect(client, topics):
+    """Returns a producer for each topic, because librdkafka looks at all its partitions for each request.
+
+    Each has written to another topic. A new idempotent producer idles for half a second before it asks for its id.
+    """
+    create(client, [(WARM_UP_TOPIC, 2)])
+    producers = {topic: Producer({**client, "enable.idempotence": True}) for topic in topics}
+    produce([(producer, WARM_UP_TOPIC, number) for producer in producers.values() for number in range(3)], b"")
+    for topic, producer in producers.items():
+        producer.list_topics(topic, PATIENCE_SECONDS)
+    return producers
+
+
+def produce(targets, value):
+    errors = []
+    for producer, topic, number in targets:
         producer.produce(topic, value, partition=number, callback=lambda error, _: error and errors.append(error))
-    left = producer.flush(PATIENCE_SECONDS)
+    left = sum(producer.flush(PATIENCE_SECONDS) for producer in {producer for producer, _, _ in targets})
     if left or errors:
         sys.exit("%d records were not acknowledged: %s" % (left + len(errors), errors[:1]))
 
@@ -174,10 +187,12 @@ def measure(options, nodes):
     with timed("%d partitions x 3 created and led" % count):
         create(client, partitions)
         wait_until_in_sync(nodes, count)
+    producers = connect(client, dict(partitions))
     with timed("a record in each acknowledged"):
-        # Each topic has its own producer, because librdkafka looks at all its partitions for each request.
         for first in range(0, count, PARTITIONS_PER_TOPIC):
-            produce(client, partitions[first:first + PARTITIONS_PER_TOPIC], bytes(options.record_bytes))
+            one_topic = partitions[first:first + PARTITIONS_PER_TOPIC]
+            produce([(producers[topic], topic, number) for topic, number in one_topic], bytes(options.record_bytes))
+    del producers
     if options.until_first_record:
         return
     # The high watermarks are stored within five seconds.
