@@ -1,12 +1,19 @@
-//! Writes that go past the page cache (O_DIRECT), for a file that is synced after each of them.
+//! Writes that go past the page cache (O_DIRECT).
 
 use super::file::File;
+use memmap2::MmapMut;
+use parking_lot::Mutex;
 use std::io;
+use std::path::Path;
 
 /// A direct write begins and ends at a multiple of this size, in the file and in memory.
 pub const BLOCK_BYTES: usize = 4096;
-/// A larger buffer is freed after its write.
-const KEPT_BYTES_MAX: usize = 256 << 10;
+/// The most bytes of one system call, and the size of a huge page.
+const BUFFER_BYTES: usize = 2 << 20;
+/// Buffers that no write uses are kept up to this number.
+const IDLE_BUFFERS_MAX: usize = 4;
+
+static IDLE_BUFFERS: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
 
 /// Writes a file from front to back in whole blocks. Each write repeats the unfinished block of the one before, and
 /// fills its own last block with zeros. Where the file system refuses direct writes, they go through the page cache.
@@ -17,8 +24,7 @@ pub struct BlockWriter {
     is_direct: bool,
     position: u64,
     /// The bytes of the unfinished block before `position`.
-    tail: Vec<u8>,
-    buffer: Vec<u8>,
+    last_block: Vec<u8>,
 }
 
 impl BlockWriter {
@@ -28,7 +34,21 @@ impl BlockWriter {
         // Otherwise each write would have to drop its own pages. This is only advice, so an error does not matter.
         let _ = file.drop_cached_pages();
         let is_direct = file.set_direct(true).is_ok();
-        BlockWriter { file, is_direct, position, tail: Vec::new(), buffer: Vec::new() }
+        BlockWriter { file, is_direct, position, last_block: Vec::new() }
+    }
+
+    /// Returns a writer that continues `file` at `position`. It opens `path` again, because readers cannot use a direct
+    /// descriptor. `last_block` holds the bytes of the unfinished block; it is read if it has another length.
+    ///
+    /// Returns `None` if `path` names another file by now, or if direct writes are not possible.
+    pub fn beside(file: &File, path: &Path, position: u64, mut last_block: Vec<u8>) -> Option<BlockWriter> {
+        let direct = File::open(path).ok().filter(|opened| opened.is_same_as(file))?;
+        direct.set_direct(true).ok()?;
+        let length = (position % BLOCK_BYTES as u64) as usize;
+        if last_block.len() != length {
+            last_block = file.read_vec_at(length, position - length as u64).ok().filter(|read| read.len() == length)?;
+        }
+        Some(BlockWriter { file: direct, is_direct: true, position, last_block })
     }
 
     /// Returns where the next write begins.
@@ -36,40 +56,72 @@ impl BlockWriter {
         self.position
     }
 
+    /// Closes the file, and returns the bytes of the unfinished block.
+    pub fn into_last_block(self) -> Vec<u8> {
+        self.last_block
+    }
+
     /// Writes the parts one after the other. After an error the position is as it was.
     pub fn write(&mut self, parts: &[&[u8]]) -> io::Result<()> {
-        let length: usize = parts.iter().map(|part| part.len()).sum();
-        let filled = self.tail.len() + length;
-        let padded = filled.next_multiple_of(BLOCK_BYTES);
-        self.buffer.clear();
-        self.buffer.reserve(BLOCK_BYTES + padded);
-        let address = self.buffer.as_ptr().addr();
-        let start = address.next_multiple_of(BLOCK_BYTES) - address;
-        self.buffer.resize(start, 0);
-        self.buffer.extend_from_slice(&self.tail);
-        parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
-        self.buffer.resize(start + padded, 0);
+        let idle = IDLE_BUFFERS.lock().pop();
+        let mut memory = idle.map_or_else(new_buffer, Ok)?;
+        let start = memory.as_ptr().align_offset(BUFFER_BYTES);
+        let written = self.write_through(&mut memory[start..][..BUFFER_BYTES], parts);
+        let mut idle = IDLE_BUFFERS.lock();
+        if idle.len() < IDLE_BUFFERS_MAX {
+            idle.push(memory);
+        }
+        written
+    }
 
-        let (blocks, at) = (&self.buffer[start..], self.position - self.tail.len() as u64);
-        match self.file.write_at(blocks, at) {
+    fn write_through(&mut self, buffer: &mut [u8], parts: &[&[u8]]) -> io::Result<()> {
+        let mut filled = self.last_block.len();
+        let mut at = self.position - filled as u64;
+        buffer[..filled].copy_from_slice(&self.last_block);
+        for mut rest in parts.iter().copied() {
+            while !rest.is_empty() {
+                if filled == buffer.len() {
+                    self.write_blocks(buffer, at)?;
+                    (at, filled) = (at + filled as u64, 0);
+                }
+                let (now, later) = rest.split_at(rest.len().min(buffer.len() - filled));
+                buffer[filled..][..now.len()].copy_from_slice(now);
+                (filled, rest) = (filled + now.len(), later);
+            }
+        }
+        let padded = filled.next_multiple_of(BLOCK_BYTES);
+        buffer[filled..padded].fill(0);
+        self.write_blocks(&buffer[..padded], at)?;
+        self.position = at + filled as u64;
+        buffer[filled - filled % BLOCK_BYTES..filled].clone_into(&mut self.last_block);
+        Ok(())
+    }
+
+    fn write_blocks(&mut self, blocks: &[u8], position: u64) -> io::Result<()> {
+        match self.file.write_at(blocks, position) {
             // The file system needs larger blocks, or has no direct writes after all.
             Err(error) if self.is_direct && error.kind() == io::ErrorKind::InvalidInput => {
                 self.file.set_direct(false)?;
                 self.is_direct = false;
-                self.file.write_at(blocks, at)?;
+                self.file.write_at(blocks, position)
             }
-            written => written?,
+            written => written,
         }
-        self.position += length as u64;
-        blocks[filled - filled % BLOCK_BYTES..filled].clone_into(&mut self.tail);
-        self.buffer.clear();
-        self.buffer.shrink_to(KEPT_BYTES_MAX);
-        Ok(())
     }
 
     pub fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+}
+
+/// Maps memory in which a buffer can begin at a huge page. A virtual disk takes a write from one huge page about twice
+/// as fast as one from many small pages. The part that is never touched takes no memory.
+fn new_buffer() -> io::Result<MmapMut> {
+    let memory = MmapMut::map_anon(2 * BUFFER_BYTES)?;
+    // This is only advice, so an error does not matter.
+    #[cfg(target_os = "linux")]
+    let _ = memory.advise(memmap2::Advice::HugePage);
+    Ok(memory)
 }
 
 #[cfg(test)]
@@ -78,6 +130,19 @@ mod tests {
     use crate::disk::faults::{Fault, arm};
     use crate::disk::read_file;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_write_may_be_larger_than_the_buffer() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("file");
+        let mut writer = BlockWriter::new(File::open_or_create(&path).unwrap(), 0);
+        let large = Vec::from_iter((0..2 * BUFFER_BYTES).map(|at| (at % 251) as u8));
+        writer.write(&[b"first"]).unwrap();
+        writer.write(&[&large[5..], &large]).unwrap();
+        writer.write(&[b"end"]).unwrap();
+        let expected = [b"first", &large[5..], &large, b"end", &[0; BLOCK_BYTES - 3]].concat();
+        assert!(read_file(&path).unwrap().unwrap() == expected);
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]

@@ -82,6 +82,12 @@ impl File {
         self.inner.set_direct(is_direct)
     }
 
+    /// Whether both descriptors lead to one file. False if that cannot be told.
+    pub(super) fn is_same_as(&self, other: &File) -> bool {
+        let identity = |file: &File| file.inner.stat().ok().map(|found| (found.device, found.inode));
+        identity(self).is_some_and(|own| Some(own) == identity(other))
+    }
+
     /// Opens a file for reading and writing, creating it empty if it is not there. The name is durable only after
     /// [`sync_dir`](super::sync_dir) of its folder.
     pub fn open_or_create(path: &Path) -> io::Result<File> {
