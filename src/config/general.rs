@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The most data threads of a node that is not told a number. Partitions share the disk and the network, so more gain
 /// little.
-pub const DATA_THREADS_MAX: usize = 4;
+pub const DATA_THREADS_MAX: usize = 16;
 
 configs! {
     BROKER_CONFIGS: Broker;
@@ -24,7 +24,7 @@ configs! {
     DELETE_TOPIC_ENABLE: bool = define("delete.topic.enable", "true", BOOLEAN);
     /// Partitions of a topic that asks for the default.
     NUM_PARTITIONS: i32 = define("num.partitions", "1", POSITIVE);
-    /// Threads that serve clients and followers; 0 means one for each core, at most 4. Lower it on shared cores.
+    /// Threads that serve clients and followers; 0 means one for each core, at most 16. Lower it on shared cores.
     DATA_THREADS: usize = define("highwater.data.threads", "0", int(0, 64));
     /// How long a broker that is cut off from most nodes closes its client listeners; 0 means that it never does.
     ISOLATED_CLOSE: Duration = define("highwater.isolated.close.ms", "10000", int(0, I32));

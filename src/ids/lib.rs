@@ -154,6 +154,13 @@ impl TopicPartition {
     pub fn new(topic: TopicId, partition: i32) -> Self {
         Self { topic, partition }
     }
+
+    /// Returns a number whose remainders spread partitions evenly, even every third or fourth one of a topic.
+    pub fn spread(self) -> usize {
+        let number = (self.topic.0.as_u128() as u64).wrapping_add(self.partition as u64);
+        let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        ((mixed ^ (mixed >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize
+    }
 }
 
 impl fmt::Display for TopicPartition {

@@ -8,6 +8,7 @@
 //! | many syncs that a disk can merge | [`in_parallel`] |
 //! | tasks that the node's load must not delay | [`runtime::SideRuntime`] |
 //! | a wait for a worker, under a lock | [`Condition`] |
+//! | a part that would cap a large machine if it existed once | [`lanes::count`] |
 
 #![allow(clippy::disallowed_methods, reason = "only this module may call it")]
 
@@ -20,6 +21,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 mod condition;
 pub mod inbox;
+pub mod lanes;
 pub mod runtime;
 pub mod worker;
 

@@ -83,6 +83,7 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
         threads @ 1.. => threads,
         _ => std::thread::available_parallelism().map_or(DATA_THREADS_MAX, |cores| cores.get().min(DATA_THREADS_MAX)),
     };
+    highwater_platform::threads::lanes::set_for(workers);
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).thread_name("data").enable_all().build();
     let runtime = match runtime {
