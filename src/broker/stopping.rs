@@ -72,7 +72,7 @@ impl StartedParts {
             let (flusher, was_clean, log_use) =
                 (self.flusher, self.folder.was_clean(), local_partitions.end_surveys().await);
             let closing = threads::spawn_blocking(move || {
-                let closed = match log_use {
+                let mut closed = match log_use {
                     LogUse::Served => local_partitions.close(),
                     LogUse::Untouched => was_clean,
                     // Until a recovery has taken note of a lost page cache or disk, the next start must tell of it too.
@@ -84,6 +84,7 @@ impl StartedParts {
                 flusher.inspect(FlusherSet::stop);
                 for error in local_partitions.folders().online().filter_map(|folder| folder.stop_journal().err()) {
                     logging::warn!(%error, "cannot empty the journal; the next start replays it and recovers the logs");
+                    closed = false;
                 }
                 closed
             });

@@ -39,3 +39,15 @@ pub struct LogConfig {
     /// Rows in one file of the index of aborted transactions.
     pub aborted_block_rows: usize,
 }
+
+/// The way on which appended bytes reach their segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WritePath {
+    /// The append writes them to the page cache, so they survive the end of the process at once.
+    PageCache,
+    /// They stay in memory until a flush has made them durable or written them. Only for records that nobody relies on
+    /// before that flush.
+    Deferred,
+    /// As `Deferred`, but large writes go past the page cache. For a replica that nobody reads.
+    Direct,
+}

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `partition/` | the log of one partition |
 //! | `disk/` | the parts that many logs share: log directories, their journals and their flushers |
-//! | `segment/` | one segment, its indexes, and passes over its batches; knows nothing of the log that owns it |
+//! | `segment/` | one segment: its file, its tail in memory and its indexes; knows nothing of the log that owns it |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
 //! | `config`, `error`, `damage` | the configs and errors of a log, and the note of a damaged range |
 

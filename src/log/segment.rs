@@ -4,9 +4,12 @@
 //! CRC, and `scan` checks a whole file up to the first bad batch.
 //!
 //! A segment is shared between the log that owns it and its readers. Only the owner changes it; readers see bytes below
-//! `size`, which is stored after the bytes were written.
+//! `size`, which is stored after the bytes were written. The newest bytes may be in the `tail` instead of the file, and
+//! `content` reads both.
 
+use self::content::Content;
 use self::offset_index::OffsetIndex;
+use self::tail::Tail;
 use self::time_index::{TimeIndex, TimeIndexRow};
 use self::walk::{LocatedBatch, Walk};
 use super::disk::folder::open_files::{LazyFile, OpenFiles};
@@ -23,10 +26,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) mod batch_check;
+pub(crate) mod content;
 pub(crate) mod offset_index;
 pub(crate) mod reindex;
 pub(crate) mod scan;
 pub(crate) mod table;
+pub(crate) mod tail;
 pub(crate) mod time_index;
 mod torn_write;
 pub(crate) mod walk;
@@ -42,7 +47,9 @@ pub(crate) struct Segment {
     pub base: Offset,
     /// Bytes of whole batches. The file may be longer: preallocation, or the remains of a failed write.
     size: AtomicU64,
+    /// The file, which lacks the bytes of `tail`.
     pub log: Arc<LazyFile>,
+    pub tail: Tail,
     offsets: OffsetIndex,
     times: TimeIndex,
     newest: Mutex<Newest>,
@@ -76,6 +83,7 @@ impl Segment {
             base,
             size: AtomicU64::new(0),
             log: LazyFile::new(files, folder, name("log")),
+            tail: Tail::default(),
             offsets: OffsetIndex::empty(LazyFile::new(files, folder, name("index"))),
             times: TimeIndex::empty(LazyFile::new(files, folder, name("timeindex"))),
             newest: Mutex::new(Newest::Known(None)),
@@ -89,6 +97,7 @@ impl Segment {
             base,
             size: AtomicU64::new(size),
             log: LazyFile::new(files, folder, file_name(base, "log")),
+            tail: Tail::default(),
             offsets: OffsetIndex::existing(LazyFile::new(files, folder, file_name(base, "index"))),
             times: TimeIndex::existing(LazyFile::new(files, folder, file_name(base, "timeindex"))),
             newest: Mutex::new(Newest::Unread),
@@ -97,6 +106,35 @@ impl Segment {
 
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
+    }
+
+    /// Returns how many bytes of whole batches the file has.
+    pub(crate) fn written_size(&self) -> u64 {
+        let size = self.size();
+        self.tail.start().map_or(size, |(position, _)| position.min(size))
+    }
+
+    /// Opens the segment for reads that may wait for the disk.
+    pub(crate) fn content(&self) -> io::Result<Content<'_>> {
+        self.content_within(Reach::Disk)
+    }
+
+    pub(crate) fn content_within(&self, reach: Reach) -> io::Result<Content<'_>> {
+        Ok(Content::new(self.log.get_within(reach)?, &self.tail, reach))
+    }
+
+    /// Writes the tail to `file`, which is this segment's. It may wait for the disk, but it does not sync.
+    pub(crate) fn write_tail(&self, file: &disk::File) -> io::Result<()> {
+        self.tail.write(file, Some(|| self.log.path()))
+    }
+
+    /// Writes the tail to the page cache, so that the owner can go on to change the file itself.
+    pub(crate) fn empty_tail(&self) -> io::Result<()> {
+        if self.tail.start().is_some() {
+            self.tail.write(&*self.log.get()?, None::<fn() -> PathBuf>)?;
+        }
+        self.tail.forget_last_block();
+        Ok(())
     }
 
     /// Shows the bytes below `size` to readers.
@@ -223,8 +261,8 @@ impl Segment {
     /// Returns the largest timestamp of the batches with a good CRC. If one is damaged, it may have had the time that
     /// the index names, so the later of both counts.
     fn newest_of_good_batches(&self, indexed: Option<(i64, Offset)>) -> Result<Option<(i64, Offset)>, ReadError> {
-        let file = self.log.get()?;
-        let (mut walk, mut newest, mut floor) = (Walk::for_pass(&file, 0, self.size()), None, None);
+        let content = self.content()?;
+        let (mut walk, mut newest, mut floor) = (Walk::for_pass(&content, 0, self.size()), None, None);
         loop {
             match walk.step() {
                 Ok(Some(step)) if walk.checked_bytes(&step).is_ok() => note_newest(&mut newest, &step.header),
@@ -272,8 +310,8 @@ impl Segment {
         offset: Offset,
         hinted: bool,
     ) -> Result<Option<Option<LocatedBatch>>, ReadError> {
-        let file = self.log.get_within(reach)?;
-        let mut walk = Walk::for_search(&file, from, size).within(reach);
+        let content = self.content_within(reach)?;
+        let mut walk = Walk::for_search(&content, from, size);
         let mut first = true;
         loop {
             match walk.step() {
@@ -316,8 +354,8 @@ impl Segment {
             _ => 0,
         };
         if from < position {
-            let file = self.log.get()?;
-            let mut walk = Walk::for_pass(&file, from, position);
+            let content = self.content()?;
+            let mut walk = Walk::for_pass(&content, from, position);
             while let Some(step) = walk.step()? {
                 note_newest(&mut newest, &step.header);
             }

@@ -6,6 +6,7 @@
 
 use crate::partition::flush::FlushTask;
 use highwater_platform::simulated;
+use highwater_platform::threads::lanes;
 use highwater_platform::threads::worker::{self, Next, Signal, WorkerHandle};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -40,7 +41,8 @@ pub struct Flusher {
 
 #[derive(Default)]
 struct Shared {
-    /// Every log comes here first. One worker serves this queue.
+    /// Every log comes here first. It has one worker for each lane: while one commits, another can stage
+    /// the next entries, and a third can acknowledge the last ones.
     for_journal: Queue<Arc<dyn Flushable>>,
     /// Logs whose flush does not go through the journal, and busy logs with their begun flush.
     for_files: Queue<(Arc<dyn Flushable>, Option<FlushTask>)>,
@@ -58,7 +60,7 @@ struct Waiting<T> {
 }
 
 impl Flusher {
-    /// Starts one worker for the journal, and `threads` that sync files in parallel.
+    /// Starts the workers for the journal, and `threads` that sync files in parallel.
     pub fn start(threads: usize) -> Flusher {
         let shared = Arc::new(Shared::default());
         let start = |name: String, signal: &Signal, step: fn(&Shared) -> Next| {
@@ -67,7 +69,9 @@ impl Flusher {
             worker.expect("the node starts with few threads, far below any limit")
         };
         let Shared { for_journal, for_files } = &*shared;
-        for_journal.workers.lock().push(start("journal".into(), &for_journal.filled, Shared::commit_journal));
+        let committers =
+            (0..lanes::count()).map(|_| start("journal".into(), &for_journal.filled, Shared::commit_journal));
+        for_journal.workers.lock().extend(committers);
         let others = (0..threads.max(1)).map(|i| start(format!("flusher-{i}"), &for_files.filled, Shared::sync_files));
         for_files.workers.lock().extend(others);
         Flusher { shared }
@@ -123,7 +127,7 @@ impl Shared {
     }
 
     fn pass_on(&self, log: Arc<dyn Flushable>, begun: Option<FlushTask>) {
-        // This queue stops only after the journal's worker has ended.
+        // This queue stops only after the journal's workers have ended.
         self.for_files.push([(log, begun)]);
         self.for_files.filled.wake();
     }

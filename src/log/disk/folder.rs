@@ -16,8 +16,10 @@ use crate::config::LogConfig;
 use crate::error::{FolderError, ReadError};
 use crate::partition::log::PartitionLog;
 use crate::partition::recovery;
+use crate::segment::tail;
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
+use highwater_platform::threads::lanes;
 use highwater_platform::{clock, disk};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -125,7 +127,8 @@ impl LogFolder {
             may_have_lost_writes,
             files: OpenFiles::new(open_files_max - journaled_max, free_space.clone()),
             remover: Remover::start().map_err(failed)?,
-            recent: Arc::default(),
+            recent: (0..lanes::count()).map(|_| Arc::default()).collect(),
+            tails: Arc::default(),
             journal: Journal::new(&path, journaled_max, free_space.clone()).map_err(failed)?,
             high_watermarks: HighWatermarkFile::new(&path),
             new_folders: NewFolders::new(&path),
@@ -233,7 +236,12 @@ impl LogFolder {
     /// first.
     pub(crate) fn delete_all(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
         let closed: Vec<_> = ids.iter().copied().filter(|id| !self.inner.open.contains(*id)).collect();
-        self.release_from_journal(&closed)?;
+        match self.release_from_journal(&closed) {
+            // The deletion may make the room that the release needs. A replay skips the entries of a missing folder, and
+            // they are released before a folder of the same partition appears again.
+            Err(FolderError::Io { source, .. }) if tail::is_postponed(&source) => {}
+            released => released?,
+        }
         let held: Vec<_> = ids.iter().copied().filter(|id| self.holds(*id)).collect();
         if held.is_empty() {
             return Ok(());
@@ -259,6 +267,7 @@ impl LogFolder {
     /// another name (see [`strays`]). The log must have been dropped. Returns `None` if there is no such folder.
     pub fn keep_as_stray(&self, id: TopicPartition, now_ms: i64) -> Result<Option<StrayFolder>, FolderError> {
         let Some((name, path)) = self.closed(id)? else { return Ok(None) };
+        self.release_from_journal(&[id])?;
         let failed = |source| FolderError::Io { path: path.clone(), source };
         let bytes = disk::bytes_in(&path).map_err(failed)?;
         let name = strays::stray_name(&name, now_ms);
@@ -305,7 +314,6 @@ impl LogFolder {
         if self.inner.open.contains(id) {
             return Err(FolderError::AlreadyOpen { path });
         }
-        self.release_from_journal(&[id])?;
         Ok(Some((name, path)))
     }
 

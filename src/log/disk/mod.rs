@@ -3,7 +3,7 @@
 //! ```text
 //! open    folder_set: which directory? ─→ folder: replay the journal, open the log ─→ the log gets folder/context
 //! flush   flusher: the queue of one directory ─┬─ small appends ─→ journal: one sync for all logs
-//!                                              └─ large appends ─→ a sync of each log's segment
+//!                                              └─ large appends ─→ a write and a sync of each log's segment
 //! close   close_many ─→ folder/shared_sync: two syncs of the file system for all logs
 //! ```
 //!

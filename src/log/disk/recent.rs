@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-/// Memory of all kept batches of one folder.
+/// Memory of all kept batches of one folder and lane.
 const BYTES_MAX: usize = 8 << 20;
 /// A larger batch is not kept, because it would push out too many others.
 pub(crate) const BATCH_BYTES_MAX: usize = BYTES_MAX / 4;
@@ -42,7 +42,7 @@ struct Kept {
 }
 
 impl RecentBatches {
-    /// Keeps a batch. `bytes` must share its memory with nothing else, or the bound would not hold.
+    /// Keeps a batch. `bytes` may share its memory only with the batches of the same append, or the bound would not hold.
     pub(crate) fn keep(&self, version: SegmentVersion, offsets: Range<Offset>, bytes: Bytes, now_ms: i64) {
         let kept = &mut *self.kept.lock();
         kept.bytes += bytes.len() + OVERHEAD_BYTES;

@@ -1,9 +1,10 @@
-//! Finds the segments whose newest records are only in the journal. A power cut leaves them so until the next start.
+//! Finds the segments whose newest records are only in the journal. A crash leaves them so until the next start.
 
 use crate::disk::folder::{PARTITIONS, parse_name};
+use crate::disk::journal::checkpointer::QUIET_TIME;
 use crate::disk::journal::file::FILE_NAMES;
 use crate::disk::journal::replay::{LogDirectories, Replay};
-use highwater_platform::disk;
+use highwater_platform::{disk, threads};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,12 @@ fn incomplete_in(folder: &Path, paths: &BTreeSet<PathBuf>) -> io::Result<Vec<Pat
         let incomplete = Replay::read(folder)?.incomplete_segments(&logs)?;
         Ok(incomplete.into_iter().filter(|segment| is_asked_for(segment)).collect())
     };
-    // A running node may cut a log between the reads of the journal and of the segment. So search twice.
+    // A running node may cut a log between the reads of the journal and of the segment, or be about to write a tail. So
+    // search twice.
     let first = search()?;
-    if first.is_empty() { Ok(first) } else { search() }
+    if first.is_empty() {
+        return Ok(first);
+    }
+    threads::sleep(5 * QUIET_TIME);
+    search()
 }

@@ -1,13 +1,17 @@
-//! Appending: the client's bytes go to the page cache as they came. Only the first 16 bytes of each batch are written
-//! anew, because the base offset and the leader epoch lie outside the CRC. Nothing is synced or done per
-//! record: a client's records were checked before the log was locked.
+//! Appending: the client's bytes go to the page cache or to the segment's tail as they came. Only the first 16 bytes of
+//! each batch are written anew, because the base offset and the leader epoch lie outside the CRC. Nothing is synced or
+//! done per record: a client's records were checked before the log was locked.
 
 use super::log::PartitionLog;
 use super::producers::{Producers, Staged};
 use super::writer::SegmentWriter;
+use crate::config::WritePath;
+use crate::disk::journal::writer::APPEND_BYTES_MAX;
 use crate::disk::recent::BATCH_BYTES_MAX;
 use crate::error::AppendError;
 use crate::segment::Segment;
+use crate::segment::tail::UnwrittenAppend;
+use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::{disk, simulated};
 use highwater_records::batch::{BatchAt, BatchHeader, PREFIX_BYTES, TimestampType};
@@ -15,7 +19,7 @@ use highwater_records::control::marker_in;
 use highwater_records::error::RecordError;
 use highwater_records::validate::ValidBatches;
 use highwater_wire::compaction::LeaderCompaction;
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
 /// Disk space that a roll takes for file names and small files.
@@ -41,7 +45,7 @@ impl Appended {
 
 impl PartitionLog {
     /// Appends a client's batches as the leader: checks producer sequences, assigns offsets, stamps `epoch`, and writes
-    /// to the page cache. `records` is one or more v2 batches that `records::validate` has checked.
+    /// them. `records` is one or more v2 batches that `records::validate` has checked.
     ///
     /// Panics if the log holds a newer epoch than `epoch`: a leader begins its epoch before it appends.
     pub fn append_as_leader(
@@ -73,6 +77,10 @@ impl PartitionLog {
             self.producers.admit_transaction(&header, self.config.producers_max, &self.folder)?;
             if let Some(original) = self.producers.stage(&mut staged, &header, marker, now_ms)? {
                 simulated::reached("retry of a written batch");
+                if self.write_path == WritePath::PageCache {
+                    // The retry may be acknowledged at once, while only the tail has the original.
+                    self.empty_tail().map_err(append_error)?;
+                }
                 return Ok(Appended {
                     base_offset: original.base_offset,
                     end_offset: original.last_offset + 1,
@@ -87,14 +95,15 @@ impl PartitionLog {
             return Err(malformed(format!("{} records in one append", next - self.log_end())).into());
         }
 
-        let prefixes: Vec<[u8; PREFIX_BYTES]> = headers.iter().map(|h| h.prefix_with(h.base_offset, epoch)).collect();
-        let mut slices = Vec::with_capacity(2 * headers.len());
-        for (batch, prefix) in records.batches.iter().zip(&prefixes) {
-            slices.push(IoSlice::new(prefix));
-            slices.push(IoSlice::new(&batch.of(&records.bytes)[PREFIX_BYTES..]));
+        // The segment, the journal, the followers and the consumers all get this one copy.
+        let mut bytes = Vec::with_capacity(records.bytes.len());
+        for (batch, header) in records.batches.iter().zip(&headers) {
+            bytes.extend_from_slice(&header.prefix_with(header.base_offset, epoch));
+            bytes.extend_from_slice(&batch.of(&records.bytes)[PREFIX_BYTES..]);
         }
-        self.write(&mut slices, &headers, now_ms)?;
-        self.keep_recent(records, &headers, now_ms);
+        let bytes = Bytes::from(bytes);
+        self.write(bytes.clone(), &headers, now_ms)?;
+        self.keep_recent(bytes, &headers, now_ms);
         self.change_producers(|producers| producers.commit(staged));
         self.finish_append(headers[0].base_offset)?;
         let log_append_time_ms = if self.config.log_append_time { now_ms } else { -1 };
@@ -132,7 +141,12 @@ impl PartitionLog {
                 rest.split_at(self.writer.count_for_one_segment(&self.config, self.log_end(), rest));
             let end = after.first().map_or(last.position + last.size, |next| next.position);
             let headers: Vec<BatchHeader> = together.iter().map(|batch| batch.header).collect();
-            self.write(&mut [IoSlice::new(&records.bytes[from.position..end])], &headers, now_ms)?;
+            let mut bytes = records.bytes.slice(from.position..end);
+            if self.write_path != WritePath::PageCache && bytes.len() as u64 <= APPEND_BYTES_MAX {
+                // These bytes may stay in the tail for a while, and must not keep the whole response in memory.
+                bytes = Bytes::copy_from_slice(&bytes);
+            }
+            self.write(bytes, &headers, now_ms)?;
             self.change_producers(|producers| {
                 for batch in together {
                     producers.remember(&batch.header, marker_in(&batch.header, batch.of(&records.bytes)), now_ms);
@@ -174,13 +188,15 @@ impl PartitionLog {
         self.append_as_follower(records, now_ms)
     }
 
-    /// Copies a client's batches into memory that the followers and consumers share.
-    fn keep_recent(&self, records: &ValidBatches, headers: &[BatchHeader], now_ms: i64) {
+    /// Lets the followers and consumers share the memory of a client's batches.
+    fn keep_recent(&self, mut bytes: Bytes, headers: &[BatchHeader], now_ms: i64) {
+        if bytes.len() > BATCH_BYTES_MAX {
+            return;
+        }
         let version = self.published.version_of(self.active());
-        for (batch, header) in records.batches.iter().zip(headers).filter(|(batch, _)| batch.size <= BATCH_BYTES_MAX) {
-            let prefix = header.prefix_with(header.base_offset, header.leader_epoch);
-            let bytes = [&prefix[..], &batch.of(&records.bytes)[PREFIX_BYTES..]].concat();
-            self.published.recent.keep(version, header.base_offset..header.end_offset(), bytes.into(), now_ms);
+        for header in headers {
+            let batch = bytes.split_to(header.size());
+            self.published.recent.keep(version, header.base_offset..header.end_offset(), batch, now_ms);
         }
     }
 
@@ -222,13 +238,13 @@ impl PartitionLog {
 
     /// Writes batches at the end of the active segment, after a roll if one is due, and adds them to the indexes and
     /// epochs. After an error the log is as it was.
-    fn write(&mut self, slices: &mut [IoSlice<'_>], headers: &[BatchHeader], now_ms: i64) -> Result<(), AppendError> {
+    fn write(&mut self, bytes: Bytes, headers: &[BatchHeader], now_ms: i64) -> Result<(), AppendError> {
         let length: u64 = headers.iter().map(|h| h.size() as u64).sum();
-        assert_eq!(length, slices.iter().map(|s| s.len() as u64).sum::<u64>(), "the slices hold exactly the batches");
+        assert_eq!(length, bytes.len() as u64, "the bytes are exactly the batches");
         let last = headers.last().map_or(self.log_end(), BatchHeader::last_offset);
-        self.try_write(slices, length, headers, now_ms).map_err(|error| {
+        self.try_write(bytes, headers, now_ms).map_err(|error| {
             self.go_offline_unless_transient(&error);
-            if disk::is_transient(&error) { AppendError::NoSpace } else { AppendError::Disk(error) }
+            append_error(error)
         })?;
 
         let segment = self.active().clone();
@@ -247,13 +263,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    fn try_write(
-        &mut self,
-        slices: &mut [IoSlice<'_>],
-        length: u64,
-        headers: &[BatchHeader],
-        now_ms: i64,
-    ) -> io::Result<()> {
+    fn try_write(&mut self, bytes: Bytes, headers: &[BatchHeader], now_ms: i64) -> io::Result<()> {
+        let length = bytes.len() as u64;
         // Ask even where blocks are reserved already. A full disk then refuses the appends to all logs at once, and not
         // to one log after another.
         // Markers may take the reserve, because an open transaction holds up its readers.
@@ -270,10 +281,25 @@ impl PartitionLog {
         }
         let (file, is_new) = self.writer.open(self.segments.active())?;
         if is_new {
-            self.durability.note_new_name();
+            // A replay of the journal can make the first file of a log again, but no other one.
+            let is_first = self.may_journal_first_flush && self.log_end() == Offset::ZERO && self.generation() == 0;
+            if is_first { self.durability.note_first_name() } else { self.durability.note_new_name() }
         }
         self.durability.note_append(now_ms);
-        if let Err(error) = self.writer.write(&file, position, slices, &self.config, &self.context.free_space, now_ms) {
+        let (active, config, space) = (self.segments.active(), &self.config, &self.context.free_space);
+        let may_defer = self.write_path != WritePath::PageCache && !active.tail.is_stuck();
+        let written = match may_defer.then(|| self.context.tails.lease(length)).flatten() {
+            Some(_lease) => {
+                let (base_offset, is_direct) = (headers[0].base_offset, self.write_path == WritePath::Direct);
+                let append = UnwrittenAppend { position, base_offset, bytes, is_direct, _lease };
+                self.writer.write_later(&file, active, append, config, space)
+            }
+            None => {
+                active.empty_tail()?;
+                self.writer.write(&file, position, &bytes, config, space)
+            }
+        };
+        if let Err(error) = written {
             // Keep the next flush out of the journal, so that it syncs the cut. A replay would take the batches of the
             // failed write for the records of a later run.
             self.durability.note_new_name();
@@ -287,6 +313,7 @@ impl PartitionLog {
             })?;
             return Err(error);
         }
+        self.writer.age.note_write(now_ms);
         Ok(())
     }
 
@@ -345,6 +372,10 @@ impl PartitionLog {
 
 fn first_and_last(records: &ValidBatches) -> Result<(&BatchAt, &BatchAt), RecordError> {
     records.batches.first().zip(records.batches.last()).ok_or(RecordError::Empty)
+}
+
+fn append_error(error: io::Error) -> AppendError {
+    if disk::is_transient(&error) { AppendError::NoSpace } else { AppendError::Disk(error) }
 }
 
 fn malformed(reason: String) -> RecordError {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub struct Layout {
     pub(crate) folder: Arc<Path>,
     pub(crate) version: LogVersion,
-    /// Id and size by base offset.
+    /// The id and the written size of each segment, by base offset.
     pub(crate) segments: BTreeMap<Offset, (u64, u64)>,
     pub(crate) log_end: Offset,
 }
@@ -31,6 +31,7 @@ impl PartitionLog {
     }
 
     fn flush_and_checkpoint(&mut self) -> io::Result<()> {
+        self.empty_tail()?;
         self.release_reserved()?;
         self.flush_now()?;
         self.writer.take_file();
@@ -115,6 +116,7 @@ impl PartitionLog {
     }
 
     fn prepare_close(&mut self) -> io::Result<()> {
+        self.active().empty_tail()?;
         let is_small = self.writer.file_bytes(self.active()) <= SMALL_SEGMENT_BYTES;
         // A recovery point below the end keeps the next start from trusting the files.
         if is_small && self.checkpoint.recovery_point() < self.log_end() {
@@ -143,11 +145,27 @@ impl PartitionLog {
 
 /// The log's part of a move to another log directory: it shows its layout to the copy, and hands its state over.
 impl PartitionLog {
+    /// Adds the bytes that a full disk has kept out of the active segment to the copy in `directory`, durably.
+    pub(crate) fn copy_tail_into(&self, directory: &Path) -> io::Result<()> {
+        let active = self.active();
+        let (position, parts) = active.tail.read(0..active.size());
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let file = disk::File::open_or_create(&directory.join(active.log.name()))?;
+        file.write_at(&parts.concat(), position)?;
+        file.sync_data().and_then(|()| disk::sync_dir(directory))
+    }
+
     pub fn layout(&self) -> Layout {
         Layout {
             folder: self.folder.clone(),
             version: self.version(),
-            segments: self.segments.iter().map(|segment| (segment.base, (segment.id, segment.size()))).collect(),
+            segments: self
+                .segments
+                .iter()
+                .map(|segment| (segment.base, (segment.id, segment.written_size())))
+                .collect(),
             log_end: self.log_end(),
         }
     }

@@ -21,6 +21,8 @@ pub(super) struct Durability {
     /// Counts the files made in the log's folder. `names_synced` counts those whose names are durable.
     names_made: u64,
     names_synced: u64,
+    /// The first of `names_made` is the log's first segment, which a replay of the journal would make again.
+    is_first_name_replayed: bool,
     /// The name of the log's own folder may not be durable.
     is_folder_new: bool,
     /// When the first record was appended that no flush has covered, by this node's clock.
@@ -36,6 +38,13 @@ pub(super) struct UnsyncedNames {
     /// The name of the log's folder itself is not durable.
     pub is_folder_new: bool,
     made: u64,
+}
+
+impl UnsyncedNames {
+    /// Returns the part that a flush through the journal makes durable: only the name of the log's folder.
+    pub(crate) fn for_journal(&self) -> UnsyncedNames {
+        UnsyncedNames { folder: None, is_folder_new: self.is_folder_new, made: 0 }
+    }
 }
 
 impl Durability {
@@ -70,8 +79,9 @@ impl Durability {
         self.sealed.iter().find(|(sealed, _)| Arc::ptr_eq(sealed, segment)).map(|(_, file)| file.get())
     }
 
+    /// Whether a name must be synced, which a flush through the journal does not do.
     pub(crate) fn has_new_names(&self) -> bool {
-        self.names_made > self.names_synced || self.is_folder_new
+        self.names_made > self.names_synced.max(self.is_first_name_replayed.into())
     }
 
     pub(crate) fn unsynced_names(&self, folder: &Path) -> UnsyncedNames {
@@ -93,6 +103,12 @@ impl Durability {
     /// Makes the next flush sync the files and the folder, instead of going through the journal.
     pub(crate) fn note_new_name(&mut self) {
         self.names_made += 1;
+    }
+
+    /// Notes the file of the log's first segment. Flushes through the journal may begin before its name is durable.
+    pub(crate) fn note_first_name(&mut self) {
+        self.is_first_name_replayed |= self.names_made == 0;
+        self.note_new_name();
     }
 
     /// Notes that `segment` was sealed, and the file of its successor made.

@@ -46,8 +46,8 @@ pub(crate) fn skip(view: &View, reach: Reach, from: Offset, upper: Offset) -> Re
             return Ok(next);
         }
         let Some(first) = segment.locate_within(reach, next)? else { continue };
-        let file = segment.log.get_within(reach)?;
-        let mut walk = Walk::for_search(&file, first.position, segment.size()).within(reach);
+        let content = segment.content_within(reach)?;
+        let mut walk = Walk::for_search(&content, first.position, segment.size());
         while let Some(step) = walk.step()? {
             if step.header.end_offset() > upper {
                 return Ok(found);

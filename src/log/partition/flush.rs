@@ -5,9 +5,8 @@ use super::durability::UnsyncedNames;
 use super::epochs::Epochs;
 use super::log::PartitionLog;
 use crate::disk::folder::context::Context;
-use crate::disk::journal::entry::SegmentName;
 use crate::disk::journal::writer::{Journal, StagedEntry};
-use crate::segment::{Segment, file_name};
+use crate::segment::{Segment, file_name, tail};
 use highwater_ids::{Offset, TopicPartition};
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::disk::{self, File};
@@ -22,8 +21,8 @@ pub struct FlushTask {
     pub end: Offset,
     /// The log's generation when the flush began. A flush begun before a truncation never raises the durable end.
     generation: u64,
-    /// The base offset and the size of the active segment, if this flush covers it.
-    active: Option<(Offset, u64)>,
+    /// The active segment, if this flush covers it.
+    active: Option<Covered>,
     /// The log's newest bytes, if they go into the journal. No file is synced then.
     staged: Option<StagedEntry>,
     /// `.log` files with bytes that are not durable.
@@ -34,6 +33,14 @@ pub struct FlushTask {
     patches: u64,
     /// Segments sealed since the last flush. Once they are durable, a recovery can start later in the log.
     sealed: Option<Sealed>,
+}
+
+/// The active segment as it was when the flush began.
+struct Covered {
+    segment: Arc<Segment>,
+    size: u64,
+    /// `None` if the segment is empty.
+    file: Option<Arc<File>>,
 }
 
 /// Sealed segments that this flush makes durable for good.
@@ -48,27 +55,32 @@ struct Sealed {
 }
 
 impl FlushTask {
-    /// Commits the journal, or syncs every file with fdatasync. The flusher calls this outside all locks.
+    /// Commits the journal, or writes the tail and syncs every file. The flusher calls this outside all locks.
     pub fn sync(&self) -> io::Result<()> {
         if bugs::is(Bug::NoFsync) {
             return Ok(());
         }
         if let Some(staged) = &self.staged {
-            return staged.commit();
+            return self.sync_names().and_then(|()| staged.commit());
+        }
+        if let Some(Covered { segment, file: Some(file), .. }) = &self.active {
+            segment.write_tail(file)?;
         }
         for file in &self.files {
             timings::SEGMENT_SYNC.time(|| file.sync_data())?;
         }
-        if let Some(folder) = &self.names.folder {
-            unless_gone(disk::sync_dir(folder))?;
-        }
-        if self.names.is_folder_new {
-            unless_gone(self.context.new_folders.sync())?;
-        }
+        self.sync_names()?;
         match &self.sealed {
             Some(sealed) => sealed.raise_recovery_point(&self.context.journal, self.generation),
             None => Ok(()),
         }
+    }
+
+    fn sync_names(&self) -> io::Result<()> {
+        if let Some(folder) = &self.names.folder {
+            unless_gone(disk::sync_dir(folder))?;
+        }
+        if self.names.is_folder_new { unless_gone(self.context.new_folders.sync()) } else { Ok(()) }
     }
 }
 
@@ -122,11 +134,10 @@ impl PartitionLog {
         }
         let active = self.segments.active();
         let (position, bytes) = self.writer.bytes_for_journal(active)?;
-        let segment = SegmentName { log: self.id, base: active.base };
-        let staged = self.context.journal.stage(segment, || active.log.path(), position, &bytes)?;
+        let begins_log = position == 0 && self.durability.unsynced_names(&self.folder).folder.is_some();
+        let staged = self.context.journal.stage(self.id, active, position, &bytes, begins_log)?;
         let task = self.begin_flush()?;
-        self.writer.begin_copy();
-        Some(FlushTask { staged: Some(staged), ..task })
+        Some(FlushTask { staged: Some(staged), names: task.names.for_journal(), ..task })
     }
 
     /// As [`PartitionLog::begin_flush`], but only for sealed segments and for damage that was filled in place. This is
@@ -154,17 +165,17 @@ impl PartitionLog {
     }
 
     fn flush_task(&mut self, with_active: bool) -> io::Result<FlushTask> {
-        self.writer.drop_copy();
         let patched = self.integrity.patched_files().iter().cloned();
         let mut files: Vec<Arc<File>> = self.durability.sealed_files().chain(patched).collect();
-        let mut end = self.active().base;
+        let (mut end, mut active) = (self.active().base, None);
         if with_active {
-            match self.writer.file() {
-                Some(file) => files.push(file.clone()),
-                None if self.active().size() > 0 => files.push(self.active().log.get()?),
-                None => {}
-            }
-            end = self.log_end();
+            let (segment, size) = (self.active().clone(), self.active().size());
+            let file = match self.writer.file() {
+                Some(file) => Some(file.clone()),
+                None => (size > 0).then(|| segment.log.get()).transpose()?,
+            };
+            files.extend(file.clone());
+            (end, active) = (self.log_end(), Some(Covered { segment, size, file }));
         }
         let sealed = self.has_unsynced_segments().then(|| Sealed {
             log: self.id,
@@ -176,7 +187,6 @@ impl PartitionLog {
         });
         let (generation, patches) = (self.generation(), self.integrity.patches());
         let names = self.durability.unsynced_names(&self.folder);
-        let active = with_active.then(|| (self.active().base, self.active().size()));
         Ok(FlushTask {
             end,
             generation,
@@ -202,12 +212,12 @@ impl PartitionLog {
     /// the durable end stays.
     ///
     /// An error takes the log offline for ever (replication.md, rule 19). That includes ENOSPC, because a failed
-    /// fdatasync may have lost the bytes that it could not write. Only a file that could not be opened, for a reason
-    /// that passes, is left to the next flush: nothing was written or synced in vain.
+    /// fdatasync may have lost the bytes that it could not write. Two errors that pass are left to the next flush,
+    /// because nothing was synced in vain: a file could not be opened, or a tail could not be written.
     pub fn end_flush(&mut self, task: &FlushTask, result: &io::Result<()>) -> Offset {
         self.durability.end_flush();
         if let Err(error) = result {
-            if !(disk::is_open_failure(error) && disk::is_transient(error)) {
+            if !(disk::is_open_failure(error) && disk::is_transient(error) || tail::is_postponed(error)) {
                 self.go_offline(error);
             }
             return self.durable_end();
@@ -219,8 +229,8 @@ impl PartitionLog {
         if task.generation == self.generation() && !self.is_offline() {
             let sealed = task.sealed.as_ref().map_or(&[][..], |sealed| &sealed.segments);
             self.durability.note_synced(task.end, sealed, &task.names);
-            if let Some((_, size)) = task.active.filter(|(base, _)| *base == self.active().base) {
-                self.writer.note_durable(size);
+            if let Some(covered) = task.active.as_ref().filter(|it| it.segment.base == self.active().base) {
+                self.writer.note_durable(covered.size);
             }
             if self.durable_end() == self.log_end() {
                 self.writer.take_file();

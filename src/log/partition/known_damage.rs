@@ -73,6 +73,7 @@ impl PartitionLog {
     pub fn patch_damage(&mut self, batches: &ValidBatches) -> io::Result<PatchOutcome> {
         self.check_writable()?;
         let Some(damage) = self.damage().cloned() else { return Ok(PatchOutcome::AllRepaired(self.log_end())) };
+        self.empty_tail()?;
         let plan = match self.patch_planner().plan_patch(&damage, batches) {
             Ok(plan) => plan,
             Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
@@ -99,6 +100,7 @@ impl PartitionLog {
         let Some(damage) = self.damage().cloned().filter(|damage| !damage.is_cut() && !damage.is_unreadable()) else {
             return Ok(false);
         };
+        self.empty_tail()?;
         let (segment, wrong_epochs) = match self.patch_planner().plan_epoch_patches(&damage) {
             Ok(plan) => plan,
             Err(ReadError::Disk(error)) if !disk::is_unreadable(&error) => {
@@ -123,6 +125,7 @@ impl PartitionLog {
     pub fn lower_leader_epochs_to(&mut self, newest: LeaderEpoch) -> Result<Option<Offset>, ReadError> {
         let Some(latest) = self.epochs.latest().filter(|(epoch, _)| *epoch > newest) else { return Ok(None) };
         self.check_writable()?;
+        self.empty_tail()?;
         let (epochs, from, plans) = self.patch_planner().plan_lower_epochs(&self.folder, latest, newest)?;
         self.context.journal.release(self.id).map_err(|error| self.offline_after(error))?;
         // Sync now: a record that is appended in this epoch must not be on the disk behind one of a later epoch.
@@ -131,7 +134,6 @@ impl PartitionLog {
                 wrong_epochs.iter().try_for_each(|position| file.write_at(&newest.0.to_be_bytes(), *position));
             stamped.and_then(|()| file.sync_data()).map_err(|error| self.offline_after(error))?;
         }
-        self.writer.drop_copy();
         self.epochs = epochs;
         self.begin_generation();
         self.compaction.cut(self.generation(), self.log_end())?;

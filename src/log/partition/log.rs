@@ -18,11 +18,11 @@ use super::transactions::reader::AbortedReader;
 use super::transactions::types::{ProducerState, TransactionMarker};
 use super::view::{LogVersion, Published};
 use super::writer::SegmentWriter;
-use crate::config::LogConfig;
+use crate::config::{LogConfig, WritePath};
 use crate::damage::Damage;
 use crate::disk::folder::context::Context;
 use crate::disk::folder::open_logs::OpenLogGuard;
-use crate::segment::Segment;
+use crate::segment::{Segment, tail};
 use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_platform::threads;
@@ -61,6 +61,9 @@ pub struct PartitionLog {
 
     /// The active segment was checked at the opening, so the files of an earlier clean close are gone.
     pub(super) was_recovered: bool,
+    pub(super) write_path: WritePath,
+    /// The journal may take the first records, before the name of their segment is durable.
+    pub(super) may_journal_first_flush: bool,
     /// Appends may take the reserve of the disk.
     pub(super) may_use_reserve: bool,
     /// The log was closed, or had a disk error.
@@ -101,12 +104,13 @@ impl PartitionLog {
         let active = segments.active();
         // The age of a segment found with batches counts from its last write: rolling it late is better than too early.
         let age = SegmentAge::of_existing(active.size(), || disk::modified_ms(&active.log.path()).ok());
+        let recent = context.recent[id.spread() % context.recent.len()].clone();
         PartitionLog {
             writer: SegmentWriter::resume(opened.recovered_length.unwrap_or(active.size()), age),
             durability: Durability::new(opened.log_end, is_folder_new),
             integrity: Integrity::new(opened.damage),
             snapshots: Snapshots::new(folder.clone(), opened.snapshots),
-            published: Arc::new(Published::new(segments.view(&opened.epochs), opened.log_end, context.recent.clone())),
+            published: Arc::new(Published::new(segments.view(&opened.epochs), opened.log_end, recent)),
             compaction: Arc::new(CompactionFile::new(folder.clone(), opened.compaction)),
             checkpoint: Arc::new(Checkpoint::new(folder.clone(), opened.checkpoint)),
             id,
@@ -118,6 +122,8 @@ impl PartitionLog {
             producers: opened.producers,
             generation: 0,
             was_recovered: opened.recovered_length.is_some(),
+            write_path: WritePath::PageCache,
+            may_journal_first_flush: false,
             may_use_reserve: false,
             offline: false,
             open_guard: Some(open_guard),
@@ -159,6 +165,20 @@ impl PartitionLog {
     /// Lets appends go on in the reserve of a full disk.
     pub fn allow_reserve(&mut self) {
         self.may_use_reserve = true;
+    }
+    /// Lets the log's first flush go through the journal. Only a release that makes the segment's file again in a replay
+    /// may open the directory afterwards.
+    pub fn allow_journaled_first_flush(&mut self) {
+        self.may_journal_first_flush = true;
+    }
+    /// Chooses how the next appends reach their segment.
+    pub fn set_write_path(&mut self, path: WritePath) {
+        self.write_path = path;
+    }
+    /// Writes the appends that only memory has to the page cache, where they survive the end of this process.
+    pub fn empty_tail(&mut self) -> io::Result<()> {
+        self.check_writable()?;
+        self.active().empty_tail().inspect_err(|error| self.go_offline_unless_transient(error))
     }
     /// The folder that holds the log's files.
     pub fn folder(&self) -> &Path {
@@ -336,9 +356,11 @@ impl PartitionLog {
     }
 
     /// Takes the log offline after an error half way. Memory and disk may differ now, and only a recovery puts that
-    /// right.
+    /// right. A postponed write is no such error, because operations write the tail before they change anything.
     pub(super) fn offline_after(&mut self, error: io::Error) -> io::Error {
-        self.go_offline(&error);
+        if !tail::is_postponed(&error) {
+            self.go_offline(&error);
+        }
         error
     }
 }

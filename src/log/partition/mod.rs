@@ -1,8 +1,8 @@
 //! The log of one partition.
 //!
 //! ```text
-//! append  append ─→ producers: a retry? a gap? ─→ roll if due ─→ segment: .log, indexes ─→ epochs ─→ view: new end
-//! flush   flush: list the files ─→ a flusher syncs them without the log's lock ─→ checkpoint: the recovery point
+//! append  append ─→ producers: a retry? a gap? ─→ roll if due ─→ segment: tail or .log, indexes ─→ view: new end
+//! flush   flush: list the work ─→ a flusher writes and syncs without the log's lock ─→ checkpoint: recovery point
 //! compact compaction: read the keys ─→ rewrite closed segments without the log's lock ─→ swap them in
 //! read    reader ─→ view: the published segments ─→ segment: offset index, walk ─→ whole batches
 //! open    recovery ─┬─ after a clean close ─→ checkpoint, epochs, producer_snapshot: trust the files

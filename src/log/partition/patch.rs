@@ -107,14 +107,14 @@ impl PatchPlanner<'_> {
         let mut plans = Vec::new();
         for segment in self.segments.reaching(from).iter().filter(|s| s.size() > 0) {
             let Some(start) = segment.locate(from.max(segment.base))? else { continue };
-            let file = segment.log.get()?;
-            let (mut walk, mut wrong_epochs) = (Walk::for_pass(&file, start.position, segment.size()), Vec::new());
+            let content = segment.content()?;
+            let (mut walk, mut wrong_epochs) = (Walk::for_pass(&content, start.position, segment.size()), Vec::new());
             while let Some(step) = walk.step()? {
                 if step.header.leader_epoch > newest {
                     wrong_epochs.push(step.position + EPOCH_AT);
                 }
             }
-            plans.push((file, wrong_epochs));
+            plans.push((segment.log.get()?, wrong_epochs));
         }
         Ok((epochs, from, plans))
     }

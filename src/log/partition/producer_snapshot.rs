@@ -264,8 +264,8 @@ pub(super) fn rebuild_producers(
             continue;
         }
         let Some(start) = segment.locate(from)? else { continue };
-        let file = segment.log.get()?;
-        let mut walk = Walk::for_pass(&file, start.position, size);
+        let content = segment.content()?;
+        let mut walk = Walk::for_pass(&content, start.position, size);
         while let Some(step) = walk.step()? {
             if step.header.base_offset >= to {
                 return Ok(());

@@ -292,16 +292,9 @@ fn read_from(
     let there = segment.size().saturating_sub(first.position);
     let max_bytes = if reach == Reach::PageCache { limits.max_bytes.min(CACHED_BYTES_MAX) } else { limits.max_bytes };
     let length = (first_bytes.max(max_bytes) as u64).min(there) as usize;
-    let file = segment.log.get_within(reach)?;
-    let mut bytes = match reach {
-        Reach::Disk => file.read_ahead_at(first_bytes, length, first.position)?,
-        Reach::PageCache => file.read_cached_at(length, first.position)?,
-    };
+    let mut bytes = segment.content_within(reach)?.read(first_bytes, length, first.position)?;
     let is_cut = reach == Reach::PageCache && bytes.len() < length;
     if bytes.len() < first_bytes {
-        if is_cut {
-            return Err(io::Error::from(io::ErrorKind::WouldBlock).into());
-        }
         return Err(ReadError::Damaged(format!("{} ends at {} bytes", segment.log.name(), bytes.len())));
     }
     let whole = whole_batches::find(&bytes, limits.upper, view, limits.checks_all)?;
@@ -315,5 +308,5 @@ fn read_from(
     } else {
         Remaining::AboveLimit
     };
-    Ok(Chunk { bytes: Bytes::from(bytes), rest, ..Chunk::default() })
+    Ok(Chunk { bytes, rest, ..Chunk::default() })
 }

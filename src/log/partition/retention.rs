@@ -7,7 +7,7 @@ use super::segment_list::bytes_of;
 use crate::config::LogConfig;
 use crate::segment::Segment;
 use highwater_ids::*;
-use highwater_platform::{disk, threads};
+use highwater_platform::{clock, disk, threads};
 use std::io;
 
 /// The facts about a sealed segment by which retention decides.
@@ -25,7 +25,12 @@ struct SegmentSummary {
 fn newest_ms(segment: &Segment, from_write: bool) -> io::Result<i64> {
     match segment.newest()? {
         Some((newest_ms, _)) if !from_write => Ok(newest_ms),
-        newest => Ok(disk::modified_ms(&segment.log.path())?.min(newest.map_or(i64::MAX, |(newest_ms, _)| newest_ms))),
+        newest => {
+            // The file does not show the time of an append that is still in the tail.
+            let has_tail = segment.tail.start().is_some();
+            let written_ms = if has_tail { clock::wall_ms() } else { disk::modified_ms(&segment.log.path())? };
+            Ok(written_ms.min(newest.map_or(i64::MAX, |(newest_ms, _)| newest_ms)))
+        }
     }
 }
 

@@ -45,7 +45,12 @@ pub struct ScrubProgress {
 impl LogReader {
     /// Checks about `bytes_max` bytes of whole batches below `upper`, at least one batch.
     pub fn check(&self, from: ScrubCursor, upper: Offset, bytes_max: u64) -> Result<ScrubProgress, ReadError> {
-        self.published.read_consistently(|view, log_end| check_from(view, from, upper.min(log_end), log_end, bytes_max))
+        self.published.read_consistently(|view, log_end| {
+            // The scrub checks files, so it leaves the tail to a later pass.
+            let tail_start = view.segments.last().and_then(|active| active.tail.start());
+            let end = tail_start.map_or(log_end, |(_, offset)| offset.min(log_end));
+            check_from(view, from, upper.min(end), end, bytes_max)
+        })
     }
 }
 
@@ -144,7 +149,7 @@ struct SegmentCheck<'a> {
 
 impl SegmentCheck<'_> {
     fn run(&mut self, start: Start) -> Result<CheckEnd, ReadError> {
-        let size = self.segment.size();
+        let size = self.segment.written_size();
         let Start { mut position, offset: mut next } = start;
         if size == 0 {
             return Ok(self.end_of_file(next));
@@ -173,7 +178,7 @@ impl SegmentCheck<'_> {
 
     /// Checks that a closed segment, whose batches end at `next`, reaches up to the next segment.
     fn end_of_file(&self, next: Offset) -> CheckEnd {
-        let (size, end) = (self.segment.size(), self.end);
+        let (size, end) = (self.segment.written_size(), self.end);
         if self.is_active || next >= end.min(self.upper) {
             return CheckEnd::Until(size, end);
         }
@@ -194,7 +199,7 @@ impl SegmentCheck<'_> {
         position: u64,
         from: Offset,
     ) -> Result<(Offset, u64), ReadError> {
-        let size = self.segment.size();
+        let size = window.length();
         let lost = (self.end, size);
         let Some(header) = window.header_at(position)? else { return Ok(lost) };
         let after = position + header.size() as u64;

@@ -52,11 +52,6 @@ impl SegmentAge {
         self.first_ms.get_or_insert(now_ms);
     }
 
-    /// Notes that the segment is still empty, because its first write failed.
-    pub(crate) fn forget_writes(&mut self) {
-        self.first_ms = None;
-    }
-
     pub(crate) fn note_batch(&mut self, header: &BatchHeader) {
         if header.max_timestamp_ms >= 0 {
             self.first_record_ms.get_or_insert(header.max_timestamp_ms);
@@ -68,9 +63,9 @@ impl SegmentAge {
         if !self.is_first_unread || self.first_record_ms.is_none() {
             return Ok(());
         }
-        let file = segment.log.get()?;
+        let content = segment.content()?;
         // The scrub reports a damaged header.
-        if let Ok(Some(step)) = Walk::for_search(&file, 0, segment.size()).step()
+        if let Ok(Some(step)) = Walk::for_search(&content, 0, segment.size()).step()
             && step.header.max_timestamp_ms >= 0
         {
             self.first_record_ms = Some(step.header.max_timestamp_ms);

@@ -3,6 +3,7 @@
 mod appending;
 mod compacting;
 mod damage;
+mod first_records;
 mod gaps;
 mod high_watermarks;
 mod inspecting;
@@ -14,4 +15,5 @@ mod reading;
 mod recovering;
 mod removing;
 mod rolling;
+mod tails;
 mod transactions;

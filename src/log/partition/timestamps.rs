@@ -30,8 +30,8 @@ pub(super) fn first_at_or_after(
             continue;
         }
         let from = segment.position_for_time(timestamp_ms, view.log_start)?;
-        let file = segment.log.get()?;
-        let mut walk = Walk::for_search(&file, from, segment.size());
+        let content = segment.content()?;
+        let mut walk = Walk::for_search(&content, from, segment.size());
         while let Some(step) = walk.step()? {
             if step.header.end_offset() > upper {
                 return Ok(None);
@@ -58,8 +58,8 @@ pub(super) fn of_first_from(
     let mut skipped = 0;
     for segment in view.segments_from(from) {
         let Some(first) = segment.locate(from)? else { continue };
-        let file = segment.log.get()?;
-        let mut walk = Walk::for_search(&file, first.position, segment.size());
+        let content = segment.content()?;
+        let mut walk = Walk::for_search(&content, first.position, segment.size());
         while let Some(step) = walk.step()? {
             let header = step.header;
             if from.max(header.base_offset) >= upper {
@@ -103,8 +103,8 @@ pub(super) fn newest(view: &View, upper: Offset) -> Result<Option<(Offset, i64)>
         }
         let from = segment.newest_indexed_below(upper)?.map_or(segment.base, |(_, offset)| offset);
         let Some(start) = segment.locate(from.max(view.log_start))? else { continue };
-        let file = segment.log.get()?;
-        let mut walk = Walk::for_search(&file, start.position, segment.size());
+        let content = segment.content()?;
+        let mut walk = Walk::for_search(&content, start.position, segment.size());
         while let Some(step) = walk.step()? {
             if step.header.end_offset() > upper {
                 break;
@@ -135,7 +135,7 @@ fn first_in_batch(
         return Ok((offset <= step.header.last_offset()).then_some((offset, step.header.max_timestamp_ms)));
     }
     let length = step.header.size();
-    let bytes = segment.log.get()?.read_vec_at(length, step.position)?;
+    let bytes = segment.content()?.read(length, length, step.position)?;
     if bytes.len() < length {
         return Err(ReadError::Disk(io::ErrorKind::UnexpectedEof.into()));
     }

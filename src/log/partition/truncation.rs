@@ -72,8 +72,8 @@ impl PartitionLog {
             return Ok((kept, step.end(), offset));
         }
         if segment.size() > 0 {
-            let file = segment.log.get()?;
-            let mut walk = Walk::for_pass(&file, 0, segment.size());
+            let content = segment.content()?;
+            let mut walk = Walk::for_pass(&content, 0, segment.size());
             while let Some(step) = walk.step()?.filter(|step| step.header.end_offset() <= offset) {
                 (position, end) = (step.end(), step.header.end_offset());
             }
@@ -140,8 +140,8 @@ impl PartitionLog {
     fn first_lost_header(&self, offset: Offset) -> io::Result<Offset> {
         let (from, mut producers) = self.snapshots.load(offset, self.compaction().removed_tombstones_end);
         for segment in self.segments.reaching(from).iter().take_while(|s| s.base <= offset && s.size() > 0) {
-            let (file, mut next) = (segment.log.get()?, segment.base);
-            let mut walk = Walk::for_pass(&file, 0, segment.size());
+            let (content, mut next) = (segment.content()?, segment.base);
+            let mut walk = Walk::for_pass(&content, 0, segment.size());
             loop {
                 let step = walk.step().and_then(|step| match step {
                     Some(step) if (from..offset).contains(&step.header.base_offset) => {
@@ -164,8 +164,9 @@ impl PartitionLog {
     /// and disk may differ.
     pub(super) fn apply_truncation(&mut self, cut: TruncationPlan) -> io::Result<()> {
         let TruncationPlan { kept, position, end, newest, producers } = cut;
-        self.context.high_watermarks.lower(self.id, end)?;
+        self.active().empty_tail()?;
         self.context.journal.release(self.id)?;
+        self.context.high_watermarks.lower(self.id, end)?;
         let active = self.segments[kept - 1].clone();
         // Keep the descriptor that the remaining bytes were written through: it alone is sure to be told of a failed
         // write-back.
@@ -209,11 +210,11 @@ impl PartitionLog {
     }
 
     fn restart(&mut self, offset: Offset) -> io::Result<()> {
+        self.context.journal.release(self.id)?;
         // A crash on the way leaves a log that ends at zero.
         if self.log_end() > Offset::ZERO {
             self.context.high_watermarks.lower(self.id, Offset::ZERO)?;
         }
-        self.context.journal.release(self.id)?;
         let fresh = Segment::empty(&self.context.files, &self.folder, offset);
         let empty = SegmentList::new(vec![fresh.clone()], offset..offset, Offset::ZERO);
         let removed = std::mem::replace(&mut self.segments, empty);

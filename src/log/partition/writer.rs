@@ -5,16 +5,17 @@ use super::segment_age::SegmentAge;
 use crate::config::LogConfig;
 use crate::disk::folder::open_files::OpenFiles;
 use crate::disk::journal::writer::APPEND_BYTES_MAX;
+use crate::segment::tail::UnwrittenAppend;
 use crate::segment::{SEGMENT_BYTES_MAX, Segment};
+use bytes::Bytes;
 use highwater_ids::Offset;
+use highwater_platform::disk::direct::BLOCK_BYTES;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{self, File};
 use highwater_records::batch::{BatchAt, BatchHeader};
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 
-/// The most bytes of one log that are kept in memory for its next flush.
-const COPIED_BYTES_MAX: u64 = 4096;
 /// Disk blocks are reserved ahead of the writes: as many bytes again as the segment has, within these bounds. So an
 /// idle partition holds little, and a busy one rarely reserves. With `preallocate=true` a whole segment is reserved.
 const RESERVE_BYTES_MIN: u64 = 16 * 1024;
@@ -32,9 +33,6 @@ pub(super) struct SegmentWriter {
     reserved: u64,
     /// Position in the file below which all bytes are durable, in the file itself or in the journal.
     durable_bytes: u64,
-    /// A copy of all bytes appended since the last flush began, so that the journal need not read them. `None` if they
-    /// are too many, or if that flush did not go through the journal.
-    unflushed_copy: Option<Vec<u8>>,
     /// Bytes appended since the last index row.
     since_index: u64,
 }
@@ -93,27 +91,29 @@ impl SegmentWriter {
         &mut self,
         file: &File,
         position: u64,
-        slices: &mut [IoSlice<'_>],
+        bytes: &[u8],
         config: &LogConfig,
         space: &FreeSpace,
-        now_ms: i64,
     ) -> io::Result<()> {
-        let length: u64 = slices.iter().map(|slice| slice.len() as u64).sum();
-        self.age.note_write(now_ms);
-        let mut copy = self.unflushed_copy.take().filter(|copy| copy.len() as u64 + length <= COPIED_BYTES_MAX);
-        if let Some(copy) = &mut copy {
-            copy.reserve_exact(length as usize);
-            slices.iter().for_each(|slice| copy.extend_from_slice(slice));
-        }
-        let reserved = self.reserve(file, position + length, config, space);
-        if let Err(error) = reserved.and_then(|()| file.write_vectored_at(slices, position)) {
-            if position == 0 {
-                self.age.forget_writes();
-            }
-            self.reserved = position;
-            return Err(error);
-        }
-        self.unflushed_copy = copy;
+        let reserved = self.reserve(file, position + bytes.len() as u64, config, space);
+        reserved.and_then(|()| file.write_at(bytes, position)).inspect_err(|_| self.reserved = position)
+    }
+
+    /// As [`SegmentWriter::write`], but the bytes go to the segment's tail. Their blocks are reserved now, so that a full
+    /// disk refuses the append and not the later write.
+    pub(crate) fn write_later(
+        &mut self,
+        file: &File,
+        segment: &Segment,
+        append: UnwrittenAppend,
+        config: &LogConfig,
+        space: &FreeSpace,
+    ) -> io::Result<()> {
+        let end = append.position + append.bytes.len() as u64;
+        // A direct write fills its last block.
+        let end = if append.is_direct { end.next_multiple_of(BLOCK_BYTES as u64) } else { end };
+        self.reserve(file, end, config, space).inspect_err(|_| self.reserved = append.position)?;
+        segment.tail.push(append);
         Ok(())
     }
 
@@ -162,6 +162,7 @@ impl SegmentWriter {
 
     /// Cuts the segment's file behind its batches, and returns it.
     pub(crate) fn trim(&mut self, segment: &Segment) -> io::Result<Arc<File>> {
+        segment.empty_tail()?;
         let file = segment.log.get()?;
         file.set_len(segment.size())?;
         self.reserved = segment.size();
@@ -183,23 +184,15 @@ impl SegmentWriter {
     }
 
     /// Returns the segment's bytes that are not durable and their position, if they are few enough for the journal.
-    pub(crate) fn bytes_for_journal(&mut self, segment: &Segment) -> Option<(u64, Vec<u8>)> {
+    pub(crate) fn bytes_for_journal(&self, segment: &Segment) -> Option<(u64, Bytes)> {
         let position = self.durable_bytes;
         let length = segment.size().saturating_sub(position);
-        let file = self.file.as_ref().filter(|_| (1..=APPEND_BYTES_MAX).contains(&length))?;
-        let copy = self.unflushed_copy.take().filter(|copy| copy.len() as u64 == length);
-        // These bytes were written a moment ago, so the page cache has them.
-        let bytes = copy.or_else(|| file.read_vec_at(length as usize, position).ok())?;
+        if self.file.is_none() || !(1..=APPEND_BYTES_MAX).contains(&length) {
+            return None;
+        }
+        // These bytes were appended a moment ago, so the tail or the page cache has them.
+        let bytes = segment.content().ok()?.read(length as usize, length as usize, position).ok()?;
         (bytes.len() as u64 == length).then_some((position, bytes))
-    }
-
-    /// Keeps a copy of the next appends, because the next flush is likely to go through the journal too.
-    pub(crate) fn begin_copy(&mut self) {
-        self.unflushed_copy = Some(Vec::new());
-    }
-
-    pub(crate) fn drop_copy(&mut self) {
-        self.unflushed_copy = None;
     }
 }
 

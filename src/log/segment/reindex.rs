@@ -22,8 +22,8 @@ pub(crate) fn make_indexes(
         disk::remove_file(path)?;
     }
     let segment = Segment::empty(files, folder, base);
-    let file = segment.log.get()?;
-    let (mut walk, mut since_index) = (Walk::for_pass(&file, 0, size), 0);
+    let content = segment.content()?;
+    let (mut walk, mut since_index) = (Walk::for_pass(&content, 0, size), 0);
     while let Some(step) = walk.step()? {
         segment.note(&step.header, step.position, &mut since_index, index_interval_bytes)?;
         segment.spill_if_many()?;

@@ -7,6 +7,7 @@ use super::remover::Remover;
 use super::shared_sync::SharedSync;
 use crate::disk::journal::writer::Journal;
 use crate::disk::recent::RecentBatches;
+use crate::segment::tail::TailBudget;
 use highwater_platform::disk;
 use highwater_platform::disk::free_space::FreeSpace;
 use std::io;
@@ -20,7 +21,9 @@ pub(crate) struct Context {
     pub remover: Remover,
     pub new_folders: NewFolders,
     pub shared_sync: SharedSync,
-    pub recent: Arc<RecentBatches>,
+    /// One for each lane.
+    pub recent: Vec<Arc<RecentBatches>>,
+    pub tails: Arc<TailBudget>,
     pub journal: Arc<Journal>,
     pub high_watermarks: HighWatermarkFile,
     /// Asked before a log grows, because some free space is kept for the metadata store.

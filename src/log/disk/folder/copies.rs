@@ -22,6 +22,7 @@ impl LogFolder {
     /// Turns a finished copy into the folder of its partition, durably.
     pub(crate) fn adopt_copy(&self, id: TopicPartition, topic: &str) -> Result<(), FolderError> {
         let (name, path) = (folder_name(topic, id), self.copy_path(id, topic));
+        self.release_from_journal(&[id])?;
         let renamed = disk::rename(&path, &self.path().join(&name));
         // Noted after an error too, because the new name may exist and must then be deleted.
         self.inner.names.lock().insert(id, name);

@@ -6,6 +6,7 @@ use crate::disk::journal::checkpointer::Checkpointer;
 use crate::disk::journal::file::FILE_NAMES;
 use crate::disk::journal::replay::Replay;
 use crate::error::FolderError;
+use crate::segment::tail;
 use highwater_ids::TopicPartition;
 use highwater_platform::disk;
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ impl LogFolder {
     ) -> io::Result<()> {
         let logs = names.iter().map(|(id, name)| (*id, path.join(name))).collect();
         // A folder that has failed keeps its journal, even if the node stops cleanly later.
-        Replay::read(path)?.finish(&logs, clean && !context.may_have_lost_writes).inspect_err(|error| {
+        let is_clean = clean && !context.may_have_lost_writes;
+        Replay::read(path)?.finish(&logs, is_clean, &context.shared_sync).inspect_err(|error| {
             if !disk::is_transient(error) && !disk::is_open_failure(error) {
                 context.go_offline();
             }
@@ -52,7 +54,9 @@ impl LogFolder {
     /// Syncs the segments and removes the journal. Later flushes sync their segments.
     pub fn stop_journal(&self) -> Result<(), FolderError> {
         drop(self.inner.checkpointer.lock().take());
-        self.offline_if_failed(self.inner.context.journal.remove_files())
+        let Context { journal, shared_sync, .. } = &*self.inner.context;
+        journal.sync_first_entries(|logs| shared_sync.is_for(logs));
+        self.offline_if_failed(journal.remove_files())
     }
 
     /// Voids the entries of logs that are not open, before their folders are recovered or given up.
@@ -61,7 +65,9 @@ impl LogFolder {
     }
 
     pub(super) fn offline_if_failed(&self, result: io::Result<()>) -> Result<(), FolderError> {
-        let result = result.inspect_err(|_| self.inner.context.go_offline());
+        if result.as_ref().is_err_and(|error| !tail::is_postponed(error)) {
+            self.inner.context.go_offline();
+        }
         result.map_err(|source| FolderError::Io { path: self.inner.path.clone(), source })
     }
 }

@@ -123,6 +123,10 @@ impl LazyFile {
         self.folder.join(&self.name)
     }
 
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.name
     }

@@ -93,6 +93,7 @@ impl HeldFolder {
 /// Completes the copy of the closed `log`, and opens it under its real name.
 fn open_copy(log: &PartitionLog, copy: &mut LogCopy, clean: bool) -> Result<PartitionLog, MoveError> {
     copy.finish(&log.layout())?;
+    log.copy_tail_into(&copy.path).map_err(|source| FolderError::Io { path: copy.path.clone(), source })?;
     copy.to.adopt_copy(copy.id, &copy.topic)?;
     let mut new = copy.to.open_log(copy.id, &copy.topic, log.config().clone(), clean)?;
     if new.log_end() != log.log_end() {

@@ -294,6 +294,18 @@ fn a_log_moves_off_a_disk_without_a_free_byte() {
 }
 
 #[test]
+fn a_move_takes_a_tail_along_that_the_full_disk_refuses() {
+    let node = Node::with_records();
+    let set = node.start();
+    let (mut log, mut copy) = (open(&set, 0), node.begin_move(&set));
+    log.set_write_path(crate::config::WritePath::Deferred);
+    log.append_as_leader(&keyed(BatchBuilder::new(), &[("last", Some("value"))]), LeaderEpoch(0), 0).unwrap();
+    let _armed = arm(&node.path("a"), Fault::full_after(0));
+    set.switch(&mut log, &mut copy).unwrap();
+    assert_eq!((records_of(&log).len(), set.online().count()), (13, 2));
+}
+
+#[test]
 fn the_reserve_refuses_records_and_moves_but_not_compaction() {
     let node = Node::with_records();
     let set = node.start();

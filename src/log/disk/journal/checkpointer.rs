@@ -1,6 +1,8 @@
-//! The worker that makes the journal's checkpoints, so that no flush waits for one.
+//! The worker that makes the journal's checkpoints and writes the tails of its segments, so that no flush waits for
+//! either.
 
 use super::writer::Journal;
+use crate::segment::tail;
 use highwater_platform::clock;
 use highwater_platform::threads::worker::{self, Next, WorkerHandle};
 use std::io;
@@ -12,6 +14,11 @@ use std::time::{Duration, Instant};
 const INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after the disk had no room for the journal.
 const PAUSE_WHEN_FULL: Duration = Duration::from_secs(1);
+
+/// The longest time in which a segment's file lacks records of the journal. Other programs read only the file.
+const TAIL_AGE_MAX: Duration = Duration::from_secs(1);
+/// Tails are written earlier once the journal has taken no entry for this long.
+pub(crate) const QUIET_TIME: Duration = Duration::from_millis(20);
 
 /// Dropping it ends the worker. [`Journal::remove_files`] finishes a checkpoint that is under way.
 pub(crate) struct Checkpointer {
@@ -28,12 +35,15 @@ impl Checkpointer {
     ) -> io::Result<Checkpointer> {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let (shared, stop, now) = (journal.clone(), is_stopped.clone(), clock::now());
-        let mut schedule = Schedule { not_before: now, due: now + INTERVAL };
+        let mut schedule = Schedule { not_before: now, due: now + INTERVAL, tails: None };
         let step = move || {
             if stop.load(Ordering::Acquire) {
                 return Next::Done;
             }
-            schedule.step(&shared).map_err(&on_error).unwrap_or(Next::Done)
+            match schedule.step(&shared) {
+                Err(error) if tail::is_postponed(&error) => Next::At(clock::now() + PAUSE_WHEN_FULL),
+                next => next.map_err(&on_error).unwrap_or(Next::Done),
+            }
         };
         let worker = worker::start("checkpointer", &journal.checkpoint_wanted, step)?;
         Ok(Checkpointer { journal, is_stopped, worker: Some(worker) })
@@ -44,10 +54,41 @@ impl Checkpointer {
 struct Schedule {
     not_before: Instant,
     due: Instant,
+    tails: Option<WaitingTails>,
+}
+
+struct WaitingTails {
+    due: Instant,
+    /// The newest entry at the last look, and the time of the next look.
+    newest: u64,
+    next_look: Instant,
 }
 
 impl Schedule {
     fn step(&mut self, journal: &Journal) -> io::Result<Next> {
+        let next_look = self.write_due_tails(journal)?;
+        Ok(match (self.advance_checkpoint(journal)?, next_look) {
+            (Next::At(time), Some(next_look)) => Next::At(time.min(next_look)),
+            (next, _) => next,
+        })
+    }
+
+    /// Returns when to look at the tails again.
+    fn write_due_tails(&mut self, journal: &Journal) -> io::Result<Option<Instant>> {
+        let (Some(newest), now) = (journal.newest_with_tail(), clock::now()) else { return Ok(None) };
+        let next_look = now + QUIET_TIME;
+        let tails = self.tails.get_or_insert(WaitingTails { due: now + TAIL_AGE_MAX, newest, next_look });
+        if now >= tails.next_look {
+            if tails.newest == newest || now >= tails.due {
+                self.tails = None;
+                return journal.write_all_tails().map(|()| None);
+            }
+            (tails.newest, tails.next_look) = (newest, next_look);
+        }
+        Ok(Some(tails.next_look))
+    }
+
+    fn advance_checkpoint(&mut self, journal: &Journal) -> io::Result<Next> {
         if let Some(pause) = journal.continue_checkpoint()? {
             return Ok(Next::At(clock::now() + pause));
         }

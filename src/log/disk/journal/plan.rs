@@ -66,6 +66,11 @@ impl Plan {
         })
     }
 
+    /// Whether the journal has the first bytes of a log. The name of their file may not be durable then.
+    pub(crate) fn begins(&self, log: TopicPartition) -> bool {
+        self.segments_of(log).any(|it| it.base == Offset::ZERO && it.runs.iter().any(|run| run.position == 0))
+    }
+
     /// Whether a log may lack acknowledged records after the replay, although its recovery finds nothing wrong. The
     /// recovery notices by itself if an append is missing before one that was replayed.
     pub(crate) fn may_lack_records(&self, log: TopicPartition) -> bool {

@@ -6,13 +6,15 @@
 use super::file::{FILE_BYTES_MAX, FILE_NAMES, KEPT_SUFFIX};
 use super::lap::Lap;
 use super::plan::Plan;
-use super::restore::{Restoration, segment_bases};
+use super::restore::{Restoration, has_no_segment};
 use crate::damage::Damage;
+use crate::disk::folder::shared_sync::SharedSync;
 use crate::disk::parallel;
 use crate::segment::file_name;
-use highwater_ids::TopicPartition;
+use highwater_ids::{Offset, TopicPartition};
 use highwater_platform::disk::direct::BLOCK_BYTES;
 use highwater_platform::disk::{self, File};
+use highwater_platform::simulated;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -71,12 +73,12 @@ impl Replay<'_> {
 
     /// Writes the entries into the segments, syncs those, and removes the journal. `after_clean_stop` says that the
     /// last run closed all logs, and so needed no journal.
-    pub(crate) fn finish(self, logs: &LogDirectories, after_clean_stop: bool) -> io::Result<()> {
+    pub(crate) fn finish(self, logs: &LogDirectories, after_clean_stop: bool, shared: &SharedSync) -> io::Result<()> {
         let stale_marker = self.folder.join(STALE_MARKER);
         if disk::exists(&stale_marker) || self.is_stale(logs, after_clean_stop)? {
             return self.set_stale_aside(logs, &stale_marker);
         }
-        let restored_bytes = self.restore(logs)?;
+        let restored_bytes = self.restore(logs, shared)?;
         if restored_bytes > 0 {
             logging::info!(folder = %self.folder.display(), restored_bytes, "restored records from the journal");
         }
@@ -105,6 +107,9 @@ impl Replay<'_> {
     pub(crate) fn incomplete_segments(&self, logs: &LogDirectories) -> io::Result<Vec<PathBuf>> {
         let mut incomplete = Vec::new();
         for (log, directory) in logs {
+            if self.plan.begins(*log) && has_no_segment(directory)? {
+                incomplete.push(directory.join(file_name(Offset::ZERO, "log")));
+            }
             for runs in self.plan.segments_of(*log) {
                 let path = directory.join(file_name(runs.base, "log"));
                 if let Some(segment) = Restoration::open(directory, runs, File::open_to_read)?
@@ -136,18 +141,43 @@ impl Replay<'_> {
     }
 
     /// Returns how many bytes the segments lacked.
-    fn restore(&self, logs: &LogDirectories) -> io::Result<usize> {
+    fn restore(&self, logs: &LogDirectories, shared: &SharedSync) -> io::Result<usize> {
         let journaled = Vec::from_iter(logs.iter().filter(|(log, _)| self.plan.segments_of(**log).next().is_some()));
         let restored_bytes = AtomicUsize::new(0);
-        parallel::sync_each(journaled.into_iter(), |(log, directory)| {
-            for runs in self.plan.segments_of(*log) {
-                if let Some(segment) = Restoration::open(directory, runs, File::open)? {
-                    restored_bytes.fetch_add(segment.write()?, Ordering::Relaxed);
-                }
-            }
-            Ok(())
-        })?;
+        let restore_all = |syncs_each| {
+            parallel::sync_each(journaled.iter(), |(log, directory)| {
+                restored_bytes.fetch_add(self.restore_log(**log, directory, syncs_each)?, Ordering::Relaxed);
+                Ok(())
+            })
+        };
+        // The descriptor is a new one, so that the logs' own shared sync still learns of older errors.
+        let folder = shared.is_for(journaled.len()).then(|| File::open_to_read(self.folder)).transpose()?;
+        let is_synced = match folder {
+            Some(folder) => restore_all(false).map(|()| disk::sync_file_system(&folder).is_ok())?,
+            None => false,
+        };
+        if !is_synced {
+            restore_all(true)?;
+        }
         Ok(restored_bytes.into_inner())
+    }
+
+    fn restore_log(&self, log: TopicPartition, directory: &Path, syncs: bool) -> io::Result<usize> {
+        let has_new_name = self.plan.begins(log);
+        if has_new_name && has_no_segment(directory)? {
+            simulated::reached("first segment made by a replay");
+            File::open_or_create(&directory.join(file_name(Offset::ZERO, "log")))?;
+        }
+        let mut restored_bytes = 0;
+        for runs in self.plan.segments_of(log) {
+            if let Some(segment) = Restoration::open(directory, runs, File::open)? {
+                restored_bytes += segment.write(syncs)?;
+            }
+        }
+        if has_new_name && syncs {
+            disk::sync_dir(directory)?;
+        }
+        Ok(restored_bytes)
     }
 
     fn set_stale_aside(&self, logs: &LogDirectories, marker: &Path) -> io::Result<()> {
@@ -172,17 +202,11 @@ impl Replay<'_> {
     }
 }
 
-/// Notes in these logs that their newest records may be lost. Returns how many have a segment, and so got the note.
+/// Notes in these logs that their newest records may be lost, and returns their number. That includes logs without a
+/// segment, whose first records only the journal may have had.
 fn note_losses(directories: Vec<&Path>, cause: &str) -> io::Result<usize> {
-    let noted = AtomicUsize::new(0);
-    parallel::sync_each(directories.into_iter(), |directory| {
-        if !segment_bases(directory)?.is_empty() {
-            Damage::note_lost_end(directory, cause)?;
-            noted.fetch_add(1, Ordering::Relaxed);
-        }
-        Ok(())
-    })?;
-    Ok(noted.into_inner())
+    parallel::sync_each(directories.iter(), |directory| Damage::note_lost_end(directory, cause))?;
+    Ok(directories.len())
 }
 
 /// Returns the file's bytes, and the numbers of the blocks that the disk cannot read. Zeros stand for those.

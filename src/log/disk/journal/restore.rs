@@ -31,7 +31,7 @@ struct Difference {
 }
 
 impl<'a> Restoration<'a> {
-    /// Returns `None` if the segment was deleted. Its name is durable before its first entry.
+    /// Returns `None` if the segment has no file.
     pub(crate) fn open(
         directory: &'a Path,
         wanted: SegmentRuns<'a>,
@@ -62,10 +62,10 @@ impl<'a> Restoration<'a> {
         Ok(scan(&self.file, first, LeaderEpoch::NONE, None, |_, _| Ok(()))?.position > *conflict)
     }
 
-    /// Writes the runs durably, and returns how many of their bytes the segment lacked.
+    /// Writes the runs, durably if it `syncs`. Returns how many of their bytes the segment lacked.
     ///
     /// Bytes that seem to be there are written too. After a failed write-back only the page cache has them.
-    pub(crate) fn write(&self) -> io::Result<usize> {
+    pub(crate) fn write(&self, syncs: bool) -> io::Result<usize> {
         let difference = self.difference()?;
         if self.wanted.is_in_doubt && self.was_released(&difference)? {
             return Ok(0);
@@ -77,7 +77,7 @@ impl<'a> Restoration<'a> {
             );
         }
         self.write_runs()?;
-        if let Some(error) = self.file.sync_inherited()? {
+        if syncs && let Some(error) = self.file.sync_inherited()? {
             self.write_runs()?;
             self.file.sync_data().map_err(io::Error::other)?;
             Damage::note_failed_write_back(self.directory, &error)?;
@@ -134,8 +134,13 @@ impl<'a> Restoration<'a> {
     }
 }
 
+/// Whether a log has no segment at all. If it has later ones, the first one was deleted.
+pub(crate) fn has_no_segment(directory: &Path) -> io::Result<bool> {
+    Ok(segment_bases(directory)?.is_empty())
+}
+
 /// Returns the base offsets of a log's segments, rising.
-pub(crate) fn segment_bases(directory: &Path) -> io::Result<Vec<Offset>> {
+fn segment_bases(directory: &Path) -> io::Result<Vec<Offset>> {
     let base_of = |entry: &disk::Entry| match parse_file_name(&entry.name)? {
         (base, "log") => Some(base),
         _ => None,

@@ -1,8 +1,7 @@
 //! The journal's other file, and the pace of the checkpoint that frees it.
 
 use super::file::JournalFile;
-use highwater_platform::disk::File;
-use std::sync::Arc;
+use super::segments::JournaledSegment;
 use std::time::{Duration, Instant};
 
 /// The mean time between two syncs of a checkpoint that is in no hurry.
@@ -23,7 +22,7 @@ pub(super) enum Spare {
 
 pub(super) struct Checkpoint {
     /// The segments that are still to be synced.
-    pub unsynced: Vec<Arc<File>>,
+    pub unsynced: Vec<JournaledSegment>,
     pub segment_count: usize,
     pub began: Instant,
     /// The room that the new lap's file had at first.

@@ -1,14 +1,16 @@
 //! The journal while the node runs.
 //!
 //! Two invariants make a replay right:
-//! - An entry leaves the journal only after its segment was synced.
+//! - An entry leaves the journal only after its segment was written and synced.
 //! - Bytes of a segment change or go to another file only after [`Journal::release`] has voided the log's entries.
 
 use super::entry::{Entry, SegmentName};
 use super::file::JournalFile;
-use super::segments::JournaledSegments;
+use super::segments::{JournaledSegment, JournaledSegments};
 use super::spare::Spare;
 use crate::disk::parallel;
+use crate::segment::{Segment, tail};
+use bytes::Bytes;
 use highwater_ids::TopicPartition;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{self, File};
@@ -18,6 +20,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 mod checkpoint;
 
@@ -35,6 +38,8 @@ pub(crate) struct Journal {
     spare: Mutex<Spare>,
     active: Mutex<Active>,
     staging: Mutex<Staging>,
+    /// All entries up to this number are durable. It changes only while `active` is locked.
+    committed: AtomicU64,
     /// Wakes the worker that makes checkpoints.
     pub(super) checkpoint_wanted: Signal,
     path: PathBuf,
@@ -46,8 +51,6 @@ pub(crate) struct Journal {
 struct Active {
     file: Option<JournalFile>,
     lap: u64,
-    /// All entries up to this number are durable.
-    committed: u64,
     /// Empty. It takes the place of the staged entries at the next commit.
     buffer: Vec<u8>,
 }
@@ -89,6 +92,7 @@ impl Journal {
             spare: Mutex::default(),
             active: Mutex::default(),
             staging: Mutex::new(Staging { segments: JournaledSegments::new(segments_max), ..Staging::default() }),
+            committed: AtomicU64::new(0),
             checkpoint_wanted: Signal::default(),
             path: path.to_path_buf(),
             folder: File::open_to_read(path)?,
@@ -98,12 +102,15 @@ impl Journal {
 
     /// Takes the bytes that a segment has at `position`. Returns `None` if the journal has no room for them. The caller
     /// holds the log's lock, so the entries of a log are in the order of its changes.
+    ///
+    /// `begins_log` says that these are the log's first bytes, and that the name of their file is not durable.
     pub(crate) fn stage(
         self: &Arc<Self>,
-        segment: SegmentName,
-        path: impl FnOnce() -> PathBuf,
+        log: TopicPartition,
+        segment: &Arc<Segment>,
         position: u64,
-        bytes: &[u8],
+        bytes: &Bytes,
+        begins_log: bool,
     ) -> Option<StagedEntry> {
         let mut staging = self.staging.lock();
         if (staging.entries.len() + bytes.len()) as u64 > staging.bytes_max {
@@ -112,19 +119,25 @@ impl Journal {
             }
             return None;
         }
-        let number = staging.newest + 1;
-        if !staging.segments.note(segment, path, number) {
+        let (name, number) = (SegmentName { log, base: segment.base }, staging.newest + 1);
+        let had_tails = staging.segments.has_tails();
+        // The copy keeps no larger buffer alive.
+        if !staging.segments.note(name, segment, number, begins_log.then(|| Bytes::copy_from_slice(bytes))) {
             return None;
         }
-        staging.push(Entry::Append { segment, position, bytes });
+        staging.push(Entry::Append { segment: name, position, bytes });
+        if !had_tails {
+            self.checkpoint_wanted.wake();
+        }
         Some(StagedEntry { journal: self.clone(), number })
     }
 
     fn commit(&self, number: u64) -> io::Result<()> {
-        let mut active = self.active.lock();
-        if active.committed >= number {
+        let is_durable = || self.committed.load(Ordering::Acquire) >= number;
+        // Look first without the lock, which another worker may hold for its own commit.
+        let Some(mut active) = (!is_durable()).then(|| self.active.lock()).filter(|_| !is_durable()) else {
             return Ok(());
-        }
+        };
         let is_committed = self.unless_failed(|| self.commit_staged(&mut active))?;
         drop(active);
         if is_committed { Ok(()) } else { self.remove_files() }
@@ -146,7 +159,7 @@ impl Journal {
             }
             other => other?,
         }
-        active.committed = newest;
+        self.committed.store(newest, Ordering::Release);
         entries.clear();
         entries.shrink_to(BUFFER_BYTES_MAX);
         active.buffer = entries;
@@ -168,7 +181,7 @@ impl Journal {
         if names.is_empty() {
             return Ok(());
         }
-        self.unless_failed(|| sync_all(&segments))?;
+        self.sync_segments(&segments)?;
         let newest = names.iter().map(|name| self.staging.lock().push(Entry::Release(name.log))).max();
         self.commit(newest.unwrap_or_default())?;
         let mut staging = self.staging.lock();
@@ -176,17 +189,60 @@ impl Journal {
         Ok(())
     }
 
+    /// Returns the number of the newest entry, if a segment may lack the bytes of an entry.
+    pub(super) fn newest_with_tail(&self) -> Option<u64> {
+        let staging = self.staging.lock();
+        staging.segments.has_tails().then_some(staging.newest)
+    }
+
+    /// Writes the tails of all segments with entries, without a sync.
+    pub(crate) fn write_all_tails(&self) -> io::Result<()> {
+        let segments = self.staging.lock().segments.take_with_tails();
+        let mut outcome = Ok(());
+        for (name, segment) in segments {
+            if let Err(error) = self.unless_failed(|| segment.write_tail()) {
+                self.staging.lock().segments.note_tail(name);
+                outcome = Err(error);
+            }
+        }
+        outcome
+    }
+
+    fn sync_segments(&self, segments: &[JournaledSegment]) -> io::Result<()> {
+        // Each sync is judged by itself, so that a postponed one hides no other error.
+        let synced = parallel::sync_each(segments.iter(), |segment| self.unless_failed(|| segment.sync()));
+        self.unless_failed(|| synced)
+    }
+
+    /// Makes the first entries of many new logs durable in their segments, with one sync of the file system. This is for
+    /// a node that stops. After an error the segments are synced one by one.
+    pub(crate) fn sync_first_entries(&self, is_worth_sharing: impl Fn(usize) -> bool) {
+        let mut segments = self.staging.lock().segments.all();
+        if is_worth_sharing(segments.len()) {
+            segments.retain(|segment| self.unless_failed(|| segment.write_first()).unwrap_or(false));
+            if !segments.is_empty() && !self.staging.lock().has_failed && disk::sync_file_system(&self.folder).is_ok() {
+                segments.iter().for_each(JournaledSegment::note_first_synced);
+            }
+        }
+    }
+
     /// Ends all writes and syncs, because the folder had a disk error.
     pub(crate) fn fail(&self) {
         self.staging.lock().has_failed = true;
     }
 
-    /// Runs `work`, whose every error is final.
+    /// Runs `work`, whose every error is final unless it is [`tail::is_postponed`].
     fn unless_failed<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if self.staging.lock().has_failed {
             return Err(io::Error::other("the journal is offline after a disk error"));
         }
-        work().inspect_err(|_| self.fail()).map_err(io::Error::other)
+        work().map_err(|error| {
+            if tail::is_postponed(&error) {
+                return error;
+            }
+            self.fail();
+            io::Error::other(error)
+        })
     }
 
     fn want_checkpoint(&self, staging: &mut Staging) {
@@ -194,10 +250,6 @@ impl Journal {
             self.checkpoint_wanted.wake();
         }
     }
-}
-
-fn sync_all(segments: &[Arc<File>]) -> io::Result<()> {
-    parallel::sync_each(segments.iter(), |file| file.sync_data())
 }
 
 impl Staging {

@@ -101,6 +101,11 @@ impl PartitionLog {
             swap.abandon(&self.folder);
             return Ok(false);
         }
+        // Retention may have removed a segment with entries in the journal, whose name a new one gets now.
+        if let Err(error) = self.context.journal.release(self.id) {
+            swap.abandon(&self.folder);
+            return Err(self.offline_after(error));
+        }
         let replaced = self.swap_in(&swap, segments, 0..count, gaps_end)?;
         self.segments.lower_start(target.new_start);
         self.snapshots.remove(..target.end, |_| true);

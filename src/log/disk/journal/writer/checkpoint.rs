@@ -2,11 +2,12 @@
 //!
 //! Commits wait for the disk behind each of these syncs. So a checkpoint goes in steps, no faster than it must.
 
-use super::{Journal, sync_all};
+use super::Journal;
 use crate::disk::journal::file::{FILE_BYTES_MAX, JournalFile, file_bytes_min, path_of};
 use crate::disk::journal::spare::{Checkpoint, SYNC_INTERVAL, Spare};
 use highwater_platform::{clock, disk, random};
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A file that fills up grows to this many bytes for each segment in it. Each sync of a checkpoint is then short, and
@@ -51,7 +52,7 @@ impl Journal {
         let Some(next) = next else { return Ok(false) };
 
         let (mut active, mut staging) = (self.active.lock(), self.staging.lock());
-        let (unsynced, free_bytes) = (staging.segments.files(), next.free_bytes());
+        let (unsynced, free_bytes) = (staging.segments.all(), next.free_bytes());
         staging.fit_into(free_bytes);
         staging.wants_checkpoint = false;
         (active.lap, active.file) = (lap, Some(next));
@@ -60,7 +61,7 @@ impl Journal {
             unsynced,
             began: clock::now(),
             free_bytes,
-            committed: active.committed,
+            committed: self.committed.load(Ordering::Acquire),
             next_lap: lap + 1,
             file_bytes,
         });
@@ -76,8 +77,8 @@ impl Journal {
         if backlog_max == 0 || self.wants_checkpoint() {
             return self.finish_checkpoint(&mut spare).map(|()| None);
         }
-        let due = checkpoint.unsynced.split_off(backlog_max.min(checkpoint.unsynced.len()));
-        self.unless_failed(|| sync_all(&due))?;
+        self.sync_segments(checkpoint.unsynced.get(backlog_max..).unwrap_or_default())?;
+        checkpoint.unsynced.truncate(backlog_max);
         // The pause is random, because the journals of all replicas fill up at the same moment.
         Ok(Some(SYNC_INTERVAL.mul_f64(random::between(0..1_000) as f64 / 1_000.0)))
     }
@@ -85,7 +86,7 @@ impl Journal {
     /// Syncs the remaining segments of a checkpoint, if one is under way, and empties the file of the last lap.
     fn finish_checkpoint(&self, spare: &mut Spare) -> io::Result<()> {
         let Spare::InCheckpoint(checkpoint) = spare else { return Ok(()) };
-        self.unless_failed(|| sync_all(&checkpoint.unsynced))?;
+        self.sync_segments(&checkpoint.unsynced)?;
         let emptied = self.unless_failed(|| self.prepare(checkpoint.next_lap, checkpoint.file_bytes))?;
         self.staging.lock().segments.forget_through(checkpoint.committed);
         *spare = emptied.map_or(Spare::Missing, Spare::Empty);
@@ -111,13 +112,13 @@ impl Journal {
         let (newest, segments) = {
             let mut staging = self.staging.lock();
             staging.fit_into(0);
-            staging.entries.clear();
-            (staging.newest, staging.segments.files())
+            (staging.newest, staging.segments.all())
         };
+        self.sync_segments(&segments)?;
+        self.staging.lock().entries.clear();
         *spare = Spare::Missing;
         let had_files = active.file.take().is_some();
         self.unless_failed(|| {
-            sync_all(&segments)?;
             if had_files {
                 // The order does not matter, because the spare file has no entries.
                 (0..2).try_for_each(|lap| disk::remove_file(&path_of(&self.path, lap)))?;
@@ -125,7 +126,7 @@ impl Journal {
             }
             Ok(())
         })?;
-        active.committed = newest;
+        self.committed.store(newest, Ordering::Release);
         self.staging.lock().segments.forget_through(newest);
         Ok(())
     }
