@@ -78,13 +78,18 @@ features! {
     5 ConsumerAssignmentInterval "the group config consumer.assignment.interval.ms";
     /// Release 0.4 would ignore the whole list.
     5 HostOverrides "host names in max.connections.per.ip.overrides";
+    /// Release 0.4 would skip the journal's entries for a segment whose file a power cut has taken.
+    5 JournaledFirstRecords "a new log's first records in the journal";
+    /// Release 0.4 keeps only three fetch sessions of a follower.
+    5 FetchLanes "several fetchers for each leader";
 }
 
 impl Feature {
     /// Whether users get the feature only with its level. The others are calls that any two upgraded nodes can make, or
     /// are of no concern to users.
     pub fn waits_for_level(self) -> bool {
-        !matches!(self, Feature::Traffic | Feature::HealthFacts | Feature::Sections)
+        use Feature::{FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
+        !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes)
     }
 }
 

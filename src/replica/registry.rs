@@ -48,8 +48,16 @@ pub(super) struct PartitionRegistry {
     pub opening: AtomicUsize,
     /// Held while the high watermarks are stored, because a stop may overtake the periodic checkpoint.
     storing: Mutex<()>,
-    partitions: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
+    shards: [Shard; SHARDS],
 }
+
+/// Every request looks its partitions up, and even a read lock is a write to memory. So the locks are many, and each has
+/// a cache line of its own.
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard(RwLock<HashMap<TopicPartition, Arc<Partition>>>);
+
+const SHARDS: usize = 32;
 
 impl PartitionRegistry {
     pub(crate) fn new(
@@ -78,28 +86,32 @@ impl PartitionRegistry {
             failed_opens: AtomicUsize::new(0),
             opening: AtomicUsize::new(0),
             storing: Mutex::default(),
-            partitions: RwLock::default(),
+            shards: Default::default(),
         }
     }
 
     pub(crate) fn get(&self, id: TopicPartition) -> Option<Arc<Partition>> {
-        self.partitions.read().get(&id).cloned()
+        self.shard(id).read().get(&id).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
-        self.partitions.read().values().cloned().collect()
+        self.shards.iter().flat_map(|shard| Vec::from_iter(shard.0.read().values().cloned())).collect()
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.partitions.read().len()
+        self.shards.iter().map(|shard| shard.0.read().len()).sum()
     }
 
     pub(crate) fn insert(&self, partition: Arc<Partition>) {
-        self.partitions.write().insert(partition.id, partition);
+        self.shard(partition.id).write().insert(partition.id, partition);
     }
 
     pub(crate) fn remove(&self, id: TopicPartition) -> Option<Arc<Partition>> {
-        self.partitions.write().remove(&id)
+        self.shard(id).write().remove(&id)
+    }
+
+    fn shard(&self, id: TopicPartition) -> &RwLock<HashMap<TopicPartition, Arc<Partition>>> {
+        &self.shards[id.spread() % SHARDS].0
     }
 
     /// Has the image shown to a partition again.

@@ -20,6 +20,8 @@ pub const FETCH_REFUSED_TAG: i32 = 10_000;
 /// Another tagged field of our own. A follower sets it when its log goes on behind this offset and the fetch fills
 /// damage in it. A leader whose log ends there answers that the logs diverge.
 pub const FETCH_FILLS_TAG: i32 = 10_001;
+/// A tagged field of our own in a Fetch request: one byte with the lane of the follower's fetcher, unless that is 0.
+pub const FETCH_LANE_TAG: i32 = 10_000;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;

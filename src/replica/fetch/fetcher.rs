@@ -1,4 +1,4 @@
-//! The follower loop. Each (leader, durability) has one task with one fetch under way, and the next fetch is the ack.
+//! The follower loop. Each [`FetcherKey`] has one task with one fetch under way, and the next fetch is the ack.
 //!
 //! ```text
 //! mailbox (follow, forget) ─→ positions ─→ Fetch ─→ append / truncate / restart ─→ flush (synced topics) ─┐
@@ -21,7 +21,8 @@ use highwater_client::connection::Connection;
 use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
-use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
+use highwater_platform::threads::lanes;
+use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::LeaderCompaction;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -39,7 +40,7 @@ const FETCH_VERSION: i16 = 17;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an answer may take beyond the fetch's own wait.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The lowest limit on the size of an answer. A link of 1 Mbit/s carries this much within `ANSWER_TIMEOUT`.
+/// The lowest limit on the answers of all lanes. A link of 1 Mbit/s carries this much within `ANSWER_TIMEOUT`.
 const ANSWER_BYTES_MIN: usize = 256 << 10;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_millis(200);
@@ -56,6 +57,15 @@ const INTERRUPTION_GAP: Duration = Duration::from_millis(30);
 const INTERRUPTION_DELAY: Duration = Duration::from_micros(10);
 
 type FetchSession = highwater_client::fetch_session::FetchSession<Position>;
+
+/// The partitions with the same key share a fetcher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FetcherKey {
+    pub leader: BrokerId,
+    pub is_synced: bool,
+    /// A fetcher keeps only one core busy, so a large node has several for each leader.
+    pub lane: u8,
+}
 
 /// A partition that a fetcher follows.
 struct Followed {
@@ -76,6 +86,7 @@ pub(crate) struct Fetcher {
     leader: BrokerId,
     /// Whether the topics are synced. A fetch then waits for the flush of the records that the previous one brought.
     synced: bool,
+    lane: u8,
     mailbox: Arc<Mailbox>,
     compacted: broadcast::Receiver<TopicPartition>,
     followed: BTreeMap<TopicPartition, Followed>,
@@ -89,14 +100,15 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(crate) fn new(node: Arc<ReplicaContext>, leader: BrokerId, synced: bool, mailbox: Arc<Mailbox>) -> Fetcher {
+    pub(crate) fn new(node: Arc<ReplicaContext>, key: FetcherKey, mailbox: Arc<Mailbox>) -> Fetcher {
         let answer_bytes_max = node.config.fetch_bytes_max;
         Fetcher {
             compacted: node.compacted.subscribe(),
             answer_bytes_max,
             node,
-            leader,
-            synced,
+            leader: key.leader,
+            synced: key.is_synced,
+            lane: key.lane,
             mailbox,
             followed: BTreeMap::new(),
             changed: BTreeSet::new(),
@@ -167,7 +179,7 @@ impl Fetcher {
                 response = call => match response {
                     Ok(response) => response,
                     Err(error) => {
-                        self.answer_bytes_max = (self.answer_bytes_max / 2).max(ANSWER_BYTES_MIN);
+                        self.answer_bytes_max = (self.answer_bytes_max / 2).max(ANSWER_BYTES_MIN / usize::from(lanes::count()));
                         let now = clock::now();
                         self.node.contacts.lost(self.leader, now);
                         // Before the timeout, the leader's machine has closed the connection.
@@ -357,6 +369,7 @@ impl Fetcher {
         positions.into_iter().for_each(|(id, position)| session.insert(id, position));
         let partition = |position: &Position| encode(position, bytes(config.fetch_partition_bytes_max));
         let answer_bytes_max = self.answer_bytes_max.min(config.fetch_bytes_max);
+        let lane = (self.lane > 0 && session.is_new()).then(|| (FETCH_LANE_TAG, Bytes::from(vec![self.lane])));
         session
             .next_request(|topic, _| FetchTopic::default().with_topic_id(topic.0), partition)
             .with_replica_state(
@@ -365,6 +378,7 @@ impl Fetcher {
                     .with_replica_epoch(self.node.epoch().0),
             )
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+            .with_unknown_tagged_fields(lane.into_iter().collect())
             .with_min_bytes(1)
             .with_max_bytes(bytes(answer_bytes_max))
     }

@@ -1,24 +1,26 @@
-//! The fetchers of this node, by leader and durability.
+//! The fetchers of this node, by leader, durability and lane.
 
-use super::fetcher::Fetcher;
+use super::fetcher::{Fetcher, FetcherKey};
 use super::mailbox::{Mailbox, Order};
 use crate::context::ReplicaContext;
 use crate::partition::Partition;
 use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_metadata::levels::Feature;
+use highwater_platform::threads::lanes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// All fetchers of this node. Bound: one for each (leader, durability) that ever led a partition followed here.
+/// All fetchers of this node. Bound: one for each key that a partition followed here ever had.
 pub(crate) struct Fetchers {
     node: Arc<ReplicaContext>,
     tasks: JoinSet<()>,
-    mailboxes: BTreeMap<(BrokerId, bool), Arc<Mailbox>>,
+    mailboxes: BTreeMap<FetcherKey, Arc<Mailbox>>,
     /// The fetcher of each partition.
-    assigned: BTreeMap<TopicPartition, (BrokerId, bool)>,
+    assigned: BTreeMap<TopicPartition, FetcherKey>,
     /// Fetchers to wake once a batch of changes is complete.
-    urgent: BTreeSet<(BrokerId, bool)>,
+    urgent: BTreeSet<FetcherKey>,
 }
 
 impl Fetchers {
@@ -40,14 +42,16 @@ impl Fetchers {
         epoch: LeaderEpoch,
         durability: Durability,
     ) {
-        let key = (leader, durability == Durability::Sync);
+        let lane_count = if self.node.image.load().allows(Feature::FetchLanes) { lanes::count() } else { 1 };
+        let lane = (partition.id.spread() % usize::from(lane_count)) as u8;
+        let key = FetcherKey { leader, is_synced: durability == Durability::Sync, lane };
         if self.assigned.get(&partition.id).is_some_and(|known| *known != key) {
             self.forget(partition.id);
         }
         self.assigned.insert(partition.id, key);
         let mailbox = self.mailboxes.entry(key).or_insert_with(|| {
             let mailbox = Arc::<Mailbox>::default();
-            self.tasks.spawn(Fetcher::new(self.node.clone(), key.0, key.1, mailbox.clone()).run());
+            self.tasks.spawn(Fetcher::new(self.node.clone(), key, mailbox.clone()).run());
             mailbox
         });
         mailbox.put(Order::Follow(partition.clone(), epoch));

@@ -1,4 +1,4 @@
-//! Fetches of followers: one fetcher for each leader and durability keeps a fetch session with it.
+//! Fetches of followers: one fetcher for each leader, durability and lane keeps a fetch session with it.
 //!
 //! ```text
 //! reconcile ─→ Fetchers ─→ Mailbox ─→ Fetcher ─→ client::fetch_session ─→ the leader's replica listener

@@ -111,6 +111,7 @@ impl PartitionState {
             actions.flush = self.flushing.is_needed_for(log, log.log_end());
             Err(PartitionError::ReplicasBehind)
         } else {
+            log.set_write_path(self.flushing.write_path_of_leader(acks));
             let checked = origin.check_first_sequence(records, log);
             checked.and_then(|()| log.append_as_leader(records, leader.epoch(), now_ms)).map_err(PartitionError::from)
         };

@@ -57,7 +57,7 @@ impl Flushable for Partition {
         if let Err(error) = &result {
             logging::error!(
                 partition = ?self, %error,
-                "a flush failed: the log goes offline, unless only file descriptors were lacking; check the disk"
+                "a flush failed: the log goes offline, unless it lacked only room or file descriptors; check the disk"
             );
         }
         let mut actions = PendingActions::default();
@@ -72,6 +72,7 @@ impl Flushable for Partition {
         }
         state.on_synced(&mut actions);
         actions.flush = again;
+        actions.needs_tick |= result.is_err();
         drop(guard);
         // A stop of this partition waits for this signal, and must not wait for the replies.
         self.flush_ended.notify_all();

@@ -115,6 +115,7 @@ impl Partition {
                     return Err(AppendError::NotContiguous { given: base, end }.into());
                 }
                 log.expect_compacted(&batches, &fetched.compaction)?;
+                log.set_write_path(state.flushing.write_path_of_follower());
                 log.append_as_follower(&batches, now_ms)?;
                 flush = state.flushing.durability() == Durability::PageCache && log.has_rolled_at(end);
                 if log.log_start() < before && is_empty {

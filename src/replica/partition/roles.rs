@@ -17,6 +17,7 @@ use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition as PartitionImage;
+use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -28,6 +29,9 @@ impl Partition {
         self.update(|state, actions| {
             let (me, before, epoch_before) = (self.node.broker, state.role.snapshot(), state.role.epoch());
             let Some(view) = image.partition(self.id) else { return (before, before) };
+            if let Some(log) = state.log.as_mut().filter(|_| image.allows(Feature::JournaledFirstRecords)) {
+                log.allow_journaled_first_flush();
+            }
             let Some(has_changed) = state.role.show(view, me) else { return (before, before) };
             state.integrity.show(view, me);
             state.mirror = MirrorRules::of(image, self.id);
@@ -116,7 +120,18 @@ impl Partition {
             if log.config().delete && !had_retention {
                 self.node.retention_due.notify_one();
             }
-            let before = state.flushing.configure(config.durability);
+            // Records count as stored in page-cache mode, so they must survive the end of this process first.
+            let emptied = if config.durability == Durability::PageCache { log.empty_tail() } else { Ok(()) };
+            let before = match emptied {
+                Err(error) if !log.is_offline() => {
+                    logging::warn!(
+                        partition = ?self, %error,
+                        "this replica goes on syncing until its configs change again or its node restarts; free some space"
+                    );
+                    None
+                }
+                _ => state.flushing.configure(config.durability),
+            };
             let ends = state.flushing.ends(log);
             if let (Some(leader), Some(view)) = (state.role.leader_mut(), image.partition(self.id)) {
                 let own = leader.on_own_ends(ends);
@@ -135,8 +150,8 @@ impl Partition {
         })
     }
 
-    /// Decides on ISR changes, and syncs page-cache topics in time. Returns true if the next tick should look at this
-    /// partition again.
+    /// Decides on ISR changes, syncs page-cache topics in time, and repeats a leader's failed flush. Returns true if the
+    /// next tick should look at this partition again.
     pub(crate) fn tick(&self, image: &Image, now: Instant) -> bool {
         self.update(|state, actions| {
             let waits =
@@ -145,6 +160,7 @@ impl Partition {
                 self.queued_for_tick.store(waits, Ordering::Release);
                 return waits;
             };
+            actions.flush |= state.log.as_ref().is_some_and(|log| state.flushing.is_stalled(log));
             let unconfirmed_at = state.tier.as_deref().and_then(TierState::unconfirmed_at);
             let peers = NodePeers { node: &self.node, image, partition: self.id, unconfirmed_at };
             let effects = leader.on_tick(now, &peers);

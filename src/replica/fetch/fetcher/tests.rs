@@ -263,7 +263,8 @@ async fn a_damaged_replica_is_repaired_as_soon_as_it_has_left_the_isr() {
     flip(&two.partition, 0, false);
     two.partition.check_suspect_range(SuspectRange::at(Offset(0)));
     two.partition.note_damage_at_opening(Offset(0));
-    let mut fetcher = Fetcher::new(two.node.clone(), BrokerId(1), false, Arc::default());
+    let mut fetcher =
+        Fetcher::new(two.node.clone(), FetcherKey { leader: BrokerId(1), is_synced: false, lane: 0 }, Arc::default());
     let mut session = FetchSession::default();
     fetcher.mailbox.put(Order::Follow(two.partition.clone(), LeaderEpoch(0)));
     fetcher.take_orders(&mut session);
@@ -284,7 +285,8 @@ async fn a_damaged_replica_is_repaired_as_soon_as_it_has_left_the_isr() {
 #[test]
 fn answers_grow_only_after_a_large_one_came_soon() {
     let [_, two, _] = three(Durability::PageCache);
-    let mut fetcher = Fetcher::new(two.node.clone(), BrokerId(1), false, Arc::default());
+    let mut fetcher =
+        Fetcher::new(two.node.clone(), FetcherKey { leader: BrokerId(1), is_synced: false, lane: 0 }, Arc::default());
     let most = fetcher.answer_bytes_max;
     fetcher.answer_bytes_max = ANSWER_BYTES_MIN;
     let answer = |bytes| {

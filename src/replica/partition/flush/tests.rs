@@ -28,6 +28,23 @@ async fn a_producers_retry_queues_a_failed_flush_again() {
 }
 
 #[tokio::test]
+async fn a_tick_repeats_a_flush_that_a_full_disk_refused() {
+    let [one, _two, _three] = three(Durability::Sync);
+    // Only this test flushes.
+    one.node.flusher.stop();
+    one.partition.append(&batch(&["a"]), -1).unwrap();
+    let folder = one.partition.with_log(|log| log.folder().to_path_buf()).unwrap();
+    let task = one.partition.begin_flush().unwrap();
+    let _full = arm(&folder, Fault::full_after(0));
+    let result = task.sync();
+    assert!(result.is_err());
+    one.partition.end_flush(task, result);
+    assert!(!one.partition.queued_for_flush.load(Ordering::Acquire));
+    one.partition.tick(&image(1, &[1, 2, 3], 0, 0, None), clock::now());
+    assert!(one.partition.queued_for_flush.load(Ordering::Acquire));
+}
+
+#[tokio::test]
 async fn page_cache_topics_flush_only_sealed_segments_and_each_once() {
     let [one, two, _three] = three(Durability::PageCache);
     let image = image(1, &[1, 2, 3], 0, 0, None);

@@ -6,10 +6,15 @@ use super::actions::PendingActions;
 use crate::leader::Ends;
 use highwater_config::topic::Durability;
 use highwater_ids::Offset;
+use highwater_log::config::WritePath;
 use highwater_log::partition::flush::FlushTask;
 use highwater_log::partition::log::PartitionLog;
 use highwater_platform::clock;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
+
+/// A follower writes through the page cache for this long after a consumer has read from it.
+const CONSUMER_REMEMBERED: Duration = Duration::from_secs(60);
 
 /// Dropped when the flush that it waits for has ended.
 pub(crate) type Waiter = mpsc::Sender<()>;
@@ -27,11 +32,14 @@ pub(crate) struct Flushing {
     waiting: Vec<Waiter>,
     /// Wait for the flush under way.
     served: Vec<Waiter>,
+    /// When a consumer last read from this replica as a follower.
+    consumed_at: Option<Instant>,
 }
 
 impl Flushing {
     pub(super) fn new(durability: Durability) -> Flushing {
-        Flushing { durability, under_way: false, is_paused: false, again: false, waiting: vec![], served: vec![] }
+        let (waiting, served) = (Vec::new(), Vec::new());
+        Flushing { durability, under_way: false, is_paused: false, again: false, waiting, served, consumed_at: None }
     }
 
     pub(crate) fn durability(&self) -> Durability {
@@ -41,6 +49,26 @@ impl Flushing {
     /// Returns the previous durability if it differs.
     pub(crate) fn configure(&mut self, durability: Durability) -> Option<Durability> {
         Some(std::mem::replace(&mut self.durability, durability)).filter(|before| *before != durability)
+    }
+
+    /// Returns the way to the disk for a leader's append. Records that are acknowledged before their flush must survive
+    /// the end of this process. None go past the page cache, because consumers that are a little behind read it.
+    pub(crate) fn write_path_of_leader(&self, acks: i16) -> WritePath {
+        if self.durability == Durability::Sync && acks == -1 { WritePath::Deferred } else { WritePath::PageCache }
+    }
+
+    /// Returns the way to the disk for a follower's append.
+    pub(crate) fn write_path_of_follower(&self) -> WritePath {
+        let is_recent = |at: Instant| clock::now().saturating_duration_since(at) < CONSUMER_REMEMBERED;
+        match self.durability {
+            Durability::PageCache => WritePath::PageCache,
+            Durability::Sync if self.consumed_at.is_some_and(is_recent) => WritePath::Deferred,
+            Durability::Sync => WritePath::Direct,
+        }
+    }
+
+    pub(crate) fn note_consumer(&mut self, now: Instant) {
+        self.consumed_at = Some(now);
     }
 
     /// Returns the end of the log, and the end of the part that counts for the high watermark.
@@ -69,6 +97,11 @@ impl Flushing {
         let has_limits = self.durability == Durability::PageCache;
         actions.flush |= has_limits && log.exceeds_flush_limits(now_ms);
         has_limits && log.waits_for_flush_ms()
+    }
+
+    /// Whether records wait for a flush although none is under way. One may have failed temporarily.
+    pub(crate) fn is_stalled(&self, log: &PartitionLog) -> bool {
+        !self.under_way && !log.is_offline() && self.is_needed_for(log, log.log_end())
     }
 
     pub(crate) fn is_under_way(&self) -> bool {
