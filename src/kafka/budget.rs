@@ -22,8 +22,9 @@ impl Budget {
     }
 
     pub(crate) fn lease(self: &Arc<Self>, bytes: usize) -> Lease {
-        self.used.fetch_add(bytes, Ordering::Relaxed);
-        Lease { budget: self.clone(), bytes }
+        let mut lease = Lease { budget: self.clone(), bytes: 0 };
+        lease.grow(bytes);
+        lease
     }
 }
 
@@ -40,16 +41,17 @@ impl Lease {
     }
 
     pub(crate) fn grow(&mut self, bytes: usize) {
-        self.budget.used.fetch_add(bytes, Ordering::Relaxed);
-        self.bytes += bytes;
+        self.resize(self.bytes + bytes);
     }
 
     /// Changes the number of bytes held to `bytes`.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        if bytes > self.bytes {
-            self.grow(bytes - self.bytes);
-        } else {
-            drop(self.split(self.bytes - bytes));
+        // All cores share the counter, so it is left alone if nothing changes.
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes > before {
+            self.budget.used.fetch_add(bytes - before, Ordering::Relaxed);
+        } else if bytes < before {
+            self.budget.used.fetch_sub(before - bytes, Ordering::Relaxed);
         }
     }
 
@@ -63,7 +65,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.resize(0);
     }
 }
 

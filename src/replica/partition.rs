@@ -42,7 +42,7 @@ pub(crate) mod mirror;
 mod nearby;
 mod offsets;
 pub mod pacing;
-mod read;
+pub mod read;
 mod repair;
 mod roles;
 pub(super) mod state;

@@ -35,7 +35,11 @@ pub(crate) enum Found {
 impl WantedRead {
     /// Reads the log. If it `may_block`, it waits for the disk or the bucket, and decompresses compacted batches.
     pub(crate) fn run(&self, source: &Partition, may_block: bool) -> Result<Found, ShareError> {
-        let read = if may_block { source.read(&self.request) } else { source.read_for_fetch(&self.request) };
+        let read = if may_block {
+            source.read(&self.request)
+        } else {
+            source.fetch(&self.request, None).map(|(outcome, _)| outcome)
+        };
         let chunk = match read {
             Ok(outcome) => outcome.chunk,
             // The log start has moved, and the next attempt follows it.

@@ -3,7 +3,7 @@
 //! Followers replicate as always, because the batches carry this cluster's leader epochs.
 
 use super::Partition;
-use super::read::unreadable;
+use super::read::reader::unreadable;
 use super::state::PartitionState;
 use super::state::actions::{AppendedRecords, PendingActions};
 use super::state::mirror::MirrorRules;
@@ -11,6 +11,7 @@ use super::state::role::Role;
 use crate::error::PartitionError;
 use crate::leader::{Effects, LeaderState};
 use highwater_ids::*;
+use highwater_log::config::WritePath;
 use highwater_log::partition::log::PartitionLog;
 use highwater_platform::clock;
 use highwater_records::batch::BatchHeader;
@@ -37,6 +38,7 @@ impl Partition {
         self.update(|state, actions| {
             let (log, leader) = mirroring(&mut state.log, &mut state.role, &state.mirror, epoch)?;
             let before = log.log_end();
+            log.set_write_path(WritePath::PageCache);
             let outcome = log.append_as_mirror(records, source_end, now_ms);
             if outcome.is_err() {
                 // The append forgets an epoch without records.

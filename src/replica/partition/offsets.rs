@@ -1,7 +1,7 @@
 //! Questions about offsets: by time, by leader epoch, and by size.
 
 use super::Partition;
-use super::read::unreadable;
+use super::read::reader::unreadable;
 use super::state::tier::visible_start;
 use super::tier_read::{BucketPart, BucketSearch};
 use crate::error::PartitionError;

@@ -4,7 +4,7 @@ use super::state::PartitionState;
 use super::state::tier::visible_start;
 use crate::context::ReplicaContext;
 use crate::error::PartitionError;
-use crate::request::{FoundOffset, OffsetSpec, ReadOutcome, ReadRequest};
+use crate::request::{FoundOffset, OffsetSpec, ReadRequest};
 use highwater_ids::*;
 use highwater_log::partition::reader::Chunk;
 use highwater_tier::error::TierError;
@@ -54,19 +54,19 @@ impl BucketPart {
     /// Reads from the bucket. With `wake`, a read that needs a download returns no records, and calls it at the end of
     /// the download. Without it the thread waits.
     pub(crate) fn read(
-        self,
+        &self,
         request: &ReadRequest,
-        outcome: &ReadOutcome,
+        upper: Offset,
         wake: Option<impl FnOnce() + Send + 'static>,
     ) -> Result<Chunk, PartitionError> {
         let &ReadRequest { offset, max_bytes, at_least_one, read_committed, .. } = request;
-        let upper = if read_committed { outcome.last_stable } else { outcome.high_watermark };
         let limits = ReadLimits { max_bytes, at_least_one, upper, read_committed };
         if let Some(wake) = wake {
             return self.fetches.read(&self.log, offset, limits, wake).map_err(unreadable);
         }
         let read = |log: RemoteLog| async move { log.read(offset, max_bytes).await };
-        self.fetches.wait_for(self.log, BLOCKING_WAIT, read).map(|batches| batches.fit(limits)).map_err(unreadable)
+        let batches = self.fetches.wait_for(self.log.clone(), BLOCKING_WAIT, read).map_err(unreadable)?;
+        Ok(batches.fit(limits))
     }
 
     /// Returns about when the first record at or after `offset` was written, if only the bucket has that offset.

@@ -5,7 +5,8 @@
 //! ```
 
 use super::counts;
-use super::gathering::{Fetcher, Gathering, WITH_RACK, allowance, missing_partition};
+use super::gathering::Gathering;
+use super::reading::{Fetcher, WITH_RACK, allowance, missing_partition};
 use super::round::{Failure, FetchRules, PartitionAnswer};
 use super::session::{FetchPosition, Session, TopicKey};
 use super::session_cache::{BorrowedSession, EPOCH_FIRST, EPOCH_NONE, SessionCache};
@@ -22,11 +23,12 @@ use bytes::Bytes;
 use highwater_config::storage::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
+use highwater_platform::threads::lanes::LANES_MAX;
 use highwater_platform::{clock, random};
 use highwater_replica::error::LeaderHint;
 use highwater_replica::request::ReadOutcome;
 use highwater_security::identity::Proof;
-use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_REFUSED_TAG};
+use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::FollowerCompaction;
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -102,7 +104,7 @@ pub(crate) async fn handle(
     let is_known_client = fetcher == Fetcher::Consumer && context.identity.proof != Proof::None;
     let owner = is_known_client.then_some(&context.identity.principal);
     // The answers of a session name its topics. So another principal's session counts as one that does not exist.
-    if fetcher == Fetcher::Consumer && cache.is_foreign(request.session_id, owner) {
+    if fetcher == Fetcher::Consumer && request.session_id != 0 && cache.is_foreign(request.session_id, owner) {
         request.session_id = 0;
     }
     let mut held = match open(cache, context.version, &request) {
@@ -150,7 +152,8 @@ pub(crate) async fn handle(
         Held::Kept(kept) => kept.id,
         Held::Own(mut session) if wants_session => {
             if let Fetcher::Follower { broker, .. } = fetcher {
-                session.follower = Some(broker);
+                let lane = request.unknown_tagged_fields.get(&FETCH_LANE_TAG).and_then(|bytes| bytes.first());
+                session.follower = Some((broker, lane.map_or(0, |lane| lane % LANES_MAX)));
             }
             session.owner = owner.cloned();
             let draw = || i32::try_from(random::between(1..1 << 31)).unwrap_or(0);

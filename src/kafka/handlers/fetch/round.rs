@@ -66,6 +66,11 @@ impl FetchRound {
         self.bytes
     }
 
+    /// Whether no partition was read.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.results.is_empty()
+    }
+
     /// Returns the chunks that have records, by the session's tokens.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = (u32, &Chunk)> {
         let chunks =

@@ -10,9 +10,8 @@ use crate::budget::Lease;
 use crate::disk_reads::DiskRead;
 use highwater_ids::*;
 use highwater_metadata::access::principal::Principal;
-use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
-use highwater_replica::request::ReadOutcome;
+use highwater_replica::partition::read::reader::LoadedChunk;
 use highwater_replica::watcher::Watcher;
 use highwater_wire::compaction::FollowerCompaction;
 use kafka_protocol::messages::TopicName;
@@ -64,7 +63,7 @@ pub(crate) struct PendingRead {
 }
 
 /// The outcome of a read, and the part of the reply budget that its bytes hold.
-pub(crate) type DiskReadOutcome = (Result<ReadOutcome, PartitionError>, Lease);
+pub(crate) type DiskReadOutcome = (LoadedChunk, Lease);
 
 #[derive(Debug)]
 pub(crate) struct Entry {
@@ -96,8 +95,8 @@ pub(crate) struct Session {
     /// When the last sweep was, and where it ended.
     pub swept: Option<Instant>,
     swept_token: u32,
-    /// The broker whose session this is; `None` for a consumer's.
-    pub follower: Option<BrokerId>,
+    /// The broker whose session this is, and the lane of its fetcher; `None` for a consumer's.
+    pub follower: Option<(BrokerId, u8)>,
     /// The principal that opened the session; `None` for an anonymous client or a follower. Nobody else may use or close it.
     pub owner: Option<Principal>,
     /// The revision of the ACLs under which the cold partitions were read.
@@ -167,6 +166,13 @@ impl Session {
         if let Some(place) = self.entry(token).map(|entry| entry.place) {
             self.hot.insert(place, token);
         }
+    }
+
+    /// Takes the watcher's marks, and returns their tokens. Those partitions are hot afterwards.
+    pub(crate) fn take_marks(&mut self) -> Vec<u32> {
+        let marked = self.watcher.as_ref().map(|watcher| watcher.take()).unwrap_or_default();
+        marked.iter().for_each(|token| self.mark_hot(*token));
+        marked
     }
 
     /// Marks the next `most` partitions to be read. Each sweep goes on where the last one ended.
@@ -239,7 +245,6 @@ mod tests {
             assert_eq!(session.hot(), expected);
         }
     }
-    use crate::budget::Budget;
     use crate::disk_reads::{DiskReads, ReaderKind};
     use crate::handlers::testing::{OFFSETS, ORDERS};
 
@@ -279,8 +284,8 @@ mod tests {
     async fn a_read_for_a_forgotten_partition_does_not_serve_the_next_one() {
         let mut session = Session::default();
         let token = session.put(A, 0, position(5));
-        let nothing: DiskReadOutcome = (Err(PartitionError::NotHosted), Budget::new(1).lease(0));
-        let read = DiskReads::default().begin(ReaderKind::Consumer, move || nothing);
+        // The test's thread never yields, so the read does not begin.
+        let read = DiskReads::default().begin(ReaderKind::Consumer, || -> DiskReadOutcome { unreachable!() });
         let partition = TopicPartition::new(ORDERS, 0);
         session.pending_read = Some(PendingRead { token, partition, position: position(5), read });
         session.put(B, 0, position(5));

@@ -17,8 +17,12 @@ pub(crate) const EPOCH_FIRST: i32 = 0;
 /// A client's session that was unused for this long makes room for a new one. Until then the new fetcher gets no
 /// session.
 const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
-/// The most sessions of one follower. It uses one for each durability; restarts and lost answers leave others behind.
+/// The most sessions in one lane of a follower. It uses one for each durability; restarts and lost answers leave others
+/// behind.
 const FOLLOWER_SESSIONS_MAX: usize = 3;
+/// A full cache repeats a refusal for this long. The search for room looks at every session, and a client that was
+/// refused asks again with each fetch.
+const REFUSAL_KEPT: Duration = Duration::from_millis(100);
 
 /// A session in the cache. `session` is `None` while a request uses it.
 struct CachedSession {
@@ -27,7 +31,7 @@ struct CachedSession {
     used: Instant,
     partitions: usize,
     by_id: bool,
-    follower: Option<BrokerId>,
+    follower: Option<(BrokerId, u8)>,
     owner: Option<Principal>,
 }
 
@@ -36,6 +40,9 @@ struct CachedSession {
 struct CachedSessions {
     sessions: HashMap<i32, CachedSession>,
     partitions: usize,
+    /// When a principal was last refused a session, and the partitions that it asked for. Bound: cleared when it has as
+    /// many entries as there are sessions.
+    refusals: HashMap<Option<Principal>, (Instant, usize)>,
 }
 
 pub struct SessionCache {
@@ -104,7 +111,7 @@ impl SessionCache {
             inner.make_room_for(follower);
         }
         while self.is_full(&inner, partitions) {
-            match self.evictable(&inner, now).or_else(|| self.unfair(&inner, session.owner.as_ref(), (1, partitions))) {
+            match self.victim(&mut inner, session.owner.as_ref(), partitions, now) {
                 Some(id) => inner.remove(id),
                 None => return 0,
             }
@@ -131,10 +138,30 @@ impl SessionCache {
 
     /// Returns whether a new session would probably be kept. Removing one old session may not be enough room.
     pub(crate) fn has_room(&self, partitions: usize, owner: Option<&Principal>, now: Instant) -> bool {
-        let inner = self.inner.lock();
-        !self.is_full(&inner, partitions)
-            || self.evictable(&inner, now).is_some()
-            || self.unfair(&inner, owner, (1, partitions)).is_some()
+        let mut inner = self.inner.lock();
+        !self.is_full(&inner, partitions) || self.victim(&mut inner, owner, partitions, now).is_some()
+    }
+
+    /// Returns the session that must go from a full cache, or `None` if the new one is refused.
+    fn victim(
+        &self,
+        inner: &mut CachedSessions,
+        owner: Option<&Principal>,
+        partitions: usize,
+        now: Instant,
+    ) -> Option<i32> {
+        let refusal = inner.refusals.get(&owner.cloned());
+        if refusal.is_some_and(|(at, refused)| partitions >= *refused && now < *at + REFUSAL_KEPT) {
+            return None;
+        }
+        let victim = self.evictable(inner, now).or_else(|| self.unfair(inner, owner, (1, partitions)));
+        if victim.is_none() {
+            if inner.refusals.len() >= self.sessions_max {
+                inner.refusals.clear();
+            }
+            inner.refusals.insert(owner.cloned(), (now, partitions));
+        }
+        victim
     }
 
     fn is_full(&self, inner: &CachedSessions, more: usize) -> bool {
@@ -172,7 +199,7 @@ impl SessionCache {
 
     fn put_back(&self, id: i32, session: Box<Session>) {
         let mut inner = self.inner.lock();
-        let CachedSessions { sessions, partitions } = &mut *inner;
+        let CachedSessions { sessions, partitions, .. } = &mut *inner;
         // The session was ended or evicted meanwhile, so it is dropped.
         let Some(cached) = sessions.get_mut(&id) else { return };
         *partitions = *partitions - cached.partitions + session.len();
@@ -189,7 +216,7 @@ impl SessionCache {
 
 impl CachedSessions {
     /// Removes a session of a follower that has as many as it may. One with a parked fetch goes last.
-    fn make_room_for(&mut self, follower: BrokerId) {
+    fn make_room_for(&mut self, follower: (BrokerId, u8)) {
         let own = self.sessions.iter().filter(|(_, cached)| cached.follower == Some(follower));
         if own.clone().count() >= FOLLOWER_SESSIONS_MAX
             && let Some((&id, _)) = own.min_by_key(|(_, cached)| (cached.session.is_none(), cached.used))
@@ -265,7 +292,7 @@ mod tests {
         let (cache, start) = (SessionCache::of_replicas(100, 100), highwater_platform::clock::now());
         let open = |broker, id: i32| {
             let mut session = session(1);
-            session.follower = Some(BrokerId(broker));
+            session.follower = Some((BrokerId(broker), 0));
             cache.insert(session, true, start + Duration::from_secs(id as u64), ids(id))
         };
         open(8, 1);
@@ -276,6 +303,26 @@ mod tests {
         let mut kept: Vec<i32> = cache.inner.lock().sessions.keys().copied().collect();
         kept.sort_unstable();
         assert_eq!(kept, [1, 2, 19, 20]);
+    }
+
+    #[test]
+    fn the_lanes_of_a_follower_do_not_push_out_each_others_sessions() {
+        let (cache, now) = (SessionCache::of_replicas(100, 100), clock::now());
+        for id in 1..=8 {
+            let mut session = session(1);
+            session.follower = Some((BrokerId(9), id as u8 % 4));
+            cache.insert(session, true, now, ids(id));
+        }
+        assert_eq!(cache.inner.lock().sessions.len(), 8);
+    }
+
+    #[test]
+    fn a_full_cache_repeats_a_refusal_without_a_search() {
+        let (cache, start) = (SessionCache::of_clients(1, 100), clock::now());
+        cache.insert(session(1), true, start, ids(1));
+        let refused_at = start + IDLE_BEFORE_EVICTION - REFUSAL_KEPT / 4;
+        let times = [refused_at, refused_at + REFUSAL_KEPT / 2, refused_at + REFUSAL_KEPT];
+        assert_eq!(times.map(|now| cache.has_room(1, None, now)), [false, false, true]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::endpoints::{ListenerRef, NamedLeaders};
 use crate::errors::ErrorReply;
-use crate::handlers::fetch::gathering::allowance;
+use crate::handlers::fetch::reading::allowance;
 use crate::names::text;
 use crate::reply::HandlerTiming;
 use crate::throttle::Meter;

@@ -3,6 +3,9 @@
 use super::*;
 use crate::testing::{batch, first_fetch, image, three};
 use highwater_config::topic::Durability;
+use highwater_ids::*;
+use highwater_log::config::WritePath;
+use highwater_platform::disk::faults::{Fault, arm};
 use std::sync::Arc;
 
 #[tokio::test]
@@ -29,6 +32,42 @@ async fn a_leader_deposed_while_it_reads_answers_nothing() {
     let request = first_fetch(3, 103, 0);
     assert!(matches!(one.partition.read(&request), Err(PartitionError::FencedEpoch(_))));
     assert_eq!(three.end(), 0);
+}
+
+#[tokio::test]
+async fn records_from_the_disk_are_sent_only_in_the_epoch_in_which_they_were_read() {
+    let [one, two, three] = three(Durability::PageCache);
+    one.partition.append(&batch(&["a"]), 1).unwrap();
+    for follower in [&two, &three] {
+        follower.catch_up(&one).await;
+    }
+    two.catch_up(&one).await;
+    let folder = two.partition.lock_state().log.as_ref().unwrap().folder().to_path_buf();
+    let _cold = arm(&folder, Fault::cold());
+    let request = ReadRequest { any_replica: true, ..ReadRequest::at(Offset(0), 1 << 20, LeaderEpoch::NONE) };
+    let (_, cold) = two.partition.fetch(&request, None).unwrap();
+    let cold = cold.expect("only the disk has the records");
+    let fetched = |request: &ReadRequest, loaded| {
+        let chunk = two.partition.fetch(request, Some(loaded)).unwrap().0.chunk;
+        (!chunk.bytes.is_empty(), chunk.rest)
+    };
+    assert!(fetched(&request, cold.load(&two.partition, &request)).0);
+    let without_room = ReadRequest { max_bytes: 10, at_least_one: false, ..request };
+    assert_eq!(fetched(&without_room, cold.load(&two.partition, &request)), (false, Remaining::AboveLimit));
+
+    let loaded = cold.load(&two.partition, &request);
+    two.show(&image(2, &[1, 2, 3], 1, 1, None));
+    assert_eq!(fetched(&request, loaded), (false, Remaining::OnDisk));
+}
+
+#[tokio::test]
+async fn a_follower_writes_through_the_page_cache_while_consumers_read_from_it() {
+    let [_one, two, _three] = three(Durability::Sync);
+    let write_path = || two.partition.lock_state().flushing.write_path_of_follower();
+    assert_eq!(write_path(), WritePath::Direct);
+    let request = ReadRequest { any_replica: true, ..ReadRequest::at(Offset(0), 100, LeaderEpoch::NONE) };
+    two.partition.read(&request).unwrap();
+    assert_eq!(write_path(), WritePath::Deferred);
 }
 
 /// `leader.replication.throttled.rate` limits all that this leader sends, to whichever replicas.

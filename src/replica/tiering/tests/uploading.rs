@@ -111,9 +111,9 @@ async fn a_failing_store_keeps_records_on_the_disks_and_gives_retriable_errors()
     for is_failing in [true, false] {
         let (leader, watcher) = (world.partition(1), Watcher::of_consumer());
         leader.watch(&watcher, 0);
-        assert_eq!(leader.read_for_fetch(&request(0)).unwrap().chunk.rest, Remaining::InBucket);
+        assert_eq!(leader.fetch(&request(0), None).unwrap().0.chunk.rest, Remaining::InBucket);
         watcher.marked().await;
-        match leader.read_for_fetch(&request(0)) {
+        match leader.fetch(&request(0), None).map(|(outcome, _)| outcome) {
             Ok(outcome) => assert!(!is_failing && outcome.chunk.records > 0 && outcome.log_start == Offset(0)),
             Err(error) => assert!(is_failing && matches!(error, PartitionError::Storage(_)), "{error}"),
         }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::handlers::fetch::frame;
-use crate::handlers::fetch::gathering::{brokers_in, failure};
+use crate::handlers::fetch::reading::{brokers_in, failure};
 use crate::handlers::testing::{self, ORDERS};
 use crate::names::topic_name;
 use highwater_log::partition::reader::Chunk;
