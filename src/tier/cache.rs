@@ -2,6 +2,9 @@
 //!
 //! A download takes its memory before it begins, and readers of the same object share one download. An entry is evicted
 //! only while no reader holds it, so the bound covers everything that is in memory.
+//!
+//! If there are more readers than chunks, they take turns. Otherwise each would evict a chunk that another is in the
+//! middle of, and every chunk would be downloaded once for each fetch.
 
 use super::error::TierError;
 use futures::FutureExt;
@@ -18,6 +21,8 @@ use std::time::{Duration, Instant};
 
 /// Read-ahead does not evict an entry for this long after its last use.
 const PROTECTION: Duration = Duration::from_secs(3);
+/// An entry counts as being read for this long after its last use, unless its reader has passed its end.
+pub(crate) const TURN: Duration = Duration::from_millis(500);
 /// The least that an entry counts, for the maps that hold it.
 const ENTRY_BYTES_MIN: u64 = 1 << 10;
 
@@ -33,6 +38,17 @@ pub(crate) type Value = Arc<dyn Any + Send + Sync>;
 /// A download. It returns the value and its bytes in memory.
 pub(crate) type Download = BoxFuture<'static, Result<(Value, u64), TierError>>;
 pub(crate) type SharedDownload = Shared<BoxFuture<'static, Result<Value, TierError>>>;
+
+/// Says which entries a download may evict, and so how much it is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// Entries that are no longer protected, and only if no reader waits for room.
+    ReadAhead,
+    /// Entries that are not being read.
+    Needed,
+    /// Any entry that no reader holds.
+    Overdue,
+}
 
 pub(crate) enum Lookup {
     Found(Value),
@@ -55,6 +71,8 @@ struct Entries {
     loading: HashMap<Key, SharedDownload>,
     /// The bytes of all entries and downloads.
     bytes: u64,
+    /// When a reader last found no room for a download that it needs.
+    crowded_at: Option<Instant>,
 }
 
 struct Entry {
@@ -81,7 +99,7 @@ impl Cache {
         self: &Arc<Self>,
         key: Key,
         bytes: u64,
-        is_read_ahead: bool,
+        claim: Claim,
         download: impl FnOnce() -> Download,
     ) -> Lookup {
         let (now, reserved) = (clock::now(), self.charge(bytes));
@@ -92,7 +110,16 @@ impl Cache {
         if let Some(loading) = entries.loading.get(&key) {
             return Lookup::Loading(loading.clone());
         }
-        if !entries.evict_to(self.bytes_max - reserved, is_read_ahead.then_some(now)) {
+        let protected_after = match claim {
+            Claim::ReadAhead if entries.crowded_at.is_some_and(|at| now < at + TURN) => return Lookup::NoRoom,
+            Claim::ReadAhead => Some(now),
+            Claim::Needed => Some(now + PROTECTION - TURN),
+            Claim::Overdue => None,
+        };
+        if !entries.evict_to(self.bytes_max - reserved, protected_after) {
+            if claim != Claim::ReadAhead {
+                entries.crowded_at = Some(now);
+            }
             return Lookup::NoRoom;
         }
         entries.bytes += reserved;
@@ -122,7 +149,7 @@ impl Cache {
         }
     }
 
-    /// Lets read-ahead evict an entry, because a reader has passed its end.
+    /// Lets any download evict an entry, because a reader has passed its end.
     pub(crate) fn release(&self, key: Key) {
         self.entries.lock().protect(key, clock::now());
     }
@@ -172,11 +199,11 @@ impl Entries {
     }
 
     /// Evicts unused entries until at most `bytes` are taken. Evicts nothing, and returns false, if that is not
-    /// possible. With `now`, entries that are still protected then stay.
-    fn evict_to(&mut self, bytes: u64, now: Option<Instant>) -> bool {
+    /// possible. Entries that are still protected after the given time stay.
+    fn evict_to(&mut self, bytes: u64, protected_after: Option<Instant>) -> bool {
         let (mut left, mut evicted) = (self.bytes, Vec::new());
         for (until, key) in &self.order {
-            if left <= bytes || now.is_some_and(|now| *until > now) {
+            if left <= bytes || protected_after.is_some_and(|time| *until > time) {
                 break;
             }
             if let Some(entry) = self.ready.get(key).filter(|entry| entry.is_unused()) {

@@ -130,7 +130,7 @@ impl RemoteLog {
         open: &Arc<OpenSegment>,
         range: Range<u64>,
     ) -> Result<Bytes, TierError> {
-        let mut bytes = Vec::new();
+        let (mut bytes, urgency) = (Vec::new(), self.objects.urgency);
         let mut position = range.start;
         while position < range.end {
             let number = position / CHUNK_BYTES;
@@ -138,10 +138,16 @@ impl RemoteLog {
             let end = range.end.min(whole.end);
             bytes.reserve_exact((range.end - position) as usize);
             bytes.extend_from_slice(&chunk[(position - whole.start) as usize..(end - whole.start) as usize]);
-            if end == whole.end {
+            if urgency == Urgency::Search || (end == whole.end && urgency != Urgency::CachedOnly) {
                 self.objects.release(&segment, number);
             }
             position = end;
+        }
+        if urgency == Urgency::CachedOnly {
+            // Only now, because a copy that misses a chunk is made again from its beginning.
+            let passed_end =
+                if range.end == segment.bytes { range.end.div_ceil(CHUNK_BYTES) } else { range.end / CHUNK_BYTES };
+            (range.start / CHUNK_BYTES..passed_end).for_each(|number| self.objects.release(&segment, number));
         }
         Ok(bytes.into())
     }

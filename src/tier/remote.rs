@@ -3,7 +3,7 @@
 
 use super::attempt::Attempt;
 use super::bucket::Bucket;
-use super::cache::{Cache, Download, Key, Lookup, Value};
+use super::cache::{Cache, Claim, Download, Key, Lookup, Value};
 use super::counts::TierCounts;
 use super::error::TierError;
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
@@ -22,8 +22,12 @@ use std::time::Duration;
 
 /// The memory that a manifest or a state takes during its download. Its size is known only afterwards.
 const UNKNOWN_BYTES: u64 = 128 << 10;
+/// A value of at most this size waits for no turn. Uploads need such lists too.
+const LIST_BYTES_MAX: u64 = 256 << 10;
 /// The pause of a reader that finds all memory in use.
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
+/// After this many pauses a reader no longer waits for its turn, so that others cannot keep it out.
+const ROOM_PAUSES_MAX: u32 = 400;
 
 pub struct Remote {
     pub bucket: Bucket,
@@ -36,8 +40,10 @@ pub struct Remote {
 /// How a reader gets a value that the cache lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// Downloads it, and waits for memory if it must.
+    /// Downloads it, and waits for memory and for its turn if it must.
     Needed,
+    /// As `Needed`, for a search that looks at one place. It waits for no turn, and takes none.
+    Search,
     /// Downloads it only if there is spare memory, and otherwise fails with [`TierError::NotCached`].
     ReadAhead,
     /// Fails with [`TierError::NotCached`]. Such a reader never waits.
@@ -64,8 +70,8 @@ pub(crate) struct OpenSegment {
 impl Remote {
     pub fn new(bucket: Bucket) -> Arc<Remote> {
         // The other half is for results, responses on their way, the buffers of downloads, and freed memory that the
-        // allocator still holds. One reader needs a chunk and its lists.
-        let bytes_max = (bucket.config().cache_bytes / 2).max(2 * CHUNK_BYTES);
+        // allocator still holds. One reader needs its lists, and two chunks where it goes from one to the next.
+        let bytes_max = (bucket.config().cache_bytes / 2).max(2 * CHUNK_BYTES + 4 * LIST_BYTES_MAX);
         Arc::new(Remote {
             cache: Cache::new(bucket.store().clone(), bytes_max),
             bucket,
@@ -236,10 +242,15 @@ impl CachedObjects {
             async move { download.await.map(|(bytes, value)| (Arc::new(value) as Value, bytes)) }.boxed()
         };
         let is_read_ahead = self.urgency == Urgency::ReadAhead;
+        let mut pauses = 0;
         let value = loop {
             let lookup = match self.urgency {
                 Urgency::CachedOnly => cache.find(key).map_or(Lookup::NoRoom, Lookup::Found),
-                Urgency::Needed | Urgency::ReadAhead => cache.find_or_load(key, bytes, is_read_ahead, begin),
+                Urgency::ReadAhead => cache.find_or_load(key, bytes, Claim::ReadAhead, begin),
+                Urgency::Needed if bytes > LIST_BYTES_MAX && pauses < ROOM_PAUSES_MAX => {
+                    cache.find_or_load(key, bytes, Claim::Needed, begin)
+                }
+                Urgency::Needed | Urgency::Search => cache.find_or_load(key, bytes, Claim::Overdue, begin),
             };
             match lookup {
                 Lookup::Found(value) => {
@@ -247,9 +258,12 @@ impl CachedObjects {
                     break value;
                 }
                 Lookup::Loading(loading) => break loading.await?,
-                Lookup::NoRoom if self.urgency == Urgency::Needed => tokio::time::sleep(ROOM_PAUSE).await,
+                Lookup::NoRoom if matches!(self.urgency, Urgency::Needed | Urgency::Search) => {
+                    tokio::time::sleep(ROOM_PAUSE).await
+                }
                 Lookup::NoRoom => return Err(TierError::NotCached),
             }
+            pauses += 1;
         };
         // Only a manifest that names one object as two kinds can fail here.
         value.downcast().map_err(|_| TierError::NotCached)

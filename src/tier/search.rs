@@ -4,7 +4,7 @@ use super::error::{FormatError, TierError};
 use super::manifest::SegmentRef;
 use super::name::ObjectKind;
 use super::read::RemoteLog;
-use super::remote::OpenSegment;
+use super::remote::{OpenSegment, Urgency};
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_log::partition::timestamps::first_record;
@@ -62,7 +62,7 @@ impl RemoteLog {
 
     /// Returns about when the first record at or after `offset` was written. Markers and aborted records do not count.
     pub async fn time_at(&self, offset: Offset) -> Result<Option<i64>, TierError> {
-        let read = self.read(offset.max(self.offsets.start), 0).await?;
+        let read = self.with(Urgency::Search).read(offset.max(self.offsets.start), 0).await?;
         let is_delivered = |header: &BatchHeader| {
             let mut aborted = read.aborted.iter().filter(|row| row.producer == header.producer_id);
             !header.is_control()
@@ -119,7 +119,7 @@ impl RemoteLog {
         block: usize,
     ) -> Result<(Bytes, Vec<BatchAt>), TierError> {
         let range = open.trailer.position_of(block)..open.trailer.position_of(block + 1);
-        let bytes = self.copy(segment, open, range).await?;
+        let bytes = self.with(Urgency::Search).copy(segment, open, range).await?;
         let batches = self.batches_in(&segment, &bytes)?;
         Ok((bytes, batches))
     }

@@ -1,16 +1,20 @@
 //! Segments of several chunks, and more readers than the cache has room for.
 
 use super::objects;
+use crate::cache::{Cache, Claim, Key, Lookup, TURN};
 use crate::name::{ObjectKind, object_name};
 use crate::read::RemoteLog;
 use crate::revision::NextRevision;
 use crate::segment::{CHUNK_BYTES, SegmentBuilder, check_batches};
 use futures::future::join_all;
 use highwater_ids::*;
-use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
+use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_platform::clock;
 use highwater_platform::store::Store;
 use highwater_records::batch::{BatchHeader, batches};
 use highwater_records::builder::BatchBuilder;
+use std::future::pending;
+use std::sync::Arc;
 
 /// Uploads two segments of three chunks. Each has 30 batches of one record.
 async fn upload(store: &Store) -> TierSummary {
@@ -45,6 +49,26 @@ async fn many_readers_get_every_batch_within_the_bound() {
     };
     join_all((0..10).map(|reader| read_from(Offset(reader * 6)))).await;
     assert_eq!(log.first_at_or_after(44).await.unwrap().unwrap().offset, Offset(44));
+}
+
+#[tokio::test]
+async fn readers_take_turns_instead_of_evicting_each_others_chunks() {
+    let cache = Cache::new(Store::in_memory(), 2 * CHUNK_BYTES);
+    let partition = TopicPartition::new(TopicId::default(), 0);
+    let key = |chunk| Key { partition, object: ObjectId::default(), chunk: Some(chunk) };
+    let has_room = |chunk, claim| {
+        let lookup = cache.find_or_load(key(chunk), CHUNK_BYTES, claim, || Box::pin(pending()));
+        matches!(lookup, Lookup::Loading(_))
+    };
+    let began = clock::now();
+    (0..2).for_each(|chunk| cache.insert(key(chunk), Arc::new(()), CHUNK_BYTES));
+    let while_both_are_read = has_room(2, Claim::Needed);
+    cache.release(key(0));
+    let ahead_of_a_waiting_reader = has_room(3, Claim::ReadAhead);
+    // On a machine that stalls, the turns may have ended by themselves.
+    assert!(!(while_both_are_read || ahead_of_a_waiting_reader) || clock::now() - began >= TURN);
+    assert!(has_room(2, Claim::Needed), "a reader has passed the end of its chunk");
+    assert!(ahead_of_a_waiting_reader || has_room(4, Claim::Overdue), "nobody is kept out for ever");
 }
 
 #[tokio::test]
