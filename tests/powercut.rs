@@ -104,6 +104,26 @@ fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
     assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 3));
 }
 
+/// Followers write large flushes past the page cache, and each such write repeats the last block of the one before.
+#[test]
+fn torn_direct_writes_lose_nothing_on_nodes_with_several_lanes() {
+    let mut powered = PowerCutCluster::new("direct", 3);
+    powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_DATA_THREADS", "16"));
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 12);
+    let mut load = Load::start_with_large_records(&powered.cluster.bootstrap(), "t", 12);
+    load.wait_acked(60, DEADLINE);
+    for seed in 1..=2 {
+        (1..=3).for_each(|node| powered.kill(node));
+        (1..=3).for_each(|node| _ = powered.cut(node, Policy::Random { seed }));
+        powered.start_all(Under::Shim);
+        load.wait_acked(60, DEADLINE);
+    }
+    load.finish();
+    powered.wait_in_sync("t");
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 12));
+}
+
 /// Returns the recovery point that partition 0 of a topic has stored.
 fn recovery_point(data: &Path, topic: &str) -> Option<i64> {
     let folders = fs::read_dir(data.join("partitions")).expect("a folder").map(|entry| entry.expect("an entry").path());

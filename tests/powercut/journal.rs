@@ -4,6 +4,7 @@ use super::{DEADLINE, comes_up};
 use crate::support::load::{Load, ReadRecord, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::wait_for;
+use highwater::log::inspect::unreplayed::incomplete_segments;
 use powercut::{Fault, Policy};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -27,7 +28,7 @@ fn started(name: &str, partitions: i32) -> PowerCutCluster {
     powered
 }
 
-/// Writes several small batches to each partition. All but the first go through the journal.
+/// Writes several small batches to each partition. Once the journal has its files, they go through it.
 fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
     let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", partitions, Duration::from_millis(10));
     load.wait_acked_in(partitions, DEADLINE);
@@ -117,8 +118,12 @@ fn a_roll_does_not_wait_for_the_writes_of_other_programs() {
 fn a_replay_writes_bytes_that_only_the_page_cache_has() {
     let mut powered = started("cached", FEW);
     let load = write(&powered, FEW);
+    wait_for("the segments have all records", DEADLINE, || {
+        incomplete_segments(&[powered.data(1)]).is_empty().then_some(())
+    });
     powered.kill(1);
-    let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).expect("a segment"));
+    // The power cut may take the name of a segment too.
+    let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).unwrap_or_default());
     let cached: Vec<_> = paths.iter().map(read).collect();
     powered.cut(1, Policy::DropAll);
     powered.forget(1);
@@ -138,6 +143,28 @@ fn a_replay_writes_bytes_that_only_the_page_cache_has() {
         }
     }
     assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+}
+
+#[test]
+fn first_records_survive_the_loss_of_their_files() {
+    let mut powered = started("first-records", FEW);
+    // Now and then a checkpoint of the journal makes the names durable just before the cut.
+    let has_lost_files = ["a", "b", "c"].into_iter().any(|topic| {
+        write(&powered, FEW);
+        powered.create_topic(topic, FEW);
+        let mut load = Load::start_slow(&powered.cluster.bootstrap(), topic, FEW, Duration::from_millis(10));
+        load.wait_acked_in(FEW, DEADLINE);
+        load.finish();
+        powered.kill(1);
+        let files =
+            || segments(&powered).into_iter().filter(|path| path.to_string_lossy().contains(&format!("/{topic}-")));
+        powered.cut(1, Policy::DropAll);
+        let has_lost_files = files().count() < FEW as usize;
+        assert!(comes_up(&mut powered, Under::Shim));
+        assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), topic, FEW));
+        has_lost_files
+    });
+    assert!(has_lost_files, "the first flush of a log syncs no name");
 }
 
 #[test]

@@ -5,6 +5,8 @@ pub const ALL: &[(&str, &str)] = &[
     // The log and its disk.
     ("journal replayed", "restored records from the journal"),
     ("journal damaged", "the journal is damaged: its intact entries"),
+    ("first segment made by a replay", ""),
+    ("direct write of a segment", ""),
     ("recovery cuts a log", "recovery cuts the log at offset"),
     ("recovery removes segments", "do not follow the log's end and are removed"),
     ("recovery finds old damage", "the log is damaged below its recovery point"),

@@ -6,6 +6,7 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Message};
+use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::collections::BTreeMap;
@@ -74,24 +75,29 @@ impl Load {
 
     /// Starts a load that pauses after every twenty records.
     pub fn start_slow(bootstrap: &str, topic: &str, partitions: i32, pause: Duration) -> Load {
-        Load::start_with(Load::quick_client(), bootstrap, topic, partitions, pause, None)
+        Load::start_with(Load::quick_client(), bootstrap, topic, partitions, pause, None, 0)
     }
 
     /// Starts a load with the client's default settings, except for idempotence.
     pub fn start_with_defaults(bootstrap: &str, topic: &str, partitions: i32) -> Load {
-        Load::start_with(ClientConfig::new(), bootstrap, topic, partitions, Duration::from_millis(1), None)
+        Load::start_with(ClientConfig::new(), bootstrap, topic, partitions, Duration::from_millis(1), None, 0)
     }
 
     /// Starts a load on one partition that gives its records this many keys in turn.
     pub fn start_with_keys(bootstrap: &str, topic: &str, keys: u64) -> Load {
-        Load::start_with(Load::quick_client(), bootstrap, topic, 1, Duration::from_millis(1), Some(keys))
+        Load::start_with(Load::quick_client(), bootstrap, topic, 1, Duration::from_millis(1), Some(keys), 0)
+    }
+
+    /// Each record is too large for the journal.
+    pub fn start_with_large_records(bootstrap: &str, topic: &str, partitions: i32) -> Load {
+        Load::start_with(Load::quick_client(), bootstrap, topic, partitions, Duration::from_millis(200), None, 70_000)
     }
 
     /// Starts a load on one partition whose batches stay below one page, however long the producer is held up.
     pub fn start_with_small_batches(bootstrap: &str, topic: &str) -> Load {
         let mut config = Load::quick_client();
         config.set("batch.num.messages", "100");
-        Load::start_with(config, bootstrap, topic, 1, Duration::from_millis(1), None)
+        Load::start_with(config, bootstrap, topic, 1, Duration::from_millis(1), None, 0)
     }
 
     /// A client that soon finds a node again.
@@ -115,6 +121,7 @@ impl Load {
         partitions: i32,
         pause: Duration,
         keys: Option<u64>,
+        header_bytes: usize,
     ) -> Load {
         let acks = Arc::new(Acks::default());
         let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -132,6 +139,10 @@ impl Load {
                 let key = keys.map(|keys| (next % keys).to_string());
                 if let Some(key) = &key {
                     record = record.key(key);
+                }
+                if header_bytes > 0 {
+                    let header = Header { key: "padding", value: Some(&vec![b'x'; header_bytes]) };
+                    record = record.headers(OwnedHeaders::new().insert(header));
                 }
                 match producer.send(record) {
                     Ok(()) => {

@@ -65,16 +65,19 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("aborted rows", &[4, 1, 2_048]),
     ("balancer pause percent", &[10, 30, 100]),
     ("compaction pace bytes", &[4_000, 1_000, 256 << 10]),
+    ("direct bytes", &[1, 600, 64 << 10]),
     ("first producer epoch", &[0, 32_750, 32_763]),
     ("hashed entries", &[10]),
     ("honours syncfs", &[1, 0]),
     ("journal bytes", &[256 << 10, 128 << 10, 1 << 20]),
     ("kept entries", &[5, 0, 100]),
     ("key map bytes", &[1 << 20, 300]),
+    ("lanes", &[1, 2, 3]),
     ("logs that share syncs", &[256, 2]),
     ("open files", &[1 << 20, 64]),
     ("segments in a page", &[4, 2, 1_024]),
     ("snapshot entries", &[30, 10, 10_000]),
+    ("tail bytes", &[24 << 20, 2_000, 20_000]),
 ];
 
 impl Shape {

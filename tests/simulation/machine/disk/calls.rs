@@ -1,6 +1,6 @@
 //! The system calls of a simulated process. Each change counts towards a planned death, may fail, and is traced.
 
-use super::file::{File, Survival};
+use super::file::{File, PAGE_BYTES, Survival};
 use super::table;
 use super::tree::{Directory, Disk, Node};
 use crate::machine::host::Host;
@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// One in so many reads of the page cache finds that the kernel has evicted the page.
 const EVICTED_ONE_IN: u64 = 200;
@@ -102,7 +103,10 @@ pub(in crate::machine) struct Calls;
 
 /// An inode of the host whose process has opened it.
 #[derive(Debug)]
-struct Open(usize);
+struct Open {
+    inode: usize,
+    is_direct: AtomicBool,
+}
 
 impl FileSystem for Calls {
     fn open(&self, path: &Path, how: Opening) -> io::Result<Box<dyn Descriptor>> {
@@ -118,7 +122,7 @@ impl FileSystem for Calls {
         if how != Opening::ToRead {
             with(|disk| disk.file(inode).map(drop))?;
         }
-        Ok(Box::new(Open(inode)))
+        Ok(Box::new(Open { inode, is_direct: AtomicBool::new(false) }))
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
@@ -194,11 +198,11 @@ impl FileSystem for Calls {
 impl Open {
     /// Makes a change for which the file needs blocks up to `end`.
     fn grow(&self, verb: &str, bytes: &[u8], end: u64, work: impl FnOnce(&mut File)) -> Result<()> {
-        change(verb, self.0, bytes, |disk| {
-            check_writable(disk, self.0)?;
-            let end = end.max(disk.file(self.0)?.allocated_bytes);
-            disk.allocate(self.0, end)?;
-            disk.file(self.0).map(work)
+        change(verb, self.inode, bytes, |disk| {
+            check_writable(disk, self.inode)?;
+            let end = end.max(disk.file(self.inode)?.allocated_bytes);
+            disk.allocate(self.inode, end)?;
+            disk.file(self.inode).map(work)
         })
     }
 }
@@ -206,22 +210,22 @@ impl Open {
 impl Descriptor for Open {
     fn read(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         Ok(with(|disk| {
-            if (position as usize) < disk.file(self.0)?.cold_bytes {
-                disk.file(self.0)?.cold_bytes = 0;
-                charge(disk, self.0);
+            if (position as usize) < disk.file(self.inode)?.cold_bytes {
+                disk.file(self.inode)?.cold_bytes = 0;
+                charge(disk, self.inode);
             }
-            Ok(disk.file(self.0)?.read(buffer, position as usize))
+            Ok(disk.file(self.inode)?.read(buffer, position as usize))
         })?)
     }
 
     fn read_onto(&self, bytes: &mut Vec<u8>, position: u64) -> Result<usize> {
-        let (before, left) = (bytes.len(), with(|disk| Ok(stat(disk, self.0)))?.length.saturating_sub(position));
+        let (before, left) = (bytes.len(), with(|disk| Ok(stat(disk, self.inode)))?.length.saturating_sub(position));
         bytes.resize(bytes.capacity().min(before + left as usize), 0);
         self.read(&mut bytes[before..], position).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
     }
 
     fn read_cached(&self, buffer: &mut [u8], position: u64) -> Result<usize> {
-        with(|disk| match disk.file(self.0)? {
+        with(|disk| match disk.file(self.inode)? {
             file if (position as usize) < file.cold_bytes || queue::one_in(EVICTED_ONE_IN) => Err(Errno::AGAIN),
             file => Ok(file.read(buffer, position as usize)),
         })
@@ -230,24 +234,33 @@ impl Descriptor for Open {
     fn write(&self, slices: &[IoSlice<'_>], position: u64) -> Result<usize> {
         let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        let is_direct = self.is_direct.load(Ordering::Relaxed);
+        let is_aligned = |number: usize| number.is_multiple_of(PAGE_BYTES);
+        let are_blocks = slices.iter().all(|slice| is_aligned(slice.len()) && is_aligned(slice.as_ptr().addr()));
+        assert!(!is_direct || (are_blocks && is_aligned(position as usize)), "a direct write has whole blocks");
         // A disk that fills up takes the first bytes, and refuses the next write.
         let end_max =
-            with(|disk| Ok(disk.file(self.0)?.allocated_bytes + disk.mounts[disk.device(self.0)].free_bytes()))?;
-        if let fitting @ 1.. = (end_max - end_max % super::file::PAGE_BYTES as u64).saturating_sub(position) {
+            with(
+                |disk| Ok(disk.file(self.inode)?.allocated_bytes + disk.mounts[disk.device(self.inode)].free_bytes()),
+            )?;
+        if let fitting @ 1.. = (end_max - end_max % PAGE_BYTES as u64).saturating_sub(position) {
             bytes.truncate(fitting.min(bytes.len() as u64) as usize);
         }
         self.grow("writes", &bytes, position + bytes.len() as u64, |file| {
             file.modified_ms = clock::wall_ms();
             file.write(position as usize, bytes.clone());
+            if is_direct {
+                file.cold_bytes = file.cold_bytes.max(position as usize + bytes.len());
+            }
         })?;
         Ok(bytes.len())
     }
 
     fn sync(&self, extent: SyncExtent) -> io::Result<()> {
-        Ok(change("syncs", self.0, &[], |disk| {
-            charge(disk, self.0);
-            let inodes = if extent == SyncExtent::FileSystem { disk.neighbours(self.0) } else { vec![self.0] };
-            if !disk.mounts[disk.device(self.0)].fails_syncs {
+        Ok(change("syncs", self.inode, &[], |disk| {
+            charge(disk, self.inode);
+            let inodes = if extent == SyncExtent::FileSystem { disk.neighbours(self.inode) } else { vec![self.inode] };
+            if !disk.mounts[disk.device(self.inode)].fails_syncs {
                 inodes.into_iter().for_each(|inode| disk.sync(inode));
                 return Ok(());
             }
@@ -259,13 +272,13 @@ impl Descriptor for Open {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        Ok(change("cuts", self.0, &length.to_le_bytes(), |disk| {
-            check_writable(disk, self.0)?;
-            let file = disk.file(self.0)?;
+        Ok(change("cuts", self.inode, &length.to_le_bytes(), |disk| {
+            check_writable(disk, self.inode)?;
+            let file = disk.file(self.inode)?;
             file.set_length(length as usize);
             file.modified_ms = clock::wall_ms();
             let kept_bytes = file.allocated_bytes.min(length);
-            disk.allocate(self.0, kept_bytes)
+            disk.allocate(self.inode, kept_bytes)
         })?)
     }
 
@@ -278,20 +291,21 @@ impl Descriptor for Open {
     }
 
     fn stat(&self) -> io::Result<Stat> {
-        Ok(with(|disk| Ok(stat(disk, self.0)))?)
+        Ok(with(|disk| Ok(stat(disk, self.inode)))?)
     }
 
     fn set_modified_ms(&self, modified_ms: i64) -> io::Result<()> {
-        Ok(with(|disk| disk.file(self.0).map(|file| file.modified_ms = modified_ms))?)
+        Ok(with(|disk| disk.file(self.inode).map(|file| file.modified_ms = modified_ms))?)
     }
 
     fn drop_pages(&self, _: Option<Range<u64>>) -> io::Result<()> {
-        Ok(with(|disk| disk.file(self.0).map(File::drop_pages))?)
+        Ok(with(|disk| disk.file(self.inode).map(File::drop_pages))?)
     }
 
     fn stop_readahead(&self) {}
 
-    fn set_direct(&self, _: bool) -> io::Result<()> {
+    fn set_direct(&self, is_direct: bool) -> io::Result<()> {
+        self.is_direct.store(is_direct, Ordering::Relaxed);
         Ok(())
     }
 }
