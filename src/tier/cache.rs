@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 /// Read-ahead does not evict an entry for this long after its last use.
 const PROTECTION: Duration = Duration::from_secs(3);
 /// An entry counts as being read for this long after its last use, unless its reader has passed its end.
-pub(crate) const TURN: Duration = Duration::from_millis(500);
+pub(crate) const TURN: Duration = Duration::from_millis(250);
 /// The least that an entry counts, for the maps that hold it.
 const ENTRY_BYTES_MIN: u64 = 1 << 10;
 

@@ -76,7 +76,10 @@ impl RemoteLog {
             let open = self.objects.open(segment).await?;
             let (trailer, block) = (&open.trailer, open.trailer.block_of(from));
             let wanted = BLOCK_BYTES + max_bytes.min(READ_BYTES_MAX) as u64;
-            let end = (trailer.position_of(block) + wanted).min(segment.bytes);
+            // Only the first block may cross into another chunk. The fetch may not take all of the copy, and the next one
+            // must not need a chunk that this one has passed.
+            let chunk_end = trailer.position_of(block + 1).next_multiple_of(CHUNK_BYTES);
+            let end = (trailer.position_of(block) + wanted).min(chunk_end).min(segment.bytes);
             // The copy ends with a block, so that it holds only whole batches.
             let last = trailer.blocks.partition_point(|one| one.position <= end).max(block + 2) - 1;
             let range = trailer.position_of(block)..if end == segment.bytes { end } else { trailer.position_of(last) };
@@ -130,7 +133,7 @@ impl RemoteLog {
         open: &Arc<OpenSegment>,
         range: Range<u64>,
     ) -> Result<Bytes, TierError> {
-        let (mut bytes, urgency) = (Vec::new(), self.objects.urgency);
+        let mut bytes = Vec::new();
         let mut position = range.start;
         while position < range.end {
             let number = position / CHUNK_BYTES;
@@ -138,16 +141,12 @@ impl RemoteLog {
             let end = range.end.min(whole.end);
             bytes.reserve_exact((range.end - position) as usize);
             bytes.extend_from_slice(&chunk[(position - whole.start) as usize..(end - whole.start) as usize]);
-            if urgency == Urgency::Search || (end == whole.end && urgency != Urgency::CachedOnly) {
+            // The reader's turn ends here even if it misses the next chunk, and must download this one again. Otherwise
+            // the chunk would take room while its reader waits behind all others.
+            if end == whole.end || self.objects.urgency == Urgency::Search {
                 self.objects.release(&segment, number);
             }
             position = end;
-        }
-        if urgency == Urgency::CachedOnly {
-            // Only now, because a copy that misses a chunk is made again from its beginning.
-            let passed_end =
-                if range.end == segment.bytes { range.end.div_ceil(CHUNK_BYTES) } else { range.end / CHUNK_BYTES };
-            (range.start / CHUNK_BYTES..passed_end).for_each(|number| self.objects.release(&segment, number));
         }
         Ok(bytes.into())
     }

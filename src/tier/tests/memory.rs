@@ -52,6 +52,17 @@ async fn many_readers_get_every_batch_within_the_bound() {
 }
 
 #[tokio::test]
+async fn only_the_first_batch_of_a_read_crosses_into_another_chunk() {
+    let store = Store::in_memory();
+    let stored = upload(&store).await;
+    let log = RemoteLog { objects: objects(&store, 0), stored, offsets: Offset(0)..stored.end };
+    // Batch 13 begins in the first chunk and ends in the second.
+    for (from, count) in [(8, 3), (11, 2), (12, 1), (13, 3)] {
+        assert_eq!(batches(&log.read(Offset(from), 1 << 20).await.unwrap().bytes).count(), count, "from {from}");
+    }
+}
+
+#[tokio::test]
 async fn readers_take_turns_instead_of_evicting_each_others_chunks() {
     let cache = Cache::new(Store::in_memory(), 2 * CHUNK_BYTES);
     let partition = TopicPartition::new(TopicId::default(), 0);
