@@ -4,7 +4,8 @@ use super::{Alerts, DEADLINE, wait_for_verdict, wait_until_leading};
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::metrics::{get, scrape};
 use crate::support::powered::{PowerCutCluster, Under};
-use crate::support::{Cluster, leaders, wait_for};
+use crate::support::views::Views;
+use crate::support::{Cluster, HIGHWATER, leaders, wait_for};
 use powercut::Fault;
 use std::time::Duration;
 
@@ -142,10 +143,27 @@ fn a_broker_that_keeps_crashing_is_named_and_leads_only_after_it_has_stayed_up()
     alerts.wait_for("HighwaterNodeCrashing", false);
 }
 
-/// The append blocks the only thread that serves clients, and the canary with it.
+/// In page-cache mode the append blocks the only thread that serves clients, and the canary with it.
 #[test]
 fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
-    let mut powered = PowerCutCluster::new("frozen", 3);
+    hang_a_disk_under_load("page-cache", |cluster| {
+        wait_for_verdict(cluster, "critical", "Broker 2 runs, but serves no requests");
+    });
+}
+
+/// Synced appends stay in memory, so the broker goes on serving until one of them must reserve disk blocks.
+#[test]
+fn a_broker_whose_flushes_hang_under_load_loses_its_leaderships() {
+    hang_a_disk_under_load("sync", |cluster| {
+        wait_for("all views show trouble", DEADLINE, || {
+            Views::read(HIGHWATER, &cluster.admin(1)).agreed().is_some_and(|verdict| verdict != "healthy").then_some(())
+        });
+    });
+}
+
+fn hang_a_disk_under_load(durability: &'static str, check_verdict: impl Fn(&Cluster)) {
+    let mut powered = PowerCutCluster::new(&format!("frozen-{durability}"), 3);
+    powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_DURABILITY", durability));
     powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_DATA_THREADS", "1"));
     powered.start_all(Under::Shim);
     powered.create_topic("t", 6);
@@ -154,7 +172,7 @@ fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
     load.wait_acked_in(6, DEADLINE);
     powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions") }]);
     wait_until_leading(&powered.cluster, 2, 0);
-    wait_for_verdict(&powered.cluster, "critical", "Broker 2 runs, but serves no requests");
+    check_verdict(&powered.cluster);
     powered.set_faults(2, &[]);
     load.wait_acked_in(6, DEADLINE);
     load.finish();
