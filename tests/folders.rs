@@ -260,6 +260,40 @@ fn below_its_reserve_a_folder_refuses_records_and_serves_the_rest() {
 }
 
 #[test]
+fn a_folder_without_room_for_its_journal_keeps_the_node_from_serving_only_that_folder() {
+    let mut powered = start("folder-replay", 1, Under::Shim);
+    powered.create_topic("t", 2);
+    powered.cluster.wait_served("t");
+    assert_eq!((ask_move(&powered, 0, "a"), ask_move(&powered, 1, "b")), (Some(0), Some(0)));
+    move_to(&powered, &[0], "a");
+    move_to(&powered, &[1], "b");
+    let mut load = start_load(&powered, 2);
+    load.finish();
+    // These records are new, so a checkpoint has hardly taken them out of the journal.
+    powered.kill(1);
+    powered.cut(1, Policy::DropAll);
+    powered.forget(1);
+    // Take the reserved space away, as a file system does that copies on write. A record ends with one zero.
+    let log = on_disk(&powered, "t").into_iter().find(|path| path.to_string_lossy().contains("/a/partitions/t-0."));
+    let segment = log.expect("a log").join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap_or_default();
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 2));
+    fs::write(segment, bytes).expect("written");
+    powered.set_faults(1, &[Fault::Full { below: powered.data(1).join("a"), bytes: 0 }]);
+    powered.start(1, Under::Shim);
+    wait_ready(&powered);
+    wait_for("the other folder is served", DEADLINE, || listed(&powered, "b", false).filter(|found| *found == [1]));
+    assert!(powered.log(1).contains("no room for the records of the journal"));
+
+    powered.stop(1);
+    powered.start(1, Under::Shim);
+    wait_ready(&powered);
+    powered.set_faults(1, &[]);
+    powered.cluster.wait_served("t");
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 2));
+}
+
+#[test]
 fn deleted_topics_do_not_come_back_after_a_power_cut_or_an_absence() {
     let mut powered = start("folder-deleted", 3, Under::Shim);
     powered.create_topic("seen", 20);

@@ -51,7 +51,7 @@ pub fn run(log: Log, format: Format) -> anyhow::Result<()> {
     for segment in incomplete_segments(&paths) {
         output::note(&format!(
             "highwater: the newest records of {} are only in the journal; a running node writes them within a \
-             second, and one that has crashed does so when it starts",
+             second if its disk has room, and one that has crashed does so when it starts",
             segment.display()
         ));
     }

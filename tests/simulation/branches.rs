@@ -5,6 +5,7 @@ pub const ALL: &[(&str, &str)] = &[
     // The log and its disk.
     ("journal replayed", "restored records from the journal"),
     ("journal damaged", "the journal is damaged: its intact entries"),
+    ("replay postponed", "the disk has no room for the records of the journal"),
     ("first segment made by a replay", ""),
     ("direct write of a segment", ""),
     ("recovery cuts a log", "recovery cuts the log at offset"),

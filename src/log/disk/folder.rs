@@ -27,6 +27,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 use uuid::Uuid;
 
 mod canary;
@@ -89,6 +90,8 @@ struct Inner {
     strays: Mutex<Strays>,
     /// If an earlier run may have lost writes: the logs whose bytes this run has not yet compared with the disk.
     unrecovered: Mutex<BTreeSet<TopicPartition>>,
+    /// The time for the next try to replay the earlier run's journal; `None` once that is done. Locked during a replay.
+    replay_due: Mutex<Option<Instant>>,
     checkpointer: Mutex<Option<Checkpointer>>,
     _lock: disk::FolderLock,
 }
@@ -156,7 +159,6 @@ impl LogFolder {
                 ),
             }
         }
-        Self::replay_journal(&path, &names, &context, clean).map_err(failed)?;
         if !may_have_lost_writes {
             context.shared_sync.note_found(names.keys().copied().collect());
         }
@@ -173,10 +175,13 @@ impl LogFolder {
             open,
             strays,
             unrecovered,
+            replay_due: Mutex::new(Some(clock::now())),
             checkpointer: Mutex::default(),
             _lock: lock,
         };
-        Ok(LogFolder { inner: Arc::new(inner) })
+        let folder = LogFolder { inner: Arc::new(inner) };
+        folder.begin_replay()?;
+        Ok(folder)
     }
 
     /// The partition folders on disk.
@@ -242,6 +247,8 @@ impl LogFolder {
             Err(FolderError::Io { source, .. }) if tail::is_postponed(&source) => {}
             released => released?,
         }
+        // A replay must not lose a folder half way, nor skip one that a power cut may still bring back.
+        let _no_replay = Some(self.inner.replay_due.lock()).filter(|due| due.is_some());
         let held: Vec<_> = ids.iter().copied().filter(|id| self.holds(*id)).collect();
         if held.is_empty() {
             return Ok(());

@@ -1,4 +1,7 @@
 //! The life of a folder's journal: replayed when the folder opens, started with the broker, removed at a clean stop.
+//!
+//! A replay that finds the disk full is postponed, so that the node can serve its other disks and delete topics. No log
+//! opens until it is done. So nothing is staged, and the journal makes no new files in place of the old ones.
 
 use super::context::Context;
 use super::{LogFolder, PARTITIONS};
@@ -8,25 +11,56 @@ use crate::disk::journal::replay::Replay;
 use crate::error::FolderError;
 use crate::segment::tail;
 use highwater_ids::TopicPartition;
-use highwater_platform::disk;
-use std::collections::BTreeMap;
+use highwater_platform::{clock, disk};
 use std::io;
 use std::path::Path;
+use std::time::Duration;
+
+/// The pause between two tries of a replay. Each reads the whole journal, and thousands of logs may ask for one.
+const REPLAY_PAUSE: Duration = Duration::from_millis(250);
 
 impl LogFolder {
-    /// Replays the journal that an earlier run left in `path`. `names` are the folders of the logs.
-    pub(super) fn replay_journal(
-        path: &Path,
-        names: &BTreeMap<TopicPartition, String>,
-        context: &Context,
-        clean: bool,
-    ) -> io::Result<()> {
-        let logs = names.iter().map(|(id, name)| (*id, path.join(name))).collect();
-        // A folder that has failed keeps its journal, even if the node stops cleanly later.
-        let is_clean = clean && !context.may_have_lost_writes;
-        Replay::read(path)?.finish(&logs, is_clean, &context.shared_sync).inspect_err(|error| {
+    /// Replays the journal that an earlier run left, or postpones that if the disk is full.
+    pub(super) fn begin_replay(&self) -> Result<(), FolderError> {
+        match self.finish_replay() {
+            Err(FolderError::Io { source, .. }) if tail::is_postponed(&source) => {
+                logging::error!(
+                    folder = %self.path().display(),
+                    "the disk has no room for the records of the journal, so its replicas are not served yet; free \
+                     some space, or delete a topic"
+                );
+                Ok(())
+            }
+            replayed => replayed,
+        }
+    }
+
+    /// Succeeds once the segments have all records of the earlier run.
+    pub(crate) fn finish_replay(&self) -> Result<(), FolderError> {
+        let mut due = self.inner.replay_due.lock();
+        let replayed = match *due {
+            None => return Ok(()),
+            Some(_) if self.is_offline() => return Err(FolderError::Offline { path: self.inner.path.clone() }),
+            Some(time) if clock::now() < time => Err(io::ErrorKind::StorageFull.into()),
+            Some(_) => {
+                let replayed = self.replay();
+                *due = replayed.is_err().then(|| clock::now() + REPLAY_PAUSE);
+                replayed
+            }
+        };
+        replayed.map_err(|error| {
+            let source = if disk::is_full(&error) { tail::postpone_if_transient(error) } else { error };
+            FolderError::Io { path: self.inner.path.clone(), source }
+        })
+    }
+
+    fn replay(&self) -> io::Result<()> {
+        let (path, context) = (self.path(), &self.inner.context);
+        let logs = self.inner.names.lock().iter().map(|(id, name)| (*id, path.join(name))).collect();
+        // A folder that has failed keeps its journal, even if the node stops cleanly later. It is not `clean` then.
+        Replay::read(path)?.finish(&logs, self.inner.clean, &context.shared_sync).inspect_err(|error| {
             if !disk::is_transient(error) && !disk::is_open_failure(error) {
-                context.go_offline();
+                self.go_offline(error);
             }
         })
     }
@@ -54,6 +88,7 @@ impl LogFolder {
     /// Syncs the segments and removes the journal. Later flushes sync their segments.
     pub fn stop_journal(&self) -> Result<(), FolderError> {
         drop(self.inner.checkpointer.lock().take());
+        self.finish_replay()?;
         let Context { journal, shared_sync, .. } = &*self.inner.context;
         journal.sync_first_entries(|logs| shared_sync.is_for(logs));
         self.offline_if_failed(journal.remove_files())
@@ -61,6 +96,7 @@ impl LogFolder {
 
     /// Voids the entries of logs that are not open, before their folders are recovered or given up.
     pub(super) fn release_from_journal(&self, ids: &[TopicPartition]) -> Result<(), FolderError> {
+        self.finish_replay()?;
         self.offline_if_failed(self.inner.context.journal.release_all(ids))
     }
 

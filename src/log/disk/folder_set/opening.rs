@@ -109,6 +109,7 @@ impl FolderSet {
 
 /// Orders two copies of a replica: one with records beats an empty one, then a trusted one wins, then the longer one.
 fn rank(folder: &LogFolder, path: &Path) -> Result<(bool, bool, (Offset, u64)), FolderError> {
+    folder.finish_replay()?;
     let failed = |source| FolderError::Io { path: path.to_path_buf(), source };
     let mut end = (Offset::ZERO, 0);
     for entry in disk::list(path).map_err(failed)? {

@@ -10,6 +10,7 @@ use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
 use highwater_platform::disk::free_space::FreeSpace;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Returns a directory whose journal keeps two files open.
@@ -63,6 +64,37 @@ fn a_replay_makes_the_first_segment_again_even_after_a_crash_at_any_step() {
             break;
         }
     }
+}
+
+#[test]
+fn a_replay_on_a_full_disk_holds_up_only_the_logs_and_goes_on_once_there_is_room() {
+    let (data, folder) = new_folder();
+    for partition in 0..2 {
+        let mut log = open(&folder, partition);
+        journal(&mut log);
+        cut_power(log);
+    }
+    drop(folder);
+    let id = |partition| TopicPartition::new(TopicId::default(), partition);
+    let full = arm(data.path(), Fault::full_after(0));
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    assert!(folder.stop_journal().is_err(), "the stop is not clean");
+    drop(folder);
+
+    let folder = LogFolder::open(data.path(), false).unwrap();
+    for partition in [0, 2] {
+        assert!(folder.log(id(partition), "t", config()).is_err_and(|error| error.is_transient()));
+    }
+    assert!(folder.new_canary_log(config()).is_err() && folder.keep_as_stray(id(0), 0).is_err());
+    folder.delete(id(1)).unwrap();
+    assert!(!folder.is_offline());
+    drop(full);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while folder.finish_replay().is_err() {
+        assert!(Instant::now() < deadline, "the replay is tried again");
+        std::thread::yield_now();
+    }
+    assert_eq!([0, 1].map(|partition| open(&folder, partition).log_end().0), [1, 0]);
 }
 
 #[test]
