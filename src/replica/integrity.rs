@@ -6,7 +6,7 @@ use super::partition::{IntegrityEvent, Partition};
 use super::registry::PartitionRegistry;
 use highwater_ids::*;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
-use highwater_metadata::command::DamageReport;
+use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
 use highwater_platform::{clock, random, threads};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -170,13 +170,13 @@ pub(super) async fn report_failed_opens(registry: Arc<PartitionRegistry>, report
         let intent = Intent::ReportDamage { broker, epoch, reports: part.to_vec() };
         match registry.controller.submit(intent, ANSWER_TIMEOUT).await {
             Ok(IntentAnswer::Results(results)) => {
-                let mut refused =
-                    part.iter().zip(&results).filter_map(|(report, result)| Some((report, result.as_ref().err()?)));
-                if let Some((report, error)) = refused.next() {
+                let is_last = Err(MetadataError::NoOtherReplica(broker).into());
+                let mut refused = part.iter().zip(&results).filter(|(_, result)| **result == is_last);
+                if let Some((report, _)) = refused.next() {
                     logging::error!(
-                        partition = %report.partition, %error, others = refused.count(),
-                        "its log cannot be opened, and no other replica can take over yet; start the brokers of the \
-                         other replicas"
+                        partition = %report.partition, others = refused.count(),
+                        "its log cannot be opened, and no other replica can take over yet; remove the cause that an \
+                         earlier line names, or start the brokers of other replicas"
                     );
                 }
             }
@@ -237,7 +237,6 @@ mod tests {
     use crate::error::PartitionError;
     use crate::testing::{Replica, batch, flip, image, three};
     use highwater_config::topic::Durability;
-    use highwater_metadata::command::MetadataError;
     use highwater_metadata::intent::{IntentError, SubmitFuture};
     use parking_lot::Mutex;
 
