@@ -78,7 +78,7 @@ pub enum MirrorRefusal {
 /// Why a follower could not use the leader's answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FollowError {
-    #[error("this replica no longer follows the leader of that epoch")]
+    #[error("this replica has changed its leader or its log since the fetch began")]
     Superseded,
     /// The leader was deposed while it read. The batch is another leader's, and does not show where the logs diverge.
     #[error("a batch of epoch {given} came from the leader of epoch {followed}")]

@@ -157,6 +157,8 @@ pub(super) struct Position {
 /// One partition's part of a Fetch answer.
 #[derive(Clone, Debug)]
 pub(super) struct Fetched {
+    /// Where the fetch began.
+    pub asked: Offset,
     pub records: Bytes,
     pub compaction: LeaderCompaction,
     pub high_watermark: Offset,

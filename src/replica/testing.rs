@@ -222,6 +222,7 @@ impl Replica {
             None => self.partition.on_fetched(
                 epoch,
                 Fetched {
+                    asked: position.offset,
                     compaction: outcome.leader_compaction(),
                     records: outcome.chunk.bytes,
                     high_watermark: outcome.high_watermark,

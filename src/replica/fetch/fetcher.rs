@@ -404,7 +404,7 @@ impl Fetcher {
 
     fn take_partition(&mut self, session: &mut FetchSession, id: TopicPartition, data: PartitionData) {
         self.count_against_limit(id, data.records.as_ref().map_or(0, Bytes::len));
-        let Some(followed) = self.followed.get_mut(&id) else { return };
+        let (Some(followed), Some(position)) = (self.followed.get_mut(&id), session.get(id)) else { return };
         let (partition, epoch) = (&followed.partition, followed.epoch);
         let compaction = LeaderCompaction::of(&data);
         let outcome = match ResponseError::try_from_code(data.error_code) {
@@ -418,6 +418,7 @@ impl Fetcher {
             None => partition.on_fetched(
                 epoch,
                 Fetched {
+                    asked: position.offset,
                     compaction,
                     records: data.records.unwrap_or_default(),
                     high_watermark: Offset(data.high_watermark),

@@ -99,7 +99,7 @@ impl World {
             self.parked.push(ParkedFetch { at, watcher, request, follower, high_watermark: known });
             return vec!["waits".into()];
         }
-        said.extend(take(&partition, epoch, answer));
+        said.extend(take(&partition, epoch, request.offset, answer));
         said
     }
 
@@ -116,7 +116,7 @@ impl World {
                 None => said.push(format!("the waiting consumer gets {}", consumed(&answer))),
                 Some(_) if !is_news(&answer, parked.high_watermark) => return true,
                 Some((broker, partition)) => {
-                    let lines = take(partition, parked.request.current_leader_epoch, answer);
+                    let lines = take(partition, parked.request.current_leader_epoch, parked.request.offset, answer);
                     said.extend(lines.into_iter().map(|line| format!("the waiting fetch of {broker}: {line}")));
                 }
             }
@@ -174,7 +174,7 @@ fn is_news(answer: &Answer, known: Offset) -> bool {
 }
 
 /// Applies the answer to a follower's fetch in `epoch`.
-fn take(partition: &Partition, epoch: LeaderEpoch, answer: Answer) -> Vec<String> {
+fn take(partition: &Partition, epoch: LeaderEpoch, asked: Offset, answer: Answer) -> Vec<String> {
     if partition.role_snapshot() == RoleSnapshot::Stopped {
         return vec!["comes too late".into()];
     }
@@ -189,6 +189,7 @@ fn take(partition: &Partition, epoch: LeaderEpoch, answer: Answer) -> Vec<String
             None => {
                 let brought = outcome.chunk.bytes.clone();
                 let fetched = Fetched {
+                    asked,
                     compaction: outcome.leader_compaction(),
                     records: outcome.chunk.bytes,
                     high_watermark: outcome.high_watermark,

@@ -44,7 +44,6 @@ impl Partition {
             // The fetch acks everything below its offset. That must be on the disk, repaired records included.
             let is_durable = log.durable_end() >= offset && !log.has_unsynced_patches();
             let CompactionState { clean_end, deletions_end, .. } = log.compaction();
-            state.fetch_offset = offset;
             Some(Position {
                 leader_epoch: epoch,
                 offset,
@@ -80,7 +79,7 @@ impl Partition {
         let batches = if fetched.records.is_empty() { None } else { Some(ValidBatches::from_leader(fetched.records)?) };
         let now_ms = clock::wall_ms();
         self.update(|state, actions| {
-            let asked = state.fetch_offset;
+            let asked = fetched.asked;
             if state.is_filling(epoch) {
                 let gaps_end = fetched.compaction.gaps_end;
                 let filled = state.repair(self, actions, |repair| repair.fill(batches.as_ref(), asked, gaps_end));
@@ -101,6 +100,10 @@ impl Partition {
             if let Some(batches) = batches
                 && let Some(first) = batches.batches.first()
             {
+                if asked != before {
+                    // The log has changed since the fetch began, for instance by the partition's former fetcher.
+                    return Err(FollowError::Superseded);
+                }
                 let base = first.header.base_offset;
                 let is_empty = start_before == before;
                 if is_empty && base < before {
@@ -110,10 +113,6 @@ impl Partition {
                     state.watermarks.fit(log);
                 }
                 let end = log.log_end();
-                if base > end && asked != before {
-                    // This answers an earlier fetch, so the records in between may exist.
-                    return Err(AppendError::NotContiguous { given: base, end }.into());
-                }
                 log.expect_compacted(&batches, &fetched.compaction)?;
                 log.set_write_path(state.flushing.write_path_of_follower());
                 log.append_as_follower(&batches, now_ms)?;

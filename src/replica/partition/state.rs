@@ -47,8 +47,6 @@ pub(crate) struct PartitionState {
     pub(super) mirror: Option<Box<MirrorRules>>,
     /// Whether the records that the leader sent last were refused as damaged.
     pub(super) refused: bool,
-    /// Where this follower's last fetch begins.
-    pub(super) fetch_offset: Offset,
     gauge_flags: GaugeFlags,
 }
 
@@ -64,7 +62,6 @@ impl PartitionState {
             tier: TierState::configured(None, config),
             mirror: None,
             refused: false,
-            fetch_offset: Offset::ZERO,
             gauge_flags: GaugeFlags::default(),
         }
     }

@@ -80,6 +80,7 @@ async fn a_follower_takes_nothing_of_a_newer_epoch_than_it_follows() {
     let records = two.partition.read(&request).unwrap().chunk.bytes;
     assert!(!records.is_empty());
     let fetched = crate::request::Fetched {
+        asked: Offset(0),
         records,
         compaction: Default::default(),
         high_watermark: Offset(0),
@@ -154,12 +155,24 @@ async fn a_follower_copies_a_compacted_log_but_takes_no_gap_from_a_late_answer()
     // The leader's second batch answers a fetch from offset 3. This log has been emptied since.
     let (high_watermark, log_start) = (Offset(0), Offset(0));
     let records = all.bytes.slice(batches.batches[1].position..);
-    two.partition.lock_state().fetch_offset = Offset(3);
     let compaction = LeaderCompaction { gaps_end: all.gaps_end, ..LeaderCompaction::default() };
-    let late = Fetched { records, compaction, high_watermark, log_start };
+    let late = Fetched { asked: Offset(3), records, compaction, high_watermark, log_start };
     let refused = two.partition.on_fetched(LeaderEpoch(0), late);
-    assert!(matches!(refused, Err(FollowError::Append(AppendError::NotContiguous { .. }))), "{refused:?}");
+    assert!(matches!(refused, Err(FollowError::Superseded)), "{refused:?}");
     assert_eq!(two.end(), 0);
     two.catch_up(&one).await;
     assert_eq!((two.end(), one.end()), (6, 6));
+}
+
+/// A partition has two fetchers for a moment when its durability changes.
+#[tokio::test]
+async fn records_that_another_fetcher_has_appended_cast_no_suspicion_on_the_leader() {
+    let [one, two, _] = three(Durability::PageCache);
+    one.partition.append(&batch(&["a"]), 1).unwrap();
+    let records = one.partition.read(&first_fetch(2, 102, 0)).unwrap().chunk.bytes;
+    two.catch_up(&one).await;
+    let (asked, high_watermark, log_start) = (Offset(0), Offset(0), Offset(0));
+    let late = Fetched { asked, records, compaction: Default::default(), high_watermark, log_start };
+    assert!(two.partition.on_fetched(LeaderEpoch(0), late).is_err());
+    assert_eq!((two.end(), two.partition.position(LeaderEpoch(0)).unwrap().refused), (1, false));
 }

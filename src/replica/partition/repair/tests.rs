@@ -89,6 +89,7 @@ async fn an_answer_without_records_cuts_nothing() {
     assert_eq!((position.offset, position.fills), (Offset(1), true));
     // A new leader may know a lower high watermark than was acked, and it may be throttled.
     let nothing = Fetched {
+        asked: Offset(0),
         records: Bytes::new(),
         compaction: Default::default(),
         high_watermark: Offset(0),
