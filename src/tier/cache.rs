@@ -23,6 +23,10 @@ use std::time::{Duration, Instant};
 const PROTECTION: Duration = Duration::from_secs(3);
 /// An entry counts as being read for this long after its last use, unless its reader has passed its end.
 pub(crate) const TURN: Duration = Duration::from_millis(250);
+/// A turn ends this long after the download at the latest, so that slow readers cannot keep fast ones waiting.
+const TURN_MAX: Duration = Duration::from_millis(400);
+/// A value of at most this size waits for no turn, and its own has no longest time. Uploads need such lists too.
+pub(crate) const LIST_BYTES_MAX: u64 = 256 << 10;
 /// The least that an entry counts, for the maps that hold it.
 const ENTRY_BYTES_MIN: u64 = 1 << 10;
 
@@ -44,7 +48,7 @@ pub(crate) type SharedDownload = Shared<BoxFuture<'static, Result<Value, TierErr
 pub(crate) enum Claim {
     /// Entries that are no longer protected, and only if no reader waits for room.
     ReadAhead,
-    /// Entries that are not being read.
+    /// Entries that are not being read, or whose turn is over.
     Needed,
     /// Any entry that no reader holds.
     Overdue,
@@ -78,6 +82,7 @@ struct Entries {
 struct Entry {
     value: Value,
     bytes: u64,
+    loaded_at: Instant,
     protected_until: Instant,
 }
 
@@ -110,13 +115,10 @@ impl Cache {
         if let Some(loading) = entries.loading.get(&key) {
             return Lookup::Loading(loading.clone());
         }
-        let protected_after = match claim {
-            Claim::ReadAhead if entries.crowded_at.is_some_and(|at| now < at + TURN) => return Lookup::NoRoom,
-            Claim::ReadAhead => Some(now),
-            Claim::Needed => Some(now + PROTECTION - TURN),
-            Claim::Overdue => None,
-        };
-        if !entries.evict_to(self.bytes_max - reserved, protected_after) {
+        if claim == Claim::ReadAhead && entries.crowded_at.is_some_and(|at| now < at + TURN) {
+            return Lookup::NoRoom;
+        }
+        if !entries.evict_to(self.bytes_max - reserved, claim) {
             if claim != Claim::ReadAhead {
                 entries.crowded_at = Some(now);
             }
@@ -131,7 +133,7 @@ impl Cache {
             entries.bytes -= reserved;
             outcome.map(|(value, bytes)| {
                 entries.insert(key, value.clone(), cache.charge(bytes));
-                entries.evict_to(cache.bytes_max, None);
+                entries.evict_to(cache.bytes_max, Claim::Overdue);
                 value
             })
         });
@@ -144,7 +146,7 @@ impl Cache {
     /// Keeps a value that this broker has just uploaded, if there is room.
     pub(crate) fn insert(&self, key: Key, value: Value, bytes: u64) {
         let (mut entries, bytes) = (self.entries.lock(), self.charge(bytes));
-        if entries.evict_to(self.bytes_max - bytes, None) {
+        if entries.evict_to(self.bytes_max - bytes, Claim::Overdue) {
             entries.insert(key, value, bytes);
         }
     }
@@ -172,6 +174,11 @@ impl Entry {
     fn is_unused(&self) -> bool {
         Arc::strong_count(&self.value) == 1
     }
+
+    fn has_turn(&self, now: Instant) -> bool {
+        let is_read = self.protected_until > now + PROTECTION - TURN;
+        is_read && (self.bytes <= LIST_BYTES_MAX || now < self.loaded_at + TURN_MAX)
+    }
 }
 
 impl Entries {
@@ -185,8 +192,9 @@ impl Entries {
 
     fn insert(&mut self, key: Key, value: Value, bytes: u64) {
         self.remove(key);
-        let protected_until = clock::now() + PROTECTION;
-        self.ready.insert(key, Entry { value, bytes, protected_until });
+        let loaded_at = clock::now();
+        let protected_until = loaded_at + PROTECTION;
+        self.ready.insert(key, Entry { value, bytes, loaded_at, protected_until });
         self.order.insert((protected_until, key));
         self.bytes += bytes;
     }
@@ -199,14 +207,15 @@ impl Entries {
     }
 
     /// Evicts unused entries until at most `bytes` are taken. Evicts nothing, and returns false, if that is not
-    /// possible. Entries that are still protected after the given time stay.
-    fn evict_to(&mut self, bytes: u64, protected_after: Option<Instant>) -> bool {
-        let (mut left, mut evicted) = (self.bytes, Vec::new());
+    /// possible for this claim.
+    fn evict_to(&mut self, bytes: u64, claim: Claim) -> bool {
+        let (mut left, mut evicted, now) = (self.bytes, Vec::new(), clock::now());
         for (until, key) in &self.order {
-            if left <= bytes || protected_after.is_some_and(|time| *until > time) {
+            if left <= bytes || (claim == Claim::ReadAhead && *until > now) {
                 break;
             }
-            if let Some(entry) = self.ready.get(key).filter(|entry| entry.is_unused()) {
+            let may_go = |entry: &&Entry| entry.is_unused() && (claim != Claim::Needed || !entry.has_turn(now));
+            if let Some(entry) = self.ready.get(key).filter(may_go) {
                 left -= entry.bytes;
                 evicted.push(*key);
             }

@@ -146,11 +146,9 @@ impl RemoteFetches {
         let (fetches, store) = (self.clone(), log.objects.remote.bucket.store().clone());
         store.spawn(async move {
             let bytes = bytes.min(READ_BYTES_MAX);
-            let mut memory = None;
-            let read = async {
-                memory = fetches.memory.acquire_many((bytes + EXTRA_BYTES) as u32).await.ok();
-                log.read(position.1, bytes).await
-            };
+            // The wait for other readers is no fault of the store, and a read that gave up would lose its place.
+            let mut memory = fetches.memory.acquire_many((bytes + EXTRA_BYTES) as u32).await.ok();
+            let read = log.read(position.1, bytes);
             let result = tokio::time::timeout(READ_TIMEOUT, read).await.unwrap_or(Err(TierError::TimedOut));
             if let Err(error) = &result {
                 drop(memory.take());

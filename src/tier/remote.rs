@@ -3,7 +3,7 @@
 
 use super::attempt::Attempt;
 use super::bucket::Bucket;
-use super::cache::{Cache, Claim, Download, Key, Lookup, Value};
+use super::cache::{Cache, Claim, Download, Key, LIST_BYTES_MAX, Lookup, Value};
 use super::counts::TierCounts;
 use super::error::TierError;
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
@@ -22,8 +22,6 @@ use std::time::Duration;
 
 /// The memory that a manifest or a state takes during its download. Its size is known only afterwards.
 const UNKNOWN_BYTES: u64 = 128 << 10;
-/// A value of at most this size waits for no turn. Uploads need such lists too.
-const LIST_BYTES_MAX: u64 = 256 << 10;
 /// The pause of a reader that finds all memory in use.
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
 /// After this many pauses a reader no longer waits for its turn, so that others cannot keep it out.

@@ -83,6 +83,23 @@ async fn readers_take_turns_instead_of_evicting_each_others_chunks() {
 }
 
 #[tokio::test]
+async fn the_turn_of_a_slow_reader_ends_although_it_goes_on_reading() {
+    let cache = Cache::new(Store::in_memory(), 2 * CHUNK_BYTES);
+    let partition = TopicPartition::new(TopicId::default(), 0);
+    let key = |chunk| Key { partition, object: ObjectId::default(), chunk: Some(chunk) };
+    (0..2).for_each(|chunk| cache.insert(key(chunk), Arc::new(()), CHUNK_BYTES));
+    let deadline = clock::now() + 40 * TURN;
+    loop {
+        (0..2).for_each(|chunk| drop(cache.find(key(chunk))));
+        if let Lookup::Loading(_) = cache.find_or_load(key(2), CHUNK_BYTES, Claim::Needed, || Box::pin(pending())) {
+            break;
+        }
+        assert!(clock::now() < deadline, "the third reader gets no turn");
+        tokio::time::sleep(TURN / 10).await;
+    }
+}
+
+#[tokio::test]
 async fn a_flipped_bit_spoils_only_its_chunk() {
     let store = Store::in_memory();
     let stored = upload(&store).await;
