@@ -1,5 +1,6 @@
 //! Runs a node on file systems that containers often have.
 
+use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::{have, wait_for};
 use std::fs;
@@ -24,6 +25,21 @@ fn a_node_on_tmpfs_warns_that_its_syncs_do_nothing() {
     wait_for_warning(&powered, "tmpfs");
 }
 
+/// Such a file system has no direct writes either.
+#[test]
+fn a_file_system_that_reports_no_size_takes_records() {
+    if !have("unshare", &["-rm", "true"]) {
+        return;
+    }
+    let mut powered = PowerCutCluster::new("no-size", 1);
+    powered.start_on_mount(1, "ramfs", "mode=700");
+    powered.create_topic("t", 1);
+    let mut load = Load::start(&powered.cluster.bootstrap(), "t", 1);
+    load.wait_acked(100, DEADLINE);
+    load.finish();
+    assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 1));
+}
+
 /// The data of a container's image lies in the lower layer, whose directories cannot be renamed.
 #[test]
 fn a_node_on_a_volatile_overlay_deletes_logs_of_the_lower_layer_and_warns() {
@@ -33,7 +49,7 @@ fn a_node_on_a_volatile_overlay_deletes_logs_of_the_lower_layer_and_warns() {
     let mut powered = PowerCutCluster::new("overlay", 1);
     powered.start(1, Under::Nothing);
     powered.create_topic("gone", 2);
-    let mut load = crate::support::load::Load::start(&powered.cluster.bootstrap(), "gone", 2);
+    let mut load = Load::start(&powered.cluster.bootstrap(), "gone", 2);
     load.wait_acked_in(2, DEADLINE);
     load.finish();
     powered.stop(1);

@@ -241,7 +241,12 @@ fn temporary(path: &Path) -> PathBuf {
 
 /// Bytes that this process may still write to the file system of `path`.
 pub fn free_space(path: &Path) -> io::Result<u64> {
-    Ok(system().space(path)?.free_bytes)
+    let space = system().space(path)?;
+    if space.total_bytes == 0 {
+        // ramfs and some FUSE file systems report no blocks at all. They are not full.
+        return Err(io::Error::new(io::ErrorKind::Unsupported, "the file system does not report its size"));
+    }
+    Ok(space.free_bytes)
 }
 
 /// The size in bytes of the file system of `path`.
