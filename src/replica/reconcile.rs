@@ -401,7 +401,8 @@ impl Reconciler {
         if !self.registry.node.is_caught_up(&self.image) {
             return;
         }
-        if !self.strays_set_aside {
+        // A stray keeps its records, so it waits for those of the journal.
+        if !self.strays_set_aside && !self.registry.folders.online().any(|folder| folder.is_replay_postponed()) {
             self.strays_set_aside = true;
             self.registry.previous_high_watermarks.lock().retain(|id, _| self.is_assigned(*id));
             let (node, folder) = (&self.registry.node, self.registry.folders.clone());

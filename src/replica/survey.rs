@@ -32,8 +32,12 @@ pub enum LogUse {
     Served,
 }
 
-/// Returns `None` while the logs are still being opened. Blocks the thread.
+/// Returns `None` while the logs are still being opened, or wait for room on their disk. Blocks the thread.
 pub(crate) fn take(registry: &PartitionRegistry, image: &Image, usage: &mut LogUse) -> Option<Arc<SurveyedLogs>> {
+    // Such logs cannot be opened yet, but they are not lost.
+    if registry.folders.online().any(|folder| folder.finish_replay().is_err()) {
+        return None;
+    }
     match usage {
         LogUse::Untouched => {
             let (logs, are_closed) = read_closed(registry, image);

@@ -90,8 +90,9 @@ struct Inner {
     strays: Mutex<Strays>,
     /// If an earlier run may have lost writes: the logs whose bytes this run has not yet compared with the disk.
     unrecovered: Mutex<BTreeSet<TopicPartition>>,
-    /// The time for the next try to replay the earlier run's journal; `None` once that is done. Locked during a replay.
-    replay_due: Mutex<Option<Instant>>,
+    is_replay_postponed: AtomicBool,
+    /// The time for the next try of a postponed replay. Locked during that try.
+    replay_due: Mutex<Instant>,
     checkpointer: Mutex<Option<Checkpointer>>,
     _lock: disk::FolderLock,
 }
@@ -175,7 +176,8 @@ impl LogFolder {
             open,
             strays,
             unrecovered,
-            replay_due: Mutex::new(Some(clock::now())),
+            is_replay_postponed: AtomicBool::new(false),
+            replay_due: Mutex::new(clock::now()),
             checkpointer: Mutex::default(),
             _lock: lock,
         };
@@ -248,7 +250,7 @@ impl LogFolder {
             released => released?,
         }
         // A replay must not lose a folder half way, nor skip one that a power cut may still bring back.
-        let _no_replay = Some(self.inner.replay_due.lock()).filter(|due| due.is_some());
+        let _no_replay = self.is_replay_postponed().then(|| self.inner.replay_due.lock());
         let held: Vec<_> = ids.iter().copied().filter(|id| self.holds(*id)).collect();
         if held.is_empty() {
             return Ok(());

@@ -1,9 +1,10 @@
 //! One node with a real quorum of one and real logs, from the metadata command to the acked record.
 
 use super::*;
-use crate::config::ReplicaConfig;
+use crate::config::{ReplicaConfig, log_config};
 use crate::error::PartitionError;
-use crate::testing::{answer, batch, flip};
+use crate::testing::{answer, batch, flip, topic_config};
+use highwater_config::topic::Durability;
 use highwater_log::disk::folder_set::opening::FolderSetConfig;
 use highwater_metadata::command::*;
 use highwater_metadata::intent::{Intent, IntentAnswer, SubmitFuture};
@@ -348,6 +349,34 @@ async fn a_log_that_could_not_be_opened_on_a_full_disk_is_hosted_once_there_is_r
     assert!(again.local_partitions.close(), "all logs are open and close cleanly");
     again.quorum.shutdown().await;
     drop(again.folder);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovery_waits_for_logs_whose_journal_has_no_room_instead_of_calling_them_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let quorum = quorum(folder.path()).await;
+    let epoch = register(&quorum).await;
+    propose(&quorum, Command::UnfenceBroker { broker: BrokerId(1), epoch }).await;
+    let t = topic("t", 1);
+    propose(&quorum, Command::CreateTopics { topics: vec![t.clone()] }).await;
+    let (id, config) = (TopicPartition::new(t.id, 0), FolderSetConfig::of_data_dir(folder.path(), false));
+    let logs = FolderSet::open(&config).unwrap();
+    logs.online().for_each(|folder| folder.start_journal().unwrap());
+    let mut log = logs.log(id, "t", log_config(&topic_config(Durability::Sync))).unwrap();
+    log.allow_journaled_first_flush();
+    log.append_as_leader(&batch(&["x"]), LeaderEpoch(0), 0).unwrap();
+    until("the journal has the record", || log.begin_journaled_flush().is_some_and(|task| task.sync().is_ok())).await;
+    drop((log, logs));
+
+    let armed = faults::arm(&folder.path().join("partitions"), Fault::full_after(0));
+    let logs = FolderSet::open(&config).unwrap();
+    let local_partitions = hosted_over(logs.clone(), folder.path(), &quorum, ReplicaConfig::default(), Arc::default());
+    let survey = || local_partitions.survey((*quorum.image()).clone());
+    assert!(survey().await.is_none());
+    drop(armed);
+    until("the journal is replayed", || logs.online().all(|folder| folder.finish_replay().is_ok())).await;
+    assert_eq!(survey().await.unwrap()[&id].map(|ends| ends.end), Some(Offset(1)));
+    quorum.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,6 +14,7 @@ use highwater_ids::TopicPartition;
 use highwater_platform::{clock, disk};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The pause between two tries of a replay. Each reads the whole journal, and thousands of logs may ask for one.
@@ -22,8 +23,9 @@ const REPLAY_PAUSE: Duration = Duration::from_millis(250);
 impl LogFolder {
     /// Replays the journal that an earlier run left, or postpones that if the disk is full.
     pub(super) fn begin_replay(&self) -> Result<(), FolderError> {
-        match self.finish_replay() {
-            Err(FolderError::Io { source, .. }) if tail::is_postponed(&source) => {
+        match self.replay() {
+            Err(error) if disk::is_full(&error) => {
+                self.inner.is_replay_postponed.store(true, Ordering::Release);
                 logging::error!(
                     folder = %self.path().display(),
                     "the disk has no room for the records of the journal, so its replicas are not served yet; free \
@@ -31,23 +33,29 @@ impl LogFolder {
                 );
                 Ok(())
             }
-            replayed => replayed,
+            replayed => replayed.map_err(|source| FolderError::Io { path: self.inner.path.clone(), source }),
         }
     }
 
+    /// Whether the segments still lack records of the earlier run. Never waits for the disk.
+    pub fn is_replay_postponed(&self) -> bool {
+        self.inner.is_replay_postponed.load(Ordering::Acquire)
+    }
+
     /// Succeeds once the segments have all records of the earlier run.
-    pub(crate) fn finish_replay(&self) -> Result<(), FolderError> {
+    pub fn finish_replay(&self) -> Result<(), FolderError> {
         let mut due = self.inner.replay_due.lock();
-        let replayed = match *due {
-            None => return Ok(()),
-            Some(_) if self.is_offline() => return Err(FolderError::Offline { path: self.inner.path.clone() }),
-            Some(time) if clock::now() < time => Err(io::ErrorKind::StorageFull.into()),
-            Some(_) => {
-                let replayed = self.replay();
-                *due = replayed.is_err().then(|| clock::now() + REPLAY_PAUSE);
-                replayed
-            }
-        };
+        if !self.is_replay_postponed() {
+            return Ok(());
+        } else if self.is_offline() {
+            return Err(FolderError::Offline { path: self.inner.path.clone() });
+        }
+        let mut replayed = Err(io::ErrorKind::StorageFull.into());
+        if clock::now() >= *due {
+            replayed = self.replay();
+            self.inner.is_replay_postponed.store(replayed.is_err(), Ordering::Release);
+            *due = clock::now() + REPLAY_PAUSE;
+        }
         replayed.map_err(|error| {
             let source = if disk::is_full(&error) { tail::postpone_if_transient(error) } else { error };
             FolderError::Io { path: self.inner.path.clone(), source }
@@ -57,8 +65,11 @@ impl LogFolder {
     fn replay(&self) -> io::Result<()> {
         let (path, context) = (self.path(), &self.inner.context);
         let logs = self.inner.names.lock().iter().map(|(id, name)| (*id, path.join(name))).collect();
+        // An earlier try may have removed a file of the journal without a sync.
+        let synced = if self.is_replay_postponed() { disk::sync_dir(path) } else { Ok(()) };
+        let replay = synced.and_then(|()| Replay::read(path));
         // A folder that has failed keeps its journal, even if the node stops cleanly later. It is not `clean` then.
-        Replay::read(path)?.finish(&logs, self.inner.clean, &context.shared_sync).inspect_err(|error| {
+        replay.and_then(|it| it.finish(&logs, self.inner.clean, &context.shared_sync)).inspect_err(|error| {
             if !disk::is_transient(error) && !disk::is_open_failure(error) {
                 self.go_offline(error);
             }
