@@ -391,6 +391,7 @@ impl Reconciler {
         // An offline folder is recovered at the next start in any case, so it does not spoil a clean stop of the others.
         let offline = self.failed.ids().filter(|id| self.registry.folders.is_replica_offline(*id)).count();
         self.registry.failed_opens.store(self.failed.len() - offline, Ordering::Relaxed);
+        *self.registry.retried_opens.lock() = self.failed.retried().collect();
     }
 
     async fn update_readiness(&mut self) {

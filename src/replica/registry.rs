@@ -9,7 +9,7 @@ use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::quorum::Quorum;
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use tokio::sync::{Notify, watch};
@@ -44,6 +44,8 @@ pub(super) struct PartitionRegistry {
     pub previous_high_watermarks: Mutex<BTreeMap<TopicPartition, Offset>>,
     /// How many logs could not be opened. While there are any, the node cannot stop cleanly.
     pub failed_opens: AtomicUsize,
+    /// Those of them that are tried again, because their error passes.
+    pub retried_opens: Mutex<BTreeSet<TopicPartition>>,
     /// How many logs wait to be opened, or are being opened.
     pub opening: AtomicUsize,
     /// Held while the high watermarks are stored, because a stop may overtake the periodic checkpoint.
@@ -84,6 +86,7 @@ impl PartitionRegistry {
             followed: watch::Sender::new(RaftIndex(0)),
             previous_high_watermarks: Mutex::default(),
             failed_opens: AtomicUsize::new(0),
+            retried_opens: Mutex::default(),
             opening: AtomicUsize::new(0),
             storing: Mutex::default(),
             shards: Default::default(),

@@ -26,35 +26,38 @@ pub type SurveyedLogs = BTreeMap<TopicPartition, Option<LogEnds>>;
 pub enum LogUse {
     #[default]
     Untouched,
-    /// The logs have not changed since. `are_closed` says that each was recovered, synced and closed.
-    Surveyed { logs: Arc<SurveyedLogs>, are_closed: bool },
+    /// The logs have not changed since. `are_closed` says that each was recovered, synced and closed. There is no
+    /// result if a passing error kept a log closed.
+    Surveyed { logs: Option<Arc<SurveyedLogs>>, are_closed: bool },
     /// The partitions follow the image.
     Served,
 }
 
-/// Returns `None` while the logs are still being opened, or wait for room on their disk. Blocks the thread.
+/// Returns `None` while logs are still being opened, or wait for room on their disk or for open files. Such logs are
+/// not lost. Blocks the thread.
 pub(crate) fn take(registry: &PartitionRegistry, image: &Image, usage: &mut LogUse) -> Option<Arc<SurveyedLogs>> {
-    // Such logs cannot be opened yet, but they are not lost.
     if registry.folders.online().any(|folder| folder.finish_replay().is_err()) {
         return None;
     }
     match usage {
-        LogUse::Untouched => {
+        LogUse::Untouched | LogUse::Surveyed { logs: None, .. } => {
             let (logs, are_closed) = read_closed(registry, image);
-            let logs = Arc::new(logs);
+            let logs = logs.map(Arc::new);
             *usage = LogUse::Surveyed { logs: logs.clone(), are_closed };
-            Some(logs)
+            logs
         }
-        LogUse::Surveyed { logs, .. } => Some(logs.clone()),
+        LogUse::Surveyed { logs, .. } => logs.clone(),
         LogUse::Served if *registry.followed.borrow() == RaftIndex(0) => None,
         LogUse::Served => {
+            let retried = registry.retried_opens.lock().clone();
             let made = image.partitions_on(registry.node.broker).filter(|id| registry.folders.number_of(*id).is_some());
-            Some(Arc::new(made.map(|id| (id, registry.get(id).and_then(|partition| partition.log_ends()))).collect()))
+            let ends = |id| registry.get(id).and_then(|partition| partition.log_ends());
+            made.map(|id| (!retried.contains(&id)).then(|| (id, ends(id)))).collect::<Option<_>>().map(Arc::new)
         }
     }
 }
 
-fn read_closed(registry: &PartitionRegistry, image: &Image) -> (SurveyedLogs, bool) {
+fn read_closed(registry: &PartitionRegistry, image: &Image) -> (Option<SurveyedLogs>, bool) {
     let (me, folders) = (registry.node.broker, &registry.folders);
     let suspect = BTreeSet::from_iter(folders.find_lost(image.partitions_on(me)));
     let high_watermarks = folders.load_high_watermarks().unwrap_or_default();
@@ -66,13 +69,23 @@ fn read_closed(registry: &PartitionRegistry, image: &Image) -> (SurveyedLogs, bo
         while let Some(id) = next() {
             let name = image.topic(id.topic).map_or("", |topic| topic.name.as_str());
             let log = folders.log(id, name, log_config(&layers.topic_config(name)));
-            let log = log.inspect_err(|error| logging::warn!(partition = %id, %error, "this replica counts as lost"));
-            opened.lock().push((id, log.ok()));
+            opened.lock().push((id, log));
         }
     });
     let mut surveyed: SurveyedLogs = suspect.iter().map(|id| (*id, None)).collect();
-    let (mut logs, mut are_all_open) = (Vec::new(), true);
+    let (mut logs, mut are_all_open, mut must_wait) = (Vec::new(), true, false);
     for (id, log) in opened.into_inner() {
+        match &log {
+            Err(error) if !error.is_transient() => {
+                logging::warn!(partition = %id, %error, "this replica counts as lost");
+            }
+            Err(error) if !must_wait => {
+                must_wait = true;
+                logging::warn!(partition = %id, %error, "a recovery needs this log, which cannot be opened now");
+            }
+            _ => {}
+        }
+        let log = log.ok();
         let ends = log.as_ref().map(|log| {
             let ends = LogEnds::of(log, high_watermarks.get(&id).copied().unwrap_or_default());
             // Records below the high watermark were on the disk once, unless the topic is kept in the page cache.
@@ -83,5 +96,5 @@ fn read_closed(registry: &PartitionRegistry, image: &Image) -> (SurveyedLogs, bo
         are_all_open &= log.is_some();
         logs.extend(log);
     }
-    (surveyed, close_all(&mut logs) && are_all_open)
+    ((!must_wait).then_some(surveyed), close_all(&mut logs) && are_all_open)
 }

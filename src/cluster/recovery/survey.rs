@@ -50,7 +50,7 @@ impl Recoverer {
         };
         let mut topics = BTreeMap::<TopicId, Vec<ReplicaEnds>>::new();
         if with_replicas {
-            let opening = || Status::unavailable("it is still opening its logs, or waits for free disk space");
+            let opening = || Status::unavailable("it is still opening its logs, or lacks disk space or open files");
             let logs =
                 self.replicas.local_partitions().ok_or_else(opening)?.survey(log.image).await.ok_or_else(opening)?;
             logs.iter()

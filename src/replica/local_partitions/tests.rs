@@ -338,12 +338,14 @@ async fn started_with(fault: Fault) -> Again {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_could_not_be_opened_on_a_full_disk_is_hosted_once_there_is_room() {
     let again = started_with(Fault::full_after(0)).await;
+    let survey = || again.local_partitions.survey((*again.quorum.image()).clone());
+    assert!(survey().await.is_none(), "a recovery must not take the log for lost");
     drop(again.armed);
     // The broker is still fenced, and no change of the image would make it open the log.
     until("it is hosted", || again.local_partitions.get(again.id).is_some()).await;
     propose(&again.quorum, Command::UnfenceBroker { broker: BrokerId(1), epoch: again.epoch }).await;
     until("it leads", || again.local_partitions.gauges().leaders() == 1).await;
-    assert_eq!(again.local_partitions.get(again.id).unwrap().status().log_end, Offset(1));
+    assert_eq!(survey().await.unwrap()[&again.id].map(|ends| ends.end), Some(Offset(1)));
     again.stop.send(true).unwrap();
     again.running.await.unwrap();
     assert!(again.local_partitions.close(), "all logs are open and close cleanly");
@@ -352,7 +354,7 @@ async fn a_log_that_could_not_be_opened_on_a_full_disk_is_hosted_once_there_is_r
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recovery_waits_for_logs_whose_journal_has_no_room_instead_of_calling_them_lost() {
+async fn a_recovery_waits_for_logs_that_a_full_disk_keeps_closed_instead_of_calling_them_lost() {
     let folder = tempfile::tempdir().unwrap();
     let quorum = quorum(folder.path()).await;
     let epoch = register(&quorum).await;
@@ -375,6 +377,11 @@ async fn a_recovery_waits_for_logs_whose_journal_has_no_room_instead_of_calling_
     assert!(survey().await.is_none());
     drop(armed);
     until("the journal is replayed", || logs.online().all(|folder| folder.finish_replay().is_ok())).await;
+
+    // The log also needs room for its own recovery.
+    let armed = faults::arm(&folder.path().join("partitions"), Fault::full_after(0));
+    assert!(survey().await.is_none());
+    drop(armed);
     assert_eq!(survey().await.unwrap()[&id].map(|ends| ends.end), Some(Offset(1)));
     quorum.shutdown().await;
 }

@@ -74,6 +74,11 @@ impl FailedOpens {
         self.0.keys().copied()
     }
 
+    /// The logs that are opened again.
+    pub(crate) fn retried(&self) -> impl Iterator<Item = TopicPartition> {
+        self.0.iter().filter(|(_, failed)| failed.due == Due::Open).map(|(id, _)| *id)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
