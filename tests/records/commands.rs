@@ -195,23 +195,27 @@ fn a_move_draws_a_bar_only_on_a_terminal() {
     if !have("script", &["--version"]) {
         return;
     }
-    let cluster = Cluster::start("bars", 2, &["leader.replication.throttled.rate=200000"]);
+    // The throttle lets any first response pass, so a move needs many of them to last.
+    let configs = ["leader.replication.throttled.rate=200000", "replica.fetch.max.bytes=65536"];
+    let cluster = Cluster::start("bars", 2, &configs);
     cluster.create_topic("t", 1, 1, &[]);
     let leader = crate::support::leaders::partitions(&cluster, "t").unwrap()[0].0;
     let on_terminal =
         |command: &str| lines(&cluster, &format!("TERM=xterm script -qec '{command}' /dev/null")).concat();
-    lines(&cluster, "yes $(printf %01000d 0) | head -n 700 | highwater produce t");
+    lines(&cluster, "for _ in $(seq 8); do yes $(printf %01000d 0) | head -n 100 | highwater produce t; done");
     let drawn = on_terminal(&format!("highwater topic reassign t --replicas {}", 3 - leader));
     assert!(drawn.contains("topic t [") && drawn.contains("all moves of topic t are complete"), "{drawn}");
     let plain = lines(&cluster, &format!("highwater topic reassign t --replicas {leader}")).concat();
     assert!(plain.contains("topic t: 1 partitions left") && !plain.contains(['[', '\u{1b}']), "{plain}");
 
-    // The drain can end only once the partition has moved.
+    // The drain can end only once the partition has moved, and that begins only once the bar is drawn.
     let drain = format!(
-        "highwater topic reassign t --replicas {} --no-wait; highwater broker drain {leader} --wait",
+        "TERM=xterm timeout 60 script -qefc 'highwater broker drain {leader} --wait' drawn >/dev/null &
+         timeout 30 sh -c 'until grep -qs \"leaders moved\" drawn; do sleep 0.1; done'
+         highwater topic reassign t --replicas {} --no-wait; wait; cat drawn",
         3 - leader
     );
-    let drawn = on_terminal(&drain);
+    let drawn = lines(&cluster, &drain).concat();
     assert!(drawn.contains("leaders moved") && drawn.contains("it leads nothing"), "{drawn}");
 }
 
