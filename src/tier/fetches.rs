@@ -10,6 +10,7 @@
 
 use super::error::TierError;
 use super::read::{READ_BYTES_MAX, ReadLimits, RemoteBatches, RemoteLog};
+use super::read_queue::ReadQueue;
 use super::remote::{Remote, Urgency};
 use super::segment::BLOCK_BYTES;
 use futures::FutureExt;
@@ -21,11 +22,11 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 /// The most reads that run or wait. A fetch beyond them begins its read when it comes again.
 const READS_MAX: usize = 4_096;
-/// A read gives up this long after it got its memory, so that its client hears of a store that hangs.
+/// A read gives up after this time, so that its client hears of a store that hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a result waits for its fetch. Afterwards its chunk may still be in the cache.
 const RESULT_KEPT: Duration = Duration::from_secs(1);
@@ -49,8 +50,7 @@ enum Read {
 
 pub struct RemoteFetches {
     reads: Mutex<HashMap<Position, Read>>,
-    /// The bytes that results may take.
-    memory: Semaphore,
+    queue: ReadQueue,
     failure_log: LogLimit,
     failed_at: Mutex<Option<Instant>>,
 }
@@ -58,10 +58,9 @@ pub struct RemoteFetches {
 impl RemoteFetches {
     pub fn new(remote: &Remote) -> Arc<RemoteFetches> {
         let bytes = usize::try_from(remote.bucket.config().cache_bytes / 8).unwrap_or(usize::MAX);
-        let memory = Semaphore::new(bytes.clamp(READ_BYTES_MAX + EXTRA_BYTES, Semaphore::MAX_PERMITS));
         Arc::new(RemoteFetches {
             reads: Mutex::default(),
-            memory,
+            queue: ReadQueue::new(bytes.max(READ_BYTES_MAX + EXTRA_BYTES), READ_TIMEOUT),
             failure_log: LogLimit::default(),
             failed_at: Mutex::default(),
         })
@@ -146,15 +145,15 @@ impl RemoteFetches {
         let (fetches, store) = (self.clone(), log.objects.remote.bucket.store().clone());
         store.spawn(async move {
             let bytes = bytes.min(READ_BYTES_MAX);
-            // The wait for other readers is no fault of the store, and a read that gave up would lose its place.
-            let mut memory = fetches.memory.acquire_many((bytes + EXTRA_BYTES) as u32).await.ok();
-            let read = log.read(position.1, bytes);
-            let result = tokio::time::timeout(READ_TIMEOUT, read).await.unwrap_or(Err(TierError::TimedOut));
-            if let Err(error) = &result {
-                drop(memory.take());
-                fetches.note_failure(&log, error);
-                tokio::time::sleep(FAILURE_PAUSE).await;
-            }
+            let (result, memory) =
+                match fetches.queue.run((bytes + EXTRA_BYTES) as u32, log.read(position.1, bytes)).await {
+                    Ok((batches, memory)) => (Ok(batches), Some(memory)),
+                    Err(error) => {
+                        fetches.note_failure(&log, &error);
+                        tokio::time::sleep(FAILURE_PAUSE).await;
+                        (Err(error), None)
+                    }
+                };
             let (sender, taken) = oneshot::channel();
             fetches.reads.lock().insert(position, Read::Done { result, _taken: sender });
             wake();

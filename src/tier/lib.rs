@@ -13,7 +13,7 @@
 //! | `name`, `frame`, `manifest`, `segment`, `state` | the names and formats of a partition's objects |
 //! | `objects`, `verify` | downloads and checks, without a cache |
 //! | `remote`, `cache`, `rate_limit`, `counts` | the memory, limits and counters that all partitions share |
-//! | `fetches`, `read`, `search` | reads by offset and by time |
+//! | `fetches`, `read_queue`, `read`, `search` | reads by offset and by time |
 //! | `checkpoint` | the metadata from which a cluster is restored |
 //! | `revision`, `compaction`, `rebuild` | the next list of segments |
 //! | `attempt` | the objects that a failed revision leaves behind |
@@ -35,6 +35,7 @@ pub mod objects;
 pub mod probe;
 mod rate_limit;
 pub mod read;
+mod read_queue;
 pub mod rebuild;
 pub mod remote;
 pub mod revision;
