@@ -54,6 +54,8 @@ fn compare_partition(
         topic.internal || topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     let is_tiered = partition.remote_bytes.is_some();
     let has_own_start = is_tiered || topic.configs.get("retention.bytes").is_some_and(|bytes| bytes != "-1");
+    // A replica keeps a purge that the present leader has missed, as in Kafka.
+    let purged = cluster.purged.borrow().get(&(topic.name.clone(), partition.partition)).copied().unwrap_or(0);
     let mut first: Option<(i32, Log)> = None;
     for id in replicas {
         let node = cluster.node(*id).ok_or(format!("node {id} has a replica, but has left the cluster"))?;
@@ -65,11 +67,8 @@ fn compare_partition(
         if is_compacted {
             continue;
         }
-        let start = if has_own_start {
-            log.keys().next().copied().unwrap_or(offsets.high_watermark)
-        } else {
-            offsets.log_start
-        };
+        let own_start = log.keys().next().copied().unwrap_or(offsets.high_watermark);
+        let start = if has_own_start { own_start } else { own_start.min(purged).max(offsets.log_start) };
         let end =
             log.iter().fold(start, |end, (base, (header, _))| if *base <= end { header.end_offset().0 } else { end });
         // A replica that downloads records from the bucket leaves out those of aborted transactions.

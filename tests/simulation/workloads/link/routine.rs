@@ -102,6 +102,9 @@ impl Operator {
         let ledger = self.chance.choose(&plain);
         let end = (ledger.acked_end.get() - *self.chance.choose(&[0, 1, 5, 30])).max(0);
         ledger.purged_end.set(ledger.purged_end.get().max(end));
+        for cluster in self.run.clusters() {
+            cluster.purged.borrow_mut().insert((PLAIN.into(), ledger.partition), ledger.purged_end.get());
+        }
         let (name, partitions) = (PLAIN.into(), vec![ledger.partition]);
         let request = PurgeTopicRequest { name, partitions, before_offset: Some(end), forwarded: false };
         let _ = self.source.purge(&request).await;

@@ -143,8 +143,10 @@ impl Operator {
 
     fn check_starts(&self) {
         let Some(topic) = &self.topic else { return };
-        for (partition, offsets) in topic.partitions.iter().filter_map(|at| Some((at.partition, at.offsets?))) {
-            self.purges.check_start(log_id(topic, partition), offsets.log_start);
+        for partition in &topic.partitions {
+            let id = log_id(topic, partition.partition);
+            self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), self.purges.reach(id));
+            partition.offsets.into_iter().for_each(|offsets| self.purges.check_start(id, offsets.log_start));
         }
     }
 }

@@ -77,9 +77,14 @@ impl Purges {
         }
     }
 
+    /// Returns the highest offset below which a purge may have removed records.
+    pub fn reach(&self, id: LogId) -> i64 {
+        self.reported.get(&id).max(self.open.get(&id.1)).copied().unwrap_or(0)
+    }
+
     /// Fails the run if a log begins later than any purge has asked.
     pub fn check_start(&self, id: LogId, start: i64) {
-        let allowed = self.reported.get(&id).max(self.open.get(&id.1)).copied().unwrap_or(0);
+        let allowed = self.reach(id);
         if start > allowed {
             report::fail("purged too much", format_args!("{id:?} begins at {start}; purges reached {allowed}"));
         }
