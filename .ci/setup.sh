@@ -5,6 +5,8 @@ export CI=true CARGO_TERM_COLOR=never RUST_BACKTRACE=1 CARGO_INCREMENTAL=0
 export CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off
 # Each codegen unit would optimise its own copy of every inline function, and there are enough crates for all cores.
 export CARGO_PROFILE_DEV_CODEGEN_UNITS=1
+# Compiles the tests themselves without optimisation.
+export RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc
 # Most tests wait for nodes much of the time, so more of them than cores run side by side.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 2))}
 
