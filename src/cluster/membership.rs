@@ -36,7 +36,7 @@ pub(crate) const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A
 /// - The old folder counts as gone only while its node answers with the new one, and nothing answers with the old one.
 ///   If it comes back, it is a learner and has no vote.
 pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
-    let mut seen = BTreeMap::<(RaftNodeId, RaftNodeId), u32>::new();
+    let mut seen = BTreeMap::<(RaftNodeId, RaftNodeId, bool), u32>::new();
     let mut half_way = None;
     let mut tick = tokio::time::interval(LOOK_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -67,28 +67,36 @@ pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
             Some(_) => Vec::new(),
         };
         for old in forgotten {
-            match node.quorum.remove_learner(old).await {
-                Ok(()) => logging::info!(%old, "removed a learner, because its node has another data folder now"),
-                Err(error) => logging::warn!(%old, %error,
-                    "cannot remove a learner whose data folder is lost; will try again"),
-            }
+            forget(&node, old).await;
         }
         let mut still = BTreeMap::new();
-        for (old, new) in replacements(&node.quorum.status()) {
+        let status = node.quorum.status();
+        for (old, new) in replacements(&status).into_iter().chain(former_voters(&status)) {
             let at_new = peers::describe(node.quorum.connector(), &new.address, node.cluster.text()).await.ok();
             let at_old = peers::describe(node.quorum.connector(), &old.address, node.cluster.text()).await.ok();
             if is_replaced(old.node, new.node, at_new.as_ref(), at_old.as_ref()) {
-                let count = seen.get(&(old.node, new.node)).copied().unwrap_or(0) + 1;
-                still.insert((old.node, new.node), count);
+                let pair = (old.node, new.node, old.voter);
+                still.insert(pair, seen.get(&pair).copied().unwrap_or(0) + 1);
             }
         }
         seen = still;
-        for ((old, new), _) in seen.iter().filter(|(_, count)| **count >= LOOKS_IN_A_ROW) {
+        for ((old, new, old_votes), _) in seen.iter().filter(|(_, count)| **count >= LOOKS_IN_A_ROW) {
+            if !old_votes {
+                forget(&node, *old).await;
+                continue;
+            }
             logging::warn!(%old, %new, "a controller's data folder was wiped; moving its vote to the new folder");
             if let Err(error) = node.quorum.replace_voter(*old, *new).await {
                 logging::warn!(%old, %new, %error, "could not replace the voter; will try again");
             }
         }
+    }
+}
+
+async fn forget(node: &ClusterMember, old: RaftNodeId) {
+    match node.quorum.remove_learner(old).await {
+        Ok(()) => logging::info!(%old, "removed a learner, because its node has another data folder now"),
+        Err(error) => logging::warn!(%old, %error, "cannot remove a learner whose data folder is lost; will try again"),
     }
 }
 
@@ -117,8 +125,15 @@ fn replacements(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
         .collect()
 }
 
-/// Tells whether a voter should be replaced: the new folder answers at the learner's address, and the old one does not
-/// answer at the voter's.
+/// Returns the learners whose node votes with another folder, each with that voter. An
+/// interrupted move of a vote leaves such a learner, and a node that is no broker has no registration to show it.
+fn former_voters(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
+    let voter_of = |node| status.members.iter().find(|m| m.voter && m.node.node == node);
+    let learners = status.members.iter().filter(|m| !m.voter && status.half_way.is_none());
+    learners.filter_map(|learner| Some((learner.clone(), voter_of(learner.node.node)?.clone()))).collect()
+}
+
+/// Tells whether a folder has been replaced: the new one answers at its address, and the old one does not at its own.
 fn is_replaced(
     old: RaftNodeId,
     new: RaftNodeId,
@@ -157,6 +172,13 @@ mod tests {
         let found = replacements(&status);
         assert_eq!(found.len(), 1);
         assert_eq!((found[0].0.node, found[0].1.node), (id(2, 2), id(2, 22)));
+    }
+
+    #[test]
+    fn only_a_learner_whose_node_votes_may_be_a_former_voter() {
+        let members = vec![member(id(2, 22), true, 5), member(id(2, 2), false, 0), member(id(4, 4), false, 0)];
+        let found = former_voters(&QuorumStatus { members, ..Default::default() });
+        assert_eq!(Vec::from_iter(found.iter().map(|(old, new)| (old.node, new.node))), [(id(2, 2), id(2, 22))]);
     }
 
     #[test]
