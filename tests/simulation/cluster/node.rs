@@ -22,7 +22,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 const WIPE_ADVICE: &str = "the whole data folder aside";
 const LOST_SIGN: &str = "this node was called lost";
 /// An older release refuses a raised format, and is refused by a cluster of a higher level, with these words.
-const TOO_OLD_SIGN: &str = "is at feature level";
+pub const TOO_OLD_SIGN: &str = "is at feature level";
 
 #[derive(Clone, Copy, Debug)]
 pub enum Port {

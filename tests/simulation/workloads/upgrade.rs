@@ -3,7 +3,7 @@
 
 use crate::checks;
 use crate::clients::client::Client;
-use crate::cluster::node::Node;
+use crate::cluster::node::{Node, TOO_OLD_SIGN};
 use crate::machine::process::Death;
 use crate::machine::{self, seam};
 use crate::report::{self, fail};
@@ -34,6 +34,16 @@ pub async fn play(run: Rc<Run>) {
     let operator = Operator { run: run.clone(), client, has_asked_to_finalize, is_finalized };
     run.prepared().await;
     futures::join!(operator.work(), operator.watch());
+    within(STEP_MAX, "a node of the older release did not start", async || {
+        operator.upgrade_waiting_nodes();
+        let is_starting = |node: &Rc<Node>| (node.is_older.get() || node.runs_older.get()) && !node.is_ready();
+        run.cluster
+            .nodes()
+            .into_iter()
+            .find(is_starting)
+            .map_or(Ok(()), |node| Err(format!("{} is {}", node.host, node.state())))
+    })
+    .await;
     // A recovery finalizes by itself.
     if !run.plan.has_workload("recovery") {
         run.finale().await;
@@ -74,6 +84,12 @@ impl Operator {
         report::count(if is_older { "nodes rolled back" } else { "nodes upgraded" }, 1);
         node.is_older.set(is_older);
         node.process().into_iter().for_each(|process| process.request_stop());
+    }
+
+    /// An older release on an empty disk has no format to refuse. It waits to join, and asks for the upgrade.
+    fn upgrade_waiting_nodes(&self) {
+        let is_waiting = |node: &Rc<Node>| node.is_older.get() && node.state().contains(TOO_OLD_SIGN);
+        self.run.cluster.nodes().into_iter().filter(is_waiting).for_each(|node| self.restart(&node, false));
     }
 
     async fn finalize(&self, node: &Node) -> Result<(), String> {
@@ -123,6 +139,7 @@ impl Operator {
             {
                 fail("older release serves", format_args!("{} is ready, and the upgrade is finalized", older.host));
             }
+            self.upgrade_waiting_nodes();
             let node = self.client.chance().choose(&nodes).clone();
             self.look_at(&node).await;
             self.client.pause(50, 300).await;
