@@ -109,7 +109,7 @@ async fn follow(access: &ClusterAccess, request: &RecoverRequest) -> anyhow::Res
             }
             Err(status) if clock::now() > heard_at + if has_begun { SILENCE_MAX } else { FIRST_SILENCE_MAX } => {
                 bail!(
-                    "{}\nThe recovery may have begun. Start the survivors, and repeat this command.",
+                    "{}\nThe recovery may have begun. Repeat this command once all survivors run and have opened their logs.",
                     call_error(status)
                 )
             }
@@ -134,11 +134,14 @@ async fn ask_any(
     call: impl AsyncFn(RecoveryClient<AdminChannel>) -> Result<tonic::Response<RecoveryReport>, Status>,
 ) -> Result<RecoveryReport, Status> {
     let (mut refusal, mut failures, mut are_all_old) = (None, Vec::new(), true);
+    let mut hint = "; --admin names the nodes to ask";
     for address in &access.admin {
         let asked = async {
             // A paused node would hold up a call that has no deadline.
             access.probe(address).await.map_err(Status::unavailable)?;
             let channel = access.stream_channel(address).await.map_err(Status::unavailable)?;
+            // A node that responds gives the remedy itself.
+            hint = "";
             call(RecoveryClient::new(channel).max_decoding_message_size(4 * MESSAGE_BYTES_MAX)).await
         };
         match asked.await {
@@ -153,7 +156,7 @@ async fn ask_any(
         }
     }
     let code = if are_all_old { Code::Unimplemented } else { Code::Unavailable };
-    let text = format!("no surviving node can tell ({}); --admin names the nodes to ask", failures.join("; "));
+    let text = format!("no surviving node can tell ({}){hint}", failures.join("; "));
     Err(refusal.unwrap_or_else(|| Status::new(code, text)))
 }
 

@@ -19,6 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::{Code, Status};
 
+const LOGS_CLOSED: &str = "it is still opening them, or lacks disk space or open files, as its log says; give it what it \
+                           lacks, and repeat the command";
+
 /// A node that takes longer counts as silent.
 const EXAMINE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a crash a node first recovers its logs.
@@ -50,7 +53,7 @@ impl Recoverer {
         };
         let mut topics = BTreeMap::<TopicId, Vec<ReplicaEnds>>::new();
         if with_replicas {
-            let opening = || Status::unavailable("it is still opening its logs, or lacks disk space or open files");
+            let opening = || Status::unavailable(LOGS_CLOSED);
             let logs =
                 self.replicas.local_partitions().ok_or_else(opening)?.survey(log.image).await.ok_or_else(opening)?;
             logs.iter()
