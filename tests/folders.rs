@@ -268,6 +268,14 @@ fn a_folder_without_room_for_its_journal_keeps_the_node_from_serving_only_that_f
     move_to(&powered, &[0], "a");
     move_to(&powered, &[1], "b");
     let mut load = start_load(&powered, 2);
+    // The first small flush only asks for a journal. A busy disk may take long to make its files.
+    wait_for("both files of the journal have a header", DEADLINE, || {
+        let has_header = |name| {
+            fs::read(powered.data(1).join("a/partitions").join(name)).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"))
+        };
+        [".journal-0", ".journal-1"].into_iter().all(has_header).then_some(())
+    });
+    load.wait_acked(1_000, DEADLINE);
     load.finish();
     // These records are new, so a checkpoint has hardly taken them out of the journal.
     powered.kill(1);
