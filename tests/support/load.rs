@@ -64,6 +64,8 @@ impl ProducerContext for Context {
 pub struct Load {
     pub acks: Arc<Acks>,
     stop: Arc<AtomicBool>,
+    /// The test has failed, so the producer gives up its records.
+    is_abandoned: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
     thread: Option<JoinHandle<()>>,
 }
@@ -129,9 +131,11 @@ impl Load {
         let producer: ThreadedProducer<Context> =
             config.create_with_context(Context(acks.clone())).expect("a producer");
         let (topic, stopped, counter) = (topic.to_string(), stop.clone(), sent.clone());
+        let is_abandoned = Arc::new(AtomicBool::new(false));
+        let abandoned = is_abandoned.clone();
         let thread = std::thread::spawn(move || {
             let mut next = 0u64;
-            while !stopped.load(Ordering::Relaxed) {
+            while !stopped.load(Ordering::SeqCst) {
                 let value = next.to_string();
                 let partition = i32::try_from(next % u64::try_from(partitions).unwrap()).unwrap();
                 let mut record =
@@ -156,9 +160,11 @@ impl Load {
                     std::thread::park_timeout(pause);
                 }
             }
-            producer.flush(Duration::from_secs(90)).expect("everything sent is acked or failed within 90 s");
+            if !abandoned.load(Ordering::SeqCst) {
+                producer.flush(Duration::from_secs(90)).expect("everything sent is acked or failed within 90 s");
+            }
         });
-        Load { acks, stop, sent, thread: Some(thread) }
+        Load { acks, stop, is_abandoned, sent, thread: Some(thread) }
     }
 
     /// Waits until `more` additional records are acked.
@@ -184,8 +190,14 @@ impl Load {
 }
 
 impl Drop for Load {
+    /// The producer of a failed test ends here, because the next test may have the same addresses.
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        let has_failed = std::thread::panicking();
+        self.is_abandoned.store(has_failed, Ordering::SeqCst);
+        self.stop.store(true, Ordering::SeqCst);
+        if let Some(thread) = self.thread.take().filter(|_| has_failed) {
+            let _already_failing = thread.join();
+        }
     }
 }
 
