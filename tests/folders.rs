@@ -1,7 +1,7 @@
 //! Runs real nodes with several log folders: moves, failed, lost and full disks, and deleted topics.
 
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::powered::{PowerCutCluster, Under, wait_for_journal};
 use crate::support::{metrics, wait_for};
 use highwater::client::connection::call_once;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
@@ -268,13 +268,7 @@ fn a_folder_without_room_for_its_journal_keeps_the_node_from_serving_only_that_f
     move_to(&powered, &[0], "a");
     move_to(&powered, &[1], "b");
     let mut load = start_load(&powered, 2);
-    // The first small flush only asks for a journal. A busy disk may take long to make its files.
-    wait_for("both files of the journal have a header", DEADLINE, || {
-        let has_header = |name| {
-            fs::read(powered.data(1).join("a/partitions").join(name)).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"))
-        };
-        [".journal-0", ".journal-1"].into_iter().all(has_header).then_some(())
-    });
+    wait_for_journal(&powered.data(1).join("a/partitions"), DEADLINE);
     load.wait_acked(1_000, DEADLINE);
     load.finish();
     // These records are new, so a checkpoint has hardly taken them out of the journal.

@@ -2,7 +2,7 @@
 
 use super::{DEADLINE, comes_up};
 use crate::support::load::{Load, ReadRecord, assert_exactly_once, read_all};
-use crate::support::powered::{PowerCutCluster, Under};
+use crate::support::powered::{PowerCutCluster, Under, wait_for_journal};
 use crate::support::wait_for;
 use highwater::log::inspect::unreplayed::incomplete_segments;
 use powercut::{Fault, Policy};
@@ -32,11 +32,7 @@ fn started(name: &str, partitions: i32) -> PowerCutCluster {
 fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
     let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", partitions, Duration::from_millis(10));
     load.wait_acked_in(partitions, DEADLINE);
-    // The first small flush only asks for a journal. A busy disk may take long to make its files.
-    wait_for("both files of the journal have a header", DEADLINE, || {
-        let has_header = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"));
-        journal_files(powered).iter().all(has_header).then_some(())
-    });
+    wait_for_journal(&powered.data(1).join("partitions"), DEADLINE);
     (0..5).for_each(|_| load.wait_acked(200, DEADLINE));
     load.finish();
     load

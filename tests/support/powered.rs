@@ -257,3 +257,12 @@ impl Drop for PowerCutCluster {
         let _ = fs::remove_dir_all(&self.journals);
     }
 }
+
+/// Waits until the journal in a directory of partitions takes records. The first small flush only asks for a journal,
+/// and a busy disk may take long to make its files.
+pub fn wait_for_journal(partitions: &Path, deadline: Duration) {
+    let has_header = |name| fs::read(partitions.join(name)).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"));
+    wait_for("both files of the journal have a header", deadline, || {
+        [".journal-0", ".journal-1"].into_iter().all(has_header).then_some(())
+    });
+}
