@@ -21,14 +21,18 @@ const OPENING_MAX: usize = 8;
 /// The ends of each log; `None` for one that is lost or cannot be opened. A log that was never made has no entry.
 pub type SurveyedLogs = BTreeMap<TopicPartition, Option<LogEnds>>;
 
+/// The logs that a survey could not open, each with whether its error may pass.
+type UnopenedLogs = BTreeSet<(TopicPartition, bool)>;
+
 /// How this process has used the logs.
 #[derive(Default)]
 pub enum LogUse {
     #[default]
     Untouched,
     /// The logs have not changed since. `are_closed` says that each was recovered, synced and closed. There is no
-    /// result if a passing error kept a log closed.
-    Surveyed { logs: Option<Arc<SurveyedLogs>>, are_closed: bool },
+    /// result if a passing error kept a log closed. The survey is then repeated, and does not warn again of the logs in
+    /// `unopened`.
+    Surveyed { logs: Option<Arc<SurveyedLogs>>, are_closed: bool, unopened: UnopenedLogs },
     /// The partitions follow the image.
     Served,
 }
@@ -41,9 +45,13 @@ pub(crate) fn take(registry: &PartitionRegistry, image: &Image, usage: &mut LogU
     }
     match usage {
         LogUse::Untouched | LogUse::Surveyed { logs: None, .. } => {
-            let (logs, are_closed) = read_closed(registry, image);
+            let mut unopened = match usage {
+                LogUse::Surveyed { unopened, .. } => std::mem::take(unopened),
+                _ => UnopenedLogs::new(),
+            };
+            let (logs, are_closed) = read_closed(registry, image, &mut unopened);
             let logs = logs.map(Arc::new);
-            *usage = LogUse::Surveyed { logs: logs.clone(), are_closed };
+            *usage = LogUse::Surveyed { logs: logs.clone(), are_closed, unopened };
             logs
         }
         LogUse::Surveyed { logs, .. } => logs.clone(),
@@ -57,7 +65,11 @@ pub(crate) fn take(registry: &PartitionRegistry, image: &Image, usage: &mut LogU
     }
 }
 
-fn read_closed(registry: &PartitionRegistry, image: &Image) -> (Option<SurveyedLogs>, bool) {
+fn read_closed(
+    registry: &PartitionRegistry,
+    image: &Image,
+    unopened: &mut UnopenedLogs,
+) -> (Option<SurveyedLogs>, bool) {
     let (me, folders) = (registry.node.broker, &registry.folders);
     let suspect = BTreeSet::from_iter(folders.find_lost(image.partitions_on(me)));
     let high_watermarks = folders.load_high_watermarks().unwrap_or_default();
@@ -75,15 +87,14 @@ fn read_closed(registry: &PartitionRegistry, image: &Image) -> (Option<SurveyedL
     let mut surveyed: SurveyedLogs = suspect.iter().map(|id| (*id, None)).collect();
     let (mut logs, mut are_all_open, mut must_wait) = (Vec::new(), true, false);
     for (id, log) in opened.into_inner() {
-        match &log {
-            Err(error) if !error.is_transient() => {
+        if let Err(error) = &log {
+            let is_new = unopened.insert((id, error.is_transient()));
+            if is_new && !error.is_transient() {
                 logging::warn!(partition = %id, %error, "this replica counts as lost");
-            }
-            Err(error) if !must_wait => {
-                must_wait = true;
+            } else if is_new && !must_wait {
                 logging::warn!(partition = %id, %error, "a recovery needs this log, which cannot be opened now");
             }
-            _ => {}
+            must_wait |= error.is_transient();
         }
         let log = log.ok();
         let ends = log.as_ref().map(|log| {
