@@ -82,14 +82,16 @@ features! {
     5 JournaledFirstRecords "a new log's first records in the journal";
     /// Release 0.4 keeps only three fetch sessions of a follower.
     5 FetchLanes "several fetchers for each leader";
+    /// Release 0.4 gives a new partition an empty ELR, so its image would differ.
+    5 EligibleFromCreation "eligible replicas of new partitions";
 }
 
 impl Feature {
     /// Whether users get the feature only with its level. The others are calls that any two upgraded nodes can make, or
     /// are of no concern to users.
     pub fn waits_for_level(self) -> bool {
-        use Feature::{FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
-        !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes)
+        use Feature::{EligibleFromCreation, FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
+        !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes | EligibleFromCreation)
     }
 }
 

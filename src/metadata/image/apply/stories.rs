@@ -6,6 +6,7 @@ use crate::command::*;
 use crate::event::Event;
 use crate::group_change::*;
 use crate::image::Image;
+use crate::levels::LEVEL_FEATURE;
 use crate::raft::types::{decode, encode};
 use highwater_ids::*;
 use std::collections::BTreeMap;
@@ -470,6 +471,30 @@ fn min_insync_replicas_decides_who_stays_eligible() {
     w.expects("leader 2 · isr 2 3 · elr 1 · epochs 1/1");
     w.sets(ConfigResource::Topic("t".into()), "min.insync.replicas", None);
     w.expects("leader 2 · isr 2 3 · elr - · epochs 1/2");
+}
+
+#[test]
+fn replicas_that_are_away_at_the_creation_are_eligible_below_the_minimum() {
+    let created = |level, away: &[i32], min_isr| {
+        let mut w = World::empty();
+        (1..=3).for_each(|broker| w.adds_broker(broker));
+        assert_eq!(w.applies(&Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level }), Answer::Done);
+        w.fences(away);
+        w.creates("t", &[1, 2, 3], &[("min.insync.replicas", min_isr)]);
+        w
+    };
+    let mut w = created(5, &[1, 3], "2");
+    w.expects("leader 2 · isr 2 · elr 1 3 · epochs 0/0");
+    w.registers(2, WIPED);
+    w.expects("leader - · isr - · elr 1 3 · epochs 1/1");
+    w.unfences(3);
+    w.expects("leader 3 · isr 3 · elr 1 · epochs 2/2");
+
+    // The others can commit records without the replicas that are away.
+    created(5, &[1], "2").expects("leader 2 · isr 2 3 · elr - · epochs 0/0");
+    created(5, &[1, 3], "1").expects("leader 2 · isr 2 · elr - · epochs 0/0");
+    // Release 0.4 must get the same image.
+    created(4, &[1, 3], "2").expects("leader 2 · isr 2 · elr - · epochs 0/0");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::command::*;
 use crate::event::Event;
 use crate::group_partition::has_fixed_partitions;
 use crate::image::topics::{Partition, Topic};
+use crate::levels::Feature;
 use highwater_ids::*;
 use imbl::Vector;
 use std::collections::BTreeSet;
@@ -122,9 +123,22 @@ impl Change<'_> {
         })
     }
 
+    /// Returns the ELR of a new partition (replication.md, rule 8). No record is committed until the ISR has reached its
+    /// minimum, so up to then the replicas that are away lack none.
+    fn first_elr(&self, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
+        let is_below_minimum = isr.len() < self.image.effective_min_isr(topic, replicas.len());
+        if is_below_minimum && self.image.allows(Feature::EligibleFromCreation) {
+            replicas.iter().copied().filter(|b| !isr.contains(b)).collect()
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Adds partitions to a topic, which must have its configs already.
     pub(super) fn add_partitions(&mut self, id: TopicId, name: &str, partitions: Vec<Partition>, epoch: LeaderEpoch) {
         for partition in partitions {
-            let partition = Partition { leader_epoch: epoch, partition_epoch: PartitionEpoch(epoch.0), ..partition };
+            let (elr, partition_epoch) = (self.first_elr(name, &partition), PartitionEpoch(epoch.0));
+            let partition = Partition { elr, leader_epoch: epoch, partition_epoch, ..partition };
             let topic = self.image.topics.get_mut(&id).expect("the caller added or found the topic");
             let number = i32::try_from(topic.partitions.len()).expect("checked to fit");
             let partition_id = TopicPartition::new(id, number);
