@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 
 /// The most reads that run or wait. A fetch beyond them begins its read when it comes again.
 const READS_MAX: usize = 4_096;
-/// A read gives up after this time, so that its client hears of a store that hangs.
+/// A read gives up this long after it got its memory, so that its client hears of a store that hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a result waits for its fetch. Afterwards its chunk may still be in the cache.
 const RESULT_KEPT: Duration = Duration::from_secs(1);

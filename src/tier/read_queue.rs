@@ -2,25 +2,38 @@
 
 use super::error::TierError;
 use highwater_platform::store::StoreErrorKind;
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+
+/// The store hangs once so many reads in a row have timed out. A single one may have met a bad object.
+const TIMEOUTS_OF_A_HANG: u32 = 2;
 
 pub(crate) struct ReadQueue {
     memory: Semaphore,
     /// A read gives up this long after it got its memory. The wait for other readers is no fault of the store.
     timeout: Duration,
     store_hangs: Notify,
+    outcomes: Mutex<Outcomes>,
+}
+
+#[derive(Default)]
+struct Outcomes {
+    successes: u64,
+    /// The reads that began after the last success, and timed out.
+    timeouts: u32,
 }
 
 impl ReadQueue {
     pub(crate) fn new(bytes: usize, timeout: Duration) -> ReadQueue {
-        ReadQueue { memory: Semaphore::new(bytes.min(Semaphore::MAX_PERMITS)), timeout, store_hangs: Notify::new() }
+        let memory = Semaphore::new(bytes.min(Semaphore::MAX_PERMITS));
+        ReadQueue { memory, timeout, store_hangs: Notify::new(), outcomes: Mutex::default() }
     }
 
     /// Runs `read` once `bytes` are free. They stay taken until the permit is dropped.
     ///
-    /// A read that times out takes the waiting ones with it. Otherwise they would time out one after the other, and
-    /// the last client would hear of a hanging store only after minutes.
+    /// If the store hangs, the waiting reads fail at once. Otherwise they would time out one after the other, and the
+    /// last client would hear of it only after minutes.
     pub(crate) async fn run<T>(
         &self,
         bytes: u32,
@@ -31,9 +44,19 @@ impl ReadQueue {
             () = self.store_hangs.notified() => return Err(TierError::TimedOut),
             memory = self.memory.acquire_many(bytes) => memory.expect("the semaphore is never closed"),
         };
+        let successes = self.outcomes.lock().successes;
         let result = tokio::time::timeout(self.timeout, read).await.unwrap_or(Err(TierError::TimedOut));
-        if result.as_ref().is_err_and(is_timeout) {
-            self.store_hangs.notify_waiters();
+        let mut outcomes = self.outcomes.lock();
+        match &result {
+            Ok(_) => *outcomes = Outcomes { successes: outcomes.successes + 1, timeouts: 0 },
+            // If other reads succeeded meanwhile, the store works. This one may have waited for the limit of downloads.
+            Err(error) if is_timeout(error) && outcomes.successes == successes => {
+                outcomes.timeouts = outcomes.timeouts.saturating_add(1);
+                if outcomes.timeouts >= TIMEOUTS_OF_A_HANG {
+                    self.store_hangs.notify_waiters();
+                }
+            }
+            Err(_) => {}
         }
         Ok((result?, memory))
     }
@@ -71,12 +94,46 @@ mod tests {
         assert!(second.await.is_ok());
     }
 
+    /// Runs a read that succeeds, and gives its memory back.
+    async fn succeeds(queue: &ReadQueue, bytes: u32) -> bool {
+        queue.run(bytes, soon(Ok(()))).await.is_ok()
+    }
+
+    async fn hangs(queue: &ReadQueue, bytes: u32) {
+        assert!(matches!(queue.run::<()>(bytes, pending()).await, Err(TierError::TimedOut)));
+    }
+
     #[tokio::test]
-    async fn waiting_reads_hear_of_a_hanging_store_with_the_first() {
+    async fn waiting_reads_hear_of_a_hanging_store_with_the_second() {
         let queue = ReadQueue::new(10, TIMEOUT);
-        let outcomes = futures::join!(queue.run::<()>(10, pending()), queue.run(10, soon(Ok(()))));
-        assert!(matches!(outcomes, (Err(TierError::TimedOut), Err(TierError::TimedOut))), "{outcomes:?}");
-        assert!(queue.run(10, soon(Ok(()))).await.is_ok(), "a later read tries the store again");
+        let ((), (), is_served) = futures::join!(hangs(&queue, 10), hangs(&queue, 10), succeeds(&queue, 10));
+        assert!(!is_served);
+        assert!(succeeds(&queue, 10).await, "a later read tries the store again");
+    }
+
+    #[tokio::test]
+    async fn one_hanging_object_fails_no_other_read() {
+        let queue = ReadQueue::new(10, TIMEOUT);
+        for round in 0..3 {
+            let ((), is_served) = futures::join!(hangs(&queue, 10), succeeds(&queue, 10));
+            assert!(is_served, "round {round}");
+        }
+    }
+
+    #[tokio::test]
+    async fn reads_that_time_out_beside_a_success_fail_no_other_read() {
+        let queue = ReadQueue::new(10, Duration::MAX);
+        let slow = async || {
+            let read = async {
+                while queue.outcomes.lock().successes == 0 {
+                    yield_now().await;
+                }
+                Err::<(), _>(TierError::TimedOut)
+            };
+            assert!(queue.run(3, read).await.is_err());
+        };
+        let ((), (), beside, waiting) = futures::join!(slow(), slow(), succeeds(&queue, 3), succeeds(&queue, 10));
+        assert!(beside && waiting);
     }
 
     #[tokio::test]
