@@ -125,12 +125,16 @@ fn replacements(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
         .collect()
 }
 
-/// Returns the learners whose node votes with another folder, each with that voter. An
-/// interrupted move of a vote leaves such a learner, and a node that is no broker has no registration to show it.
+/// Returns the learners whose node votes with another folder, each with that voter. An interrupted move of a vote
+/// leaves such a learner, and a node that is no broker has no registration to show it.
+///
+/// A learner at another address that has copied entries from this controller is left out. It may be the voter's
+/// replacement, which is only silent for a while and would not ask to join again.
 fn former_voters(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
     let voter_of = |node| status.members.iter().find(|m| m.voter && m.node.node == node);
     let learners = status.members.iter().filter(|m| !m.voter && status.half_way.is_none());
-    learners.filter_map(|learner| Some((learner.clone(), voter_of(learner.node.node)?.clone()))).collect()
+    let pairs = learners.filter_map(|learner| Some((learner.clone(), voter_of(learner.node.node)?.clone())));
+    pairs.filter(|(learner, voter)| learner.matched.is_none() || learner.address == voter.address).collect()
 }
 
 /// Tells whether a folder has been replaced: the new one answers at its address, and the old one does not at its own.
@@ -179,6 +183,15 @@ mod tests {
         let members = vec![member(id(2, 22), true, 5), member(id(2, 2), false, 0), member(id(4, 4), false, 0)];
         let found = former_voters(&QuorumStatus { members, ..Default::default() });
         assert_eq!(Vec::from_iter(found.iter().map(|(old, new)| (old.node, new.node))), [(id(2, 2), id(2, 22))]);
+    }
+
+    #[test]
+    fn a_replacement_that_waits_at_another_address_is_no_former_voter() {
+        let learner = QuorumMember { address: "other:9093".into(), ..member(id(2, 22), false, 5) };
+        let mut status = QuorumStatus { members: vec![member(id(2, 2), true, 5), learner], ..Default::default() };
+        assert!(former_voters(&status).is_empty());
+        status.members[1].matched = None;
+        assert_eq!(former_voters(&status).len(), 1, "this controller has never heard of it");
     }
 
     #[test]
