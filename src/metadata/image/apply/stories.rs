@@ -2,10 +2,12 @@
 //!
 //! A partition reads `leader 1 · isr 1 2 · elr 3 · epochs 4/7` (leader epoch / partition epoch).
 
+use crate::bucket_change::{BucketChange, RestoredPartition, RestoredPartitions};
 use crate::command::*;
 use crate::event::Event;
 use crate::group_change::*;
 use crate::image::Image;
+use crate::image::tiers::TieredPartition;
 use crate::levels::LEVEL_FEATURE;
 use crate::raft::types::{decode, encode};
 use highwater_ids::*;
@@ -475,11 +477,15 @@ fn min_insync_replicas_decides_who_stays_eligible() {
 
 #[test]
 fn replicas_that_are_away_at_the_creation_are_eligible_below_the_minimum() {
-    let created = |level, away: &[i32], min_isr| {
+    let cluster = |level, away: &[i32]| {
         let mut w = World::empty();
         (1..=3).for_each(|broker| w.adds_broker(broker));
         assert_eq!(w.applies(&Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level }), Answer::Done);
         w.fences(away);
+        w
+    };
+    let created = |level, away: &[i32], min_isr| {
+        let mut w = cluster(level, away);
         w.creates("t", &[1, 2, 3], &[("min.insync.replicas", min_isr)]);
         w
     };
@@ -495,6 +501,26 @@ fn replicas_that_are_away_at_the_creation_are_eligible_below_the_minimum() {
     created(5, &[1, 3], "1").expects("leader 2 · isr 2 · elr - · epochs 0/0");
     // Release 0.4 must get the same image.
     created(4, &[1, 3], "2").expects("leader 2 · isr 2 · elr - · epochs 0/0");
+
+    // An empty replica would give out the offsets of a restored partition again, once tiering is turned off.
+    let mut w = cluster(5, &[1, 3]);
+    let partition = RestoredPartition {
+        replicas: [1, 2, 3].map(BrokerId).into(),
+        leader_epoch: LeaderEpoch(4),
+        tiered: Some(TieredPartition { start: Offset(10), ..Default::default() }),
+    };
+    let restored = RestoredPartitions {
+        topic: TopicId(id(7)),
+        name: "t".into(),
+        configs: [("remote.storage.enable".into(), "true".into())].into(),
+        first: 0,
+        partitions: vec![partition],
+    };
+    let begin = BucketChange::BeginRestore { store_id: id(8), writer: id(9) };
+    for change in [begin, BucketChange::RestorePartitions(restored)] {
+        assert_eq!(w.applies(&Command::ChangeBucket(change)), Answer::Done);
+    }
+    w.expects("leader 2 · isr 2 · elr - · epochs 4/4");
 }
 
 #[test]

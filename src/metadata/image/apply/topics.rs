@@ -124,10 +124,11 @@ impl Change<'_> {
     }
 
     /// Returns the ELR of a new partition (replication.md, rule 8). No record is committed until the ISR has reached its
-    /// minimum, so up to then the replicas that are away lack none.
-    fn first_elr(&self, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
+    /// minimum, so up to then the replicas that are away lack none. A restored partition already has committed offsets.
+    fn first_elr(&self, id: TopicPartition, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
         let is_below_minimum = isr.len() < self.image.effective_min_isr(topic, replicas.len());
-        if is_below_minimum && self.image.allows(Feature::EligibleFromCreation) {
+        let is_empty = self.image.tiers.partitions.get(&id).is_none_or(|tiered| tiered.covered_end() == Offset::ZERO);
+        if is_below_minimum && is_empty && self.image.allows(Feature::EligibleFromCreation) {
             replicas.iter().copied().filter(|b| !isr.contains(b)).collect()
         } else {
             Vec::new()
@@ -137,11 +138,11 @@ impl Change<'_> {
     /// Adds partitions to a topic, which must have its configs already.
     pub(super) fn add_partitions(&mut self, id: TopicId, name: &str, partitions: Vec<Partition>, epoch: LeaderEpoch) {
         for partition in partitions {
-            let (elr, partition_epoch) = (self.first_elr(name, &partition), PartitionEpoch(epoch.0));
+            let topic = self.image.topic(id).expect("the caller added or found the topic");
+            let partition_id = TopicPartition::new(id, i32::try_from(topic.partitions.len()).expect("checked to fit"));
+            let (elr, partition_epoch) = (self.first_elr(partition_id, name, &partition), PartitionEpoch(epoch.0));
             let partition = Partition { elr, leader_epoch: epoch, partition_epoch, ..partition };
-            let topic = self.image.topics.get_mut(&id).expect("the caller added or found the topic");
-            let number = i32::try_from(topic.partitions.len()).expect("checked to fit");
-            let partition_id = TopicPartition::new(id, number);
+            let topic = self.image.topics.get_mut(&id).expect("it was just found");
             Arc::make_mut(topic).partitions.push_back(partition.clone());
             self.image.index_replicas(partition_id, &partition.replicas);
             self.events.push(Event::LeaderElected {
