@@ -7,9 +7,9 @@ use crate::command::*;
 use crate::event::Event;
 use crate::group_change::*;
 use crate::image::Image;
+use crate::image::layout::{decode_image, encode_image};
 use crate::image::tiers::TieredPartition;
 use crate::levels::LEVEL_FEATURE;
-use crate::raft::types::{decode, encode};
 use highwater_ids::*;
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -193,7 +193,7 @@ impl World {
             format!(" · to {target}: adding {adding}, removing {removing}")
         });
         assert_eq!(format!("{read}{moving}"), expected);
-        let again: Image = decode(&encode(&self.image, 1 << 20).unwrap(), 1 << 20).unwrap();
+        let again = decode_image(&encode_image(&self.image).unwrap()).unwrap();
         assert_eq!(again, self.image, "a snapshot brings back the same image");
         assert_eq!(again.hash(), self.image.hash());
     }
