@@ -26,6 +26,8 @@ mod stories;
 mod tiers;
 mod topics;
 mod transition;
+#[cfg(test)]
+mod world;
 
 use super::Image;
 use crate::command::{Answer, Command, ElectionReason, MetadataError};

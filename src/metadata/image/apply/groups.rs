@@ -74,7 +74,8 @@ impl Change<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::stories::{World, group_write, id};
+    use super::super::stories::group_write;
+    use super::super::world::{World, id};
     use super::*;
 
     #[test]

@@ -1,6 +1,6 @@
 //! Stories of a link and its topic `m`, whose two partitions lie on brokers 1 and 2.
 
-use super::stories::{World, id};
+use super::world::{World, id};
 use crate::command::*;
 use crate::image::mirrors::*;
 use crate::mirror_change::*;

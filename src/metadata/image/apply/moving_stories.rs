@@ -2,7 +2,7 @@
 //!
 //! A moving partition reads `… · to 2 3 4: adding 4, removing 1`.
 
-use super::stories::{AFTER_KILL, AFTER_POWER_LOSS, Restart, WIPED, World};
+use super::world::{AFTER_KILL, AFTER_POWER_LOSS, Restart, WIPED, World};
 use crate::command::*;
 use crate::event::Event;
 use highwater_ids::*;

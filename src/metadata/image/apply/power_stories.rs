@@ -1,6 +1,6 @@
 //! The cost of a power loss, told as scripts (replication.md, rule 9).
 
-use super::stories::{AFTER_KILL, AFTER_POWER_LOSS, Restart, World};
+use super::world::{AFTER_KILL, AFTER_POWER_LOSS, Restart, World};
 use crate::command::{ConfigResource, MetadataError};
 use highwater_config::topic::{DURABILITY, PAGE_CACHE};
 

@@ -1,6 +1,6 @@
 //! Any sequence of commands leaves the image consistent, and the same sequence gives the same image everywhere.
 
-use super::stories::{Restart, id, registration};
+use super::world::{Restart, id, registration};
 use crate::command::*;
 use crate::group_change::*;
 use crate::group_partition::partition_for;
