@@ -38,6 +38,13 @@ fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
     load
 }
 
+/// Waits until the segments' files have the records that the node kept in memory behind the journal.
+fn wait_for_tails(powered: &PowerCutCluster) {
+    wait_for("the segments have all records", DEADLINE, || {
+        incomplete_segments(&[powered.data(1)]).is_empty().then_some(())
+    });
+}
+
 /// Returns a dead node whose newest records are only in its journal.
 fn after_power_cut(name: &str) -> (PowerCutCluster, Load) {
     let mut powered = started(name, FEW);
@@ -114,9 +121,7 @@ fn a_roll_does_not_wait_for_the_writes_of_other_programs() {
 fn a_replay_writes_bytes_that_only_the_page_cache_has() {
     let mut powered = started("cached", FEW);
     let load = write(&powered, FEW);
-    wait_for("the segments have all records", DEADLINE, || {
-        incomplete_segments(&[powered.data(1)]).is_empty().then_some(())
-    });
+    wait_for_tails(&powered);
     powered.kill(1);
     // The power cut may take the name of a segment too.
     let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).unwrap_or_default());
@@ -208,6 +213,8 @@ fn an_unreadable_block_behind_the_last_frame_loses_nothing() {
 fn a_replay_writes_over_an_unreadable_block_of_a_segment() {
     let mut powered = started("segment-block", 1);
     let load = write(&powered, 1);
+    // The first records did not go through the journal. The file must end with newer ones.
+    wait_for_tails(&powered);
     powered.kill(1);
     let file = segments(&powered).pop().expect("a segment");
     let bytes = fs::read(&file).expect("a segment");
