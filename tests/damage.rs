@@ -5,12 +5,14 @@ use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::metrics::sum;
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::{Cluster, HIGHWATER, wait_for};
+use highwater::records::batch::batches;
 use powercut::Fault;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -18,43 +20,52 @@ use std::time::Duration;
 const PARTITIONS: i32 = 3;
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// One flipped bit, with the byte's original value.
-struct Flipped {
+/// A byte of a record in a segment, with its right value.
+struct RecordByte {
     path: PathBuf,
     position: usize,
     original: u8,
 }
 
-impl Flipped {
+impl RecordByte {
+    /// Chooses a byte that the node does not write again by itself. A checkpoint repeats the journal's first entry of a
+    /// log, which has up to 64 KiB, and a direct write repeats the last block.
+    fn choose(path: &Path) -> Option<RecordByte> {
+        let bytes = fs::read(path).ok()?;
+        let mut end = 0;
+        let mut ends = batches(&bytes).flatten().map(|batch| {
+            end += batch.size;
+            end
+        });
+        let position = ends.find(|end| *end > (64 << 10) + 3)? - 3;
+        ends.find(|end| *end > position + 4096)?;
+        Some(RecordByte { path: path.to_path_buf(), position, original: bytes[position] })
+    }
+
+    fn flip(&self) {
+        let file = fs::OpenOptions::new().write(true).open(&self.path).expect("a segment");
+        file.write_all_at(&[self.original ^ 4], self.position as u64).expect("flipped");
+    }
+
     fn is_repaired(&self) -> bool {
         fs::read(&self.path).is_ok_and(|bytes| bytes.get(self.position) == Some(&self.original))
     }
 }
 
-/// Flips a bit in the first batch of each partition of topic `t` on one node.
-fn flip(cluster: &Cluster, node: u16) -> Vec<Flipped> {
-    let partitions = cluster.node_dir(node).join("data/partitions");
-    let folders = fs::read_dir(&partitions).expect("the node has partitions").flatten();
-    let ours = folders.filter(|folder| folder.file_name().to_string_lossy().starts_with("t-"));
-    let flipped: Vec<Flipped> = ours.map(|folder| flip_one(&folder.path().join("00000000000000000000.log"))).collect();
-    assert_eq!(flipped.len(), PARTITIONS as usize);
-    flipped
+/// Waits until one node has enough records in the file of each partition of topic `t`, and chooses a byte in each.
+fn choose_bytes(cluster: &Cluster, node: u16) -> Vec<RecordByte> {
+    wait_for("each segment has enough records", DEADLINE, || {
+        let folders = fs::read_dir(cluster.node_dir(node).join("data/partitions")).ok()?.flatten();
+        let ours = folders.filter(|folder| folder.file_name().to_string_lossy().starts_with("t-"));
+        let chosen = ours.filter_map(|folder| RecordByte::choose(&folder.path().join("00000000000000000000.log")));
+        Some(Vec::from_iter(chosen)).filter(|chosen| chosen.len() == PARTITIONS as usize)
+    })
 }
 
-fn flip_one(path: &Path) -> Flipped {
-    use std::os::unix::fs::FileExt;
-    let file = fs::OpenOptions::new().read(true).write(true).open(path).expect("a segment");
-    let mut length = [0; 4];
-    file.read_exact_at(&mut length, 8).expect("a batch");
-    let position = 12 + u32::from_be_bytes(length) as usize - 3;
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, position as u64).expect("a record");
-    file.write_all_at(&[byte[0] ^ 4], position as u64).expect("flipped");
-    Flipped { path: path.to_path_buf(), position, original: byte[0] }
-}
-
-fn wait_repaired(flipped: &[Flipped]) {
-    wait_for("every damaged replica is repaired", DEADLINE, || flipped.iter().all(Flipped::is_repaired).then_some(()));
+fn wait_repaired(flipped: &[RecordByte]) {
+    wait_for("every damaged replica is repaired", DEADLINE, || {
+        flipped.iter().all(RecordByte::is_repaired).then_some(())
+    });
 }
 
 /// A running `highwater cluster watch` that writes its events to a file.
@@ -97,10 +108,9 @@ fn a_scrub_finds_flipped_bits_and_the_node_repairs_itself_under_load() {
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
     let watch = Watch::start(&cluster);
-    load.wait_acked_in(PARTITIONS, DEADLINE);
-    load.wait_acked(1_000, DEADLINE);
     // Node 1 leads some of these partitions and follows in the others, so both repairs are tested.
-    let flipped = flip(&cluster, 1);
+    let flipped = choose_bytes(&cluster, 1);
+    flipped.iter().for_each(RecordByte::flip);
     wait_repaired(&flipped);
     load.wait_acked(500, DEADLINE);
     wait_for("an event reports the damage", DEADLINE, || watch.has("replica_damaged", 1).then_some(()));
@@ -117,14 +127,17 @@ fn a_scrub_finds_flipped_bits_and_the_node_repairs_itself_under_load() {
 fn bits_that_flipped_while_a_node_was_down_are_repaired_before_it_joins_an_isr() {
     let cluster = Cluster::start("flipped", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
-    let mut load = Load::start(&cluster.bootstrap(), "t", PARTITIONS);
-    load.wait_acked_in(PARTITIONS, DEADLINE);
-    load.wait_acked(1_000, DEADLINE);
+    // A replay of the journal would mend small records without the help of a leader.
+    let mut load = Load::start_with_large_records(&cluster.bootstrap(), "t", PARTITIONS);
+    let flipped = choose_bytes(&cluster, 2);
     cluster.kill(2);
-    let flipped = flip(&cluster, 2);
+    flipped.iter().for_each(RecordByte::flip);
     cluster.start_node(2);
     wait_repaired(&flipped);
-    load.wait_acked(500, DEADLINE);
+    wait_for("the node reports the damage", DEADLINE, || {
+        (sum(&cluster, &[2], "highwater_damage_found_total")? >= 1.0).then_some(())
+    });
+    load.wait_acked(20, DEADLINE);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&cluster.bootstrap(), "t", PARTITIONS));
 }

@@ -1,7 +1,7 @@
 //! Runs real nodes with several log folders: moves, failed, lost and full disks, and deleted topics.
 
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::powered::{PowerCutCluster, Under, wait_for_journal};
+use crate::support::powered::{PowerCutCluster, Under, wait_for_journal, wait_for_tails};
 use crate::support::{metrics, wait_for};
 use highwater::client::connection::call_once;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
@@ -267,7 +267,8 @@ fn a_folder_without_room_for_its_journal_keeps_the_node_from_serving_only_that_f
     assert_eq!((ask_move(&powered, 0, "a"), ask_move(&powered, 1, "b")), (Some(0), Some(0)));
     move_to(&powered, &[0], "a");
     move_to(&powered, &[1], "b");
-    let mut load = start_load(&powered, 2);
+    let mut load = Load::start_for_journal(&powered.cluster.bootstrap(), "t", 2);
+    load.wait_acked_in(2, DEADLINE);
     wait_for_journal(&powered.data(1).join("a/partitions"), DEADLINE);
     load.wait_acked(1_000, DEADLINE);
     load.finish();
@@ -301,7 +302,8 @@ fn deleted_topics_do_not_come_back_after_a_power_cut_or_an_absence() {
     powered.create_topic("seen", 20);
     powered.create_topic("t", 4);
     start_load(&powered, 4).finish();
-    // An unfinished copy must go too.
+    // An unfinished copy must go too. The rate holds back only the bytes in a segment's file.
+    wait_for_tails(&powered.data(1).join("a"), DEADLINE);
     set_config(&powered, RATE, 1);
     ask_move(&powered, listed(&powered, "a", false).expect("an answer")[0], "b");
     wait_for("a move has begun", DEADLINE, || (on_disk(&powered, "t").len() == 5).then_some(()));

@@ -1,5 +1,6 @@
 //! Tests `highwater txn` and the metrics of transactions on three real nodes, whose logs hold hanging transactions.
 
+use crate::support::powered::wait_for_tails;
 use crate::support::{Cluster, Finished, leaders, metrics, programs, wait_for};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
@@ -28,6 +29,12 @@ fn send_to_all(producer: &BaseProducer, value: &str) {
         producer.send(record).map_err(|(error, _)| error).expect("queued");
     }
     producer.flush(DEADLINE).expect("delivered");
+}
+
+/// Gives each log one batch, and waits until the segments' files have it.
+fn write_first_batches(cluster: &Cluster) {
+    send_to_all(&client(cluster).create().expect("a producer"), "before");
+    (1..=cluster.nodes).for_each(|node| wait_for_tails(&cluster.node_dir(node).join("data"), DEADLINE));
 }
 
 /// Appends a copy of each log's only batch, as the first batch of the stranger's transaction.
@@ -103,7 +110,7 @@ fn hanging(cluster: &Cluster, node: u16) -> Vec<Value> {
 fn hanging_transactions_are_found_shown_and_aborted_and_an_open_one_is_left_alone() {
     let cluster = Cluster::start("hanging", 3, &SETTINGS);
     cluster.create_topic("orders", 3, 1, &[]);
-    send_to_all(&client(&cluster).create().expect("a producer"), "before");
+    write_first_batches(&cluster);
     assert_eq!(ask(&cluster, 1, "list")["transactions"], json!([]));
     assert_eq!(txn(&cluster, 1, "find-hanging").assert_ok("find-hanging").stdout(), "no transaction hangs\n");
     cluster.kill(3);
@@ -190,7 +197,7 @@ fn hanging_transactions_are_found_shown_and_aborted_and_an_open_one_is_left_alon
 fn a_search_names_a_partition_that_its_leader_does_not_serve_and_lists_the_others() {
     let cluster = Cluster::start("hanging-unserved", 1, &SETTINGS);
     cluster.create_topic("orders", 3, 1, &[]);
-    send_to_all(&client(&cluster).create().expect("a producer"), "before");
+    write_first_batches(&cluster);
     cluster.kill(1);
     plant_transactions(&cluster, 1);
     let folders = std::fs::read_dir(cluster.node_dir(1).join("data/partitions")).expect("a folder").flatten();

@@ -2,9 +2,8 @@
 
 use super::{DEADLINE, comes_up};
 use crate::support::load::{Load, ReadRecord, assert_exactly_once, read_all};
-use crate::support::powered::{PowerCutCluster, Under, wait_for_journal};
+use crate::support::powered::{PowerCutCluster, Under, wait_for_journal, wait_for_tails};
 use crate::support::wait_for;
-use highwater::log::inspect::unreplayed::incomplete_segments;
 use powercut::{Fault, Policy};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -28,21 +27,16 @@ fn started(name: &str, partitions: i32) -> PowerCutCluster {
     powered
 }
 
-/// Writes several small batches to each partition. Once the journal has its files, they go through it.
+/// Writes several small batches to each partition. Once the journal has its files, they go through it. Afterwards the
+/// segments have them too, but not durably.
 fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
-    let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", partitions, Duration::from_millis(10));
+    let mut load = Load::start_for_journal(&powered.cluster.bootstrap(), "t", partitions);
     load.wait_acked_in(partitions, DEADLINE);
     wait_for_journal(&powered.data(1).join("partitions"), DEADLINE);
     (0..5).for_each(|_| load.wait_acked(200, DEADLINE));
     load.finish();
+    wait_for_tails(&powered.data(1), DEADLINE);
     load
-}
-
-/// Waits until the segments' files have the records that the node kept in memory behind the journal.
-fn wait_for_tails(powered: &PowerCutCluster) {
-    wait_for("the segments have all records", DEADLINE, || {
-        incomplete_segments(&[powered.data(1)]).is_empty().then_some(())
-    });
 }
 
 /// Returns a dead node whose newest records are only in its journal.
@@ -121,7 +115,6 @@ fn a_roll_does_not_wait_for_the_writes_of_other_programs() {
 fn a_replay_writes_bytes_that_only_the_page_cache_has() {
     let mut powered = started("cached", FEW);
     let load = write(&powered, FEW);
-    wait_for_tails(&powered);
     powered.kill(1);
     // The power cut may take the name of a segment too.
     let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).unwrap_or_default());
@@ -213,8 +206,6 @@ fn an_unreadable_block_behind_the_last_frame_loses_nothing() {
 fn a_replay_writes_over_an_unreadable_block_of_a_segment() {
     let mut powered = started("segment-block", 1);
     let load = write(&powered, 1);
-    // The first records did not go through the journal. The file must end with newer ones.
-    wait_for_tails(&powered);
     powered.kill(1);
     let file = segments(&powered).pop().expect("a segment");
     let bytes = fs::read(&file).expect("a segment");

@@ -107,7 +107,7 @@ pub fn leave_unfinished(nodes: &FixedNodes) -> BaseProducer {
 }
 
 /// Cuts the segment of the journaled topic as a power cut may, so that only a replay can bring its records back. The
-/// first batch stays, because the first flush of a segment does not use the journal.
+/// first batch stays, because 0.2.0 does not use the journal for the first flush of a segment.
 pub fn lose_unsynced_records(nodes: &FixedNodes) {
     let logs = nodes.data_directories().into_iter().flat_map(|directory| {
         fs::read_dir(nodes.dir.join(directory).join("partitions")).expect("a log directory").flatten()

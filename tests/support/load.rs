@@ -97,9 +97,19 @@ impl Load {
 
     /// Starts a load on one partition whose batches stay below one page, however long the producer is held up.
     pub fn start_with_small_batches(bootstrap: &str, topic: &str) -> Load {
+        Load::start_with(Load::client_with_small_batches(), bootstrap, topic, 1, Duration::from_millis(1), None, 0)
+    }
+
+    /// Starts a slow load whose appends fit into the journal, however long the producer is held up.
+    pub fn start_for_journal(bootstrap: &str, topic: &str, partitions: i32) -> Load {
+        let pause = Duration::from_millis(10);
+        Load::start_with(Load::client_with_small_batches(), bootstrap, topic, partitions, pause, None, 0)
+    }
+
+    fn client_with_small_batches() -> ClientConfig {
         let mut config = Load::quick_client();
         config.set("batch.num.messages", "100");
-        Load::start_with(config, bootstrap, topic, 1, Duration::from_millis(1), None, 0)
+        config
     }
 
     /// A client that soon finds a node again.

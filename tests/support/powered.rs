@@ -1,6 +1,7 @@
 //! A cluster whose nodes run under the power-cut layer, so that a test can cut their power or make their disks fail.
 
 use super::{Cluster, HIGHWATER, LONG_SESSION_MS, wait_for};
+use highwater::log::inspect::unreplayed::incomplete_segments;
 use powercut::{Fault, Policy};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -264,5 +265,13 @@ pub fn wait_for_journal(partitions: &Path, deadline: Duration) {
     let has_header = |name| fs::read(partitions.join(name)).is_ok_and(|bytes| bytes.starts_with(b"HWJRNL"));
     wait_for("both files of the journal have a header", deadline, || {
         [".journal-0", ".journal-1"].into_iter().all(has_header).then_some(())
+    });
+}
+
+/// Waits until the segments in a data or log directory have all records of its journal. A node keeps small appends in
+/// memory for a while, so a test must call this before it reads or changes a segment's file.
+pub fn wait_for_tails(directory: &Path, deadline: Duration) {
+    wait_for("the segments have all records", deadline, || {
+        incomplete_segments(&[directory.to_path_buf()]).is_empty().then_some(())
     });
 }
