@@ -349,8 +349,11 @@ def log_aggregation(reader):
 
 
 def event_sourcing(reader):
-    for block in ("topics", "commands", "history"):
-        reader.run(block)
+    reader.run("topics")
+    reader.run("commands")
+    # A commit returns before its marker is written.
+    wait_for("both events are committed", lambda: len(reader.records("account-events")) >= 2)
+    reader.run("history")
     refused = reader.shell("python3 account.py withdraw alice 71")
     assert refused.finish() == 1 and "refused: alice has only 70" in refused.err.read_text()
     # The balance allows one of these. Each may be fenced, but the writer that takes the id last is not.

@@ -46,6 +46,13 @@ fn share_the_work(reader: &Reader, page: &mut Page) {
     shares.sort();
     assert_eq!(shares, [vec!["alice:ink", "dave:map"], vec!["carol:rug"]]);
 
+    // A member that is interrupted between printing a record and noting it leaves that record to the next one.
+    reader.wait_for("the members commit all seven orders", || {
+        let group: serde_json::Value =
+            serde_json::from_str(&reader.ask(&["group", "describe", "billing", "-o", "json"])).ok()?;
+        let committed: i64 = group["partitions"].as_array()?.iter().filter_map(|row| row["committed"].as_i64()).sum();
+        (committed == 7).then_some(())
+    });
     first.press_ctrl_c();
     second.press_ctrl_c();
     reader.wait_for("both members have left", || {

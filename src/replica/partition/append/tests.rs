@@ -23,6 +23,7 @@ async fn acks_all_waits_until_all_of_the_isr_has_it_on_disk() {
     assert!(!two.fetch(&one).await.unwrap());
     assert!(!three.fetch(&one).await.unwrap());
     answer(appended.wait.take()).await.unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(60), consumer.marked()).await.expect("the consumer is woken");
     assert_eq!(consumer.take(), vec![7]);
     assert!(!one.consume(0).unwrap().is_empty());
     assert_eq!(one.partition.status().high_watermark, Offset(2));
