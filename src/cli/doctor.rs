@@ -13,12 +13,15 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Code;
+use verdict::DialRound;
 
 mod bundle;
 mod reach;
 mod verdict;
 
-const SECOND_LOOK_AFTER: Duration = Duration::from_secs(1);
+/// The most rounds of dials to the Kafka addresses, and the pause between two of them.
+const ROUNDS_MAX: usize = 4;
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -50,14 +53,16 @@ enum FailOn {
 pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let bundle = doctor.bundle.map(bundle::unused_path).transpose()?;
     let (mut channel, mut report) = examine(access).await?;
-    let mut of_dials = reach::findings(access, &report).await;
-    // A broker may have been opening or closing its ports, so a failure must show twice.
-    if of_dials.iter().any(|finding| finding.severity() == Severity::Critical) {
-        tokio::time::sleep(SECOND_LOOK_AFTER).await;
+    let (mut round, mut previous) = (reach::dial_all(access, &report).await, DialRound::default());
+    for _ in 1..ROUNDS_MAX {
+        if !round.needs_confirmation(&previous) {
+            break;
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
         (channel, report) = examine(access).await?;
-        of_dials = reach::findings(access, &report).await;
+        previous = std::mem::replace(&mut round, reach::dial_all(access, &report).await);
     }
-    report.findings.extend(of_dials);
+    report.findings.extend(round.findings);
     report.conclude();
     // A finding says it better.
     access.staleness.take();

@@ -1,6 +1,6 @@
 //! Dials the advertised Kafka addresses as a client would, and asks who answers there.
 
-use super::verdict::{self, Bootstrap, Reach};
+use super::verdict::{Bootstrap, DialRound, Reach};
 use crate::cluster_access::ClusterAccess;
 use futures::future::join_all;
 use highwater_client::connection::{ClientError, Connection};
@@ -9,7 +9,7 @@ use highwater_client::messages::metadata_of_cluster;
 use highwater_platform::address::{host_and_port, is_loopback};
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{disk, network};
-use highwater_proto::admin::{AdvertisedListener, FindProblemsResponse, Finding};
+use highwater_proto::admin::{AdvertisedListener, FindProblemsResponse};
 use highwater_security::client_settings::ClientSettings;
 use highwater_security::sasl::client::Login;
 use kafka_protocol::ResponseError;
@@ -27,14 +27,14 @@ const BROKER_RESOURCE: i8 = 4;
 /// Docker and Podman make one of these files in each container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
-pub(crate) async fn findings(access: &ClusterAccess, report: &FindProblemsResponse) -> Vec<Finding> {
+pub(crate) async fn dial_all(access: &ClusterAccess, report: &FindProblemsResponse) -> DialRound {
     if report.listeners.is_empty() {
-        return Vec::new();
+        return DialRound::default();
     }
     let reaches = join_all(report.listeners.iter().map(|one| reach(&access.settings, one, &report.cluster_id)));
     let (reaches, bootstrap) = tokio::join!(reaches, bootstrap(access, &report.cluster_id));
     let reaches: Vec<_> = report.listeners.iter().zip(reaches).collect();
-    verdict::findings(&reaches, &bootstrap).into_iter().map(|finding| finding.of_check("addresses")).collect()
+    DialRound::judge(&reaches, &bootstrap)
 }
 
 /// Asks the bootstrap addresses where they send a client.

@@ -35,7 +35,32 @@ pub(crate) struct Bootstrap {
 
 type Dialled<'a> = (&'a AdvertisedListener, Reach);
 
-pub(crate) fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> {
+/// The result of dialling every advertised address once.
+#[derive(Default)]
+pub(crate) struct DialRound {
+    pub findings: Vec<Finding>,
+    /// The addresses that did not lead to their brokers.
+    failed: BTreeSet<String>,
+}
+
+impl DialRound {
+    pub(crate) fn judge(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> DialRound {
+        let failed =
+            dialled.iter().filter(|(_, to)| matches!(to, Reach::Wrong(_) | Reach::Failed(_) | Reach::Broken(_)));
+        DialRound {
+            findings: findings(dialled, bootstrap).into_iter().map(|finding| finding.of_check("addresses")).collect(),
+            failed: failed.map(|(listener, _)| listener.address.clone()).collect(),
+        }
+    }
+
+    /// Whether a finding is critical, and an address has failed that did not fail in the previous round. Its broker may
+    /// have been opening or closing its ports. In a rolling restart that happens to one broker after the other.
+    pub(crate) fn needs_confirmation(&self, previous: &DialRound) -> bool {
+        self.findings.iter().any(|finding| finding.severity() == Critical) && !self.failed.is_subset(&previous.failed)
+    }
+}
+
+fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Finding> {
     let mut by_name: BTreeMap<&str, Vec<&Dialled<'_>>> = BTreeMap::new();
     dialled.iter().for_each(|one| by_name.entry(one.0.name.as_str()).or_default().push(one));
     let works = |all: &Vec<&Dialled<'_>>| all.iter().all(|(_, reach)| matches!(reach, Reach::Right | Reach::Open));
@@ -105,6 +130,24 @@ pub(crate) fn findings(dialled: &[Dialled<'_>], bootstrap: &Bootstrap) -> Vec<Fi
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_is_confirmed_only_by_one_at_the_same_address() {
+        let listeners = [1, 2, 3].map(|broker| AdvertisedListener {
+            broker,
+            address: format!("node-{broker}:1"),
+            ..Default::default()
+        });
+        let round = |failing: &[i32]| {
+            let reach = |broker| if failing.contains(&broker) { Reach::Broken("reset".into()) } else { Reach::Right };
+            let dialled = listeners.each_ref().map(|listener| (listener, reach(listener.broker)));
+            DialRound::judge(&dialled, &Bootstrap::default())
+        };
+        assert!(!round(&[]).needs_confirmation(&round(&[2])));
+        assert!(round(&[2]).needs_confirmation(&DialRound::default()));
+        assert!(!round(&[2]).needs_confirmation(&round(&[2, 3])));
+        assert!(round(&[3]).needs_confirmation(&round(&[2])), "a rolling restart has gone on to the next broker");
+    }
 
     #[test]
     fn a_listener_that_fails_is_critical_only_if_clients_here_need_it() {
