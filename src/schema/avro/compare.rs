@@ -1,0 +1,144 @@
+//! Finds the writer's data that a reader cannot resolve. Namespaces and logical types play no part.
+
+use super::types::*;
+use crate::bounds::Steps;
+use crate::breaks::{self, Direction};
+use crate::flaw::{Flaw, brief};
+use std::collections::BTreeMap;
+
+pub(crate) fn compare(writer: &AvroSchema, reader: &AvroSchema, direction: Direction) -> Result<Vec<Flaw>, Flaw> {
+    let mut comparison =
+        Comparison { writer, reader, direction, known: BTreeMap::new(), steps: Steps::for_comparison() };
+    let mut all = Vec::new();
+    let found = comparison.types(writer.root, reader.root, 0)?;
+    breaks::add(&mut all, direction.pick(reader, writer).root_name(), found);
+    Ok(all)
+}
+
+struct Comparison<'a> {
+    writer: &'a AvroSchema,
+    reader: &'a AvroSchema,
+    direction: Direction,
+    /// The breaks of pairs of records. A pair that is being compared has none, which ends a recursion.
+    known: BTreeMap<(TypeId, TypeId), Vec<Flaw>>,
+    steps: Steps,
+}
+
+impl Comparison<'_> {
+    fn types(&mut self, writer_id: TypeId, reader_id: TypeId, depth: usize) -> Result<Vec<Flaw>, Flaw> {
+        self.steps.enter(depth)?;
+        let (writer, reader) = (&self.writer.types[writer_id], &self.reader.types[reader_id]);
+        let mut all = Vec::new();
+        match (&writer.kind, &reader.kind) {
+            (Kind::Union(branches), Kind::Union(others)) => {
+                for branch in branches {
+                    let lacking = format!("{} was {}", self.writer.types[*branch].short_name(), self.in_union());
+                    let found = self.best_branch(*branch, others, depth)?;
+                    breaks::add(&mut all, "", found.unwrap_or_else(|| breaks::one(lacking)));
+                }
+            }
+            (Kind::Union(branches), _) => {
+                for branch in branches {
+                    let found = match is_candidate(&self.writer.types[*branch], reader) {
+                        true => self.types(*branch, reader_id, depth + 1)?,
+                        false => self.changed(writer_id, reader_id),
+                    };
+                    breaks::add(&mut all, "", found);
+                }
+            }
+            (_, Kind::Union(others)) => {
+                all = self.best_branch(writer_id, others, depth)?.unwrap_or_else(|| self.changed(writer_id, reader_id));
+            }
+            _ if !is_candidate(writer, reader) => all = self.changed(writer_id, reader_id),
+            (Kind::Array(ours), Kind::Array(theirs)) | (Kind::Map(ours), Kind::Map(theirs)) => {
+                breaks::add(&mut all, "[]", self.types(*ours, *theirs, depth + 1)?);
+            }
+            (Kind::Fixed(ours), Kind::Fixed(theirs)) if ours != theirs => {
+                all = breaks::one(format!("the size {}", self.direction.became(ours, theirs)));
+            }
+            (Kind::Enum { symbols, .. }, Kind::Enum { symbols: known, default: None }) => {
+                self.steps.spend(symbols.len())?;
+                let (verb, side) = (self.direction.only_in_writer(), self.direction.pick("new", "old"));
+                let lacking = symbols.difference(known).take(breaks::BREAKS_MAX);
+                all.extend(lacking.map(|symbol| {
+                    Flaw::new(format!("the symbol {} was {verb}, and the {side} enum has no default", brief(symbol)))
+                }));
+            }
+            (Kind::Record { fields: ours, .. }, Kind::Record { fields: theirs, .. }) => {
+                if let Some(known) = self.known.get(&(writer_id, reader_id)) {
+                    all = known.clone();
+                } else {
+                    self.known.insert((writer_id, reader_id), Vec::new());
+                    all = self.fields(ours, theirs, depth)?;
+                    self.known.insert((writer_id, reader_id), all.clone());
+                }
+            }
+            _ => {}
+        }
+        self.steps.spend(all.len() * breaks::BREAKS_MAX)?;
+        Ok(all)
+    }
+
+    fn fields(&mut self, written: &[Field], read: &[Field], depth: usize) -> Result<Vec<Flaw>, Flaw> {
+        self.steps.spend(written.len() + read.iter().map(|field| 1 + field.aliases.len()).sum::<usize>())?;
+        let by_name: BTreeMap<&String, &Field> = written.iter().map(|field| (&field.name, field)).collect();
+        let mut all = Vec::new();
+        for field in read {
+            let found = match [&field.name].into_iter().chain(&field.aliases).find_map(|name| by_name.get(name)) {
+                Some(source) => self.types(source.type_id, field.type_id, depth + 1)?,
+                None if field.default.is_some() => continue,
+                None => breaks::one(format!("a field without a default was {}", self.direction.only_in_reader())),
+            };
+            breaks::add(&mut all, &field.name, found);
+        }
+        Ok(all)
+    }
+
+    /// Returns the breaks of the reader's branch that comes closest; `None` if no branch is meant for this type.
+    fn best_branch(&mut self, writer: TypeId, branches: &[TypeId], depth: usize) -> Result<Option<Vec<Flaw>>, Flaw> {
+        self.steps.spend(branches.len())?;
+        let mut best: Option<Vec<Flaw>> = None;
+        for branch in branches {
+            if is_candidate(&self.writer.types[writer], &self.reader.types[*branch]) {
+                let found = self.types(writer, *branch, depth + 1)?;
+                best = best.filter(|best| best.len() <= found.len()).or(Some(found));
+            }
+        }
+        Ok(best)
+    }
+
+    fn in_union(&self) -> &'static str {
+        self.direction.pick("removed from the union", "added to the union")
+    }
+
+    fn changed(&self, writer: TypeId, reader: TypeId) -> Vec<Flaw> {
+        breaks::one(self.direction.became(describe(self.writer, writer), describe(self.reader, reader)))
+    }
+}
+
+/// Tells whether the reader's type is meant for the writer's, by their kinds and names alone.
+fn is_candidate(writer: &Type, reader: &Type) -> bool {
+    use Kind::*;
+    let is_promoted = matches!(
+        (&writer.kind, &reader.kind),
+        (Int, Long | Float | Double) | (Long, Float | Double) | (Float, Double) | (String, Bytes) | (Bytes, String)
+    );
+    let names_match =
+        writer.named.as_ref().zip(reader.named.as_ref()).is_none_or(|(writer, reader)| {
+            writer.name.short == reader.name.short || reader.aliases.contains(&writer.name)
+        });
+    is_promoted || (writer.kind.word() == reader.kind.word() && names_match)
+}
+
+fn describe(schema: &AvroSchema, id: TypeId) -> String {
+    const BRANCHES_MAX: usize = 8;
+    let one = &schema.types[id];
+    match &one.kind {
+        Kind::Union(branches) => {
+            let names = branches.iter().take(BRANCHES_MAX).map(|branch| schema.types[*branch].short_name());
+            format!("[{}]", Vec::from_iter(names.chain((branches.len() > BRANCHES_MAX).then_some("…"))).join(", "))
+        }
+        kind if one.named.is_some() => format!("{} {}", kind.word(), one.short_name()),
+        kind => kind.word().to_string(),
+    }
+}

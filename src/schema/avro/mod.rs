@@ -1,0 +1,18 @@
+//! Avro. Texts are printed as Java's `Schema.toString()` prints them, because clients compare texts.
+//!
+//! ```text
+//! parse ─→ types ─┬→ print, strict: the stored text; the checks of a new schema
+//!                 ├→ compare: the specification's schema resolution
+//!                 └→ read, write: binary data to and from JSON; logical: dates, times and decimals in that JSON
+//! ```
+
+pub(crate) mod compare;
+mod logical;
+pub(crate) mod parse;
+pub(crate) mod print;
+pub(crate) mod read;
+pub(crate) mod strict;
+#[cfg(test)]
+mod tests;
+pub(crate) mod types;
+pub(crate) mod write;

@@ -1,0 +1,201 @@
+//! A compiled JSON Schema. Its subschemas lie in one list and name each other by place, because they may be recursive.
+
+use super::numbers::Number;
+use super::patterns::Pattern;
+use crate::flaw::Flaw;
+use crate::json::Json;
+use indexmap::{IndexMap, IndexSet};
+use std::fmt;
+use std::sync::Arc;
+
+pub(super) type NodeId = usize;
+
+/// The places of the schemas `true` and `false`.
+pub(super) const ANYTHING: NodeId = 0;
+pub(super) const NOTHING: NodeId = 1;
+
+pub(crate) struct JsonSchema {
+    pub tree: Json,
+    pub(super) nodes: Vec<Node>,
+    pub(super) root: NodeId,
+    /// Holds the result of [`JsonSchema::resolve`] for each node.
+    pub(super) targets: Vec<NodeId>,
+    /// Some node has `unevaluatedProperties` or `unevaluatedItems`.
+    pub(super) tracks_evaluation: bool,
+    pub pattern_bytes: usize,
+    /// Names a pattern that is skipped because of its size.
+    pub oversized_pattern: Option<Flaw>,
+}
+
+#[derive(Default)]
+pub(super) struct Node {
+    pub types: Types,
+    /// The values of `enum` or `const`, each in the form of [`canonical`].
+    pub values: Option<IndexSet<String>>,
+    /// The target of `$ref` is a member too.
+    pub all_of: Vec<NodeId>,
+    pub any_of: Vec<NodeId>,
+    pub one_of: Vec<NodeId>,
+    pub not: Option<NodeId>,
+    /// The schemas of `if`, `then` and `else`.
+    pub condition: Option<[NodeId; 3]>,
+    pub limits: Vec<Limit>,
+    pub multiple_of: Option<Number>,
+    pub pattern: Option<Arc<Pattern>>,
+    pub object: Option<Box<ObjectRules>>,
+    pub array: Option<Box<ArrayRules>>,
+    pub has_default: bool,
+    /// The bytes of the node's own values, names and patterns, which each comparison with another node reads.
+    pub text_bytes: usize,
+}
+
+#[derive(Default)]
+pub(super) struct ObjectRules {
+    pub properties: IndexMap<String, NodeId>,
+    pub patterns: Vec<(Arc<Pattern>, NodeId)>,
+    pub additional: Option<NodeId>,
+    pub unevaluated: Option<NodeId>,
+    pub names: Option<NodeId>,
+    pub required: IndexSet<String>,
+    pub dependent_names: IndexMap<String, IndexSet<String>>,
+    pub dependent_schemas: IndexMap<String, NodeId>,
+}
+
+#[derive(Default)]
+pub(super) struct ArrayRules {
+    pub first_items: Vec<NodeId>,
+    pub other_items: Option<NodeId>,
+    pub unevaluated: Option<NodeId>,
+    /// The schema of `contains`, with the least and the most matches.
+    pub contains: Option<(NodeId, usize, usize)>,
+    pub is_unique: bool,
+}
+
+/// A bound of a number, or of the size of a string, an array or an object.
+pub(super) struct Limit {
+    pub keyword: &'static str,
+    pub applies_to: Types,
+    pub value: Number,
+    pub is_upper: bool,
+    pub is_exclusive: bool,
+}
+
+/// A set of JSON's types, in which whole numbers and other numbers are apart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Types(u8);
+
+impl Types {
+    pub(super) const NONE: Types = Types(0);
+    pub(super) const STRING: Types = Types(4);
+    pub(super) const ARRAY: Types = Types(8);
+    pub(super) const OBJECT: Types = Types(16);
+    pub(super) const NUMBER: Types = Types(96);
+    pub(super) const ALL: Types = Types(127);
+    const INTEGER: Types = Types(32);
+    const NAMES: [(&str, Types); 7] = [
+        ("null", Types(1)),
+        ("boolean", Types(2)),
+        ("string", Types::STRING),
+        ("array", Types::ARRAY),
+        ("object", Types::OBJECT),
+        ("number", Types::NUMBER),
+        ("integer", Types::INTEGER),
+    ];
+
+    pub(super) fn named(name: &str) -> Option<Types> {
+        Types::NAMES.iter().find(|(own, _)| *own == name).map(|(_, types)| *types)
+    }
+
+    pub(super) fn of(value: &Json) -> Types {
+        match value {
+            Json::Null => Types(1),
+            Json::Bool(_) => Types(2),
+            Json::Text(_) => Types::STRING,
+            Json::List(_) => Types::ARRAY,
+            Json::Object(_) => Types::OBJECT,
+            Json::Number(digits) if Number::parse(digits).is_whole() => Types::INTEGER,
+            Json::Number(_) => Types::NUMBER.without(Types::INTEGER),
+        }
+    }
+
+    pub(super) fn and(self, other: Types) -> Types {
+        Types(self.0 & other.0)
+    }
+
+    pub(super) fn or(self, other: Types) -> Types {
+        Types(self.0 | other.0)
+    }
+
+    pub(super) fn without(self, other: Types) -> Types {
+        Types(self.0 & !other.0)
+    }
+
+    pub(super) fn overlaps(self, other: Types) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    /// Returns the set's parts, with all numbers as one.
+    pub(super) fn each(self) -> impl Iterator<Item = Types> {
+        Types::NAMES[..6].iter().map(move |(_, one)| self.and(*one)).filter(|one| *one != Types::NONE)
+    }
+}
+
+impl Default for Types {
+    fn default() -> Types {
+        Types::ALL
+    }
+}
+
+impl fmt::Display for Types {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |one: Types| Types::NAMES.iter().find(|(_, own)| *own == one).map_or("number", |(name, _)| name);
+        match *self {
+            Types::ALL => f.write_str("any type"),
+            Types::NONE => f.write_str("no value"),
+            some => f.write_str(&Vec::from_iter(some.each().map(name)).join(" or ")),
+        }
+    }
+}
+
+impl Node {
+    /// Tells whether the node has no rule but those that apply other schemas to the same value.
+    pub(super) fn only_combines(&self) -> bool {
+        let has_rules =
+            self.values.is_some() || self.not.is_some() || self.condition.is_some() || !self.limits.is_empty();
+        let has_typed_rules =
+            self.multiple_of.is_some() || self.pattern.is_some() || self.object.is_some() || self.array.is_some();
+        self.types == Types::ALL && !has_rules && !has_typed_rules
+    }
+
+    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+        let names = self.object.iter().flat_map(|rules| {
+            let dependent = rules.dependent_names.iter().flat_map(|(name, others)| others.iter().chain([name]));
+            let keys = rules.properties.keys().chain(rules.dependent_schemas.keys());
+            keys.chain(&rules.required).chain(dependent).chain(rules.patterns.iter().map(|(pattern, _)| &pattern.text))
+        });
+        names.chain(self.values.iter().flatten()).chain(self.pattern.iter().map(|pattern| &pattern.text))
+    }
+
+    /// Returns the schemas that apply to the same value.
+    pub(super) fn in_place(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let dependent = self.object.iter().flat_map(|rules| rules.dependent_schemas.values());
+        let combined = [&self.all_of, &self.any_of, &self.one_of].into_iter().flatten();
+        combined.chain(&self.not).chain(self.condition.iter().flatten()).chain(dependent).copied()
+    }
+}
+
+impl JsonSchema {
+    pub(crate) fn title(&self) -> Option<&str> {
+        self.tree.get("title").and_then(Json::as_text)
+    }
+
+    /// Skips nodes that only refer to another one. All schemas without rules become [`ANYTHING`].
+    pub(super) fn resolve(&self, id: NodeId) -> NodeId {
+        self.targets[id]
+    }
+}
+
+/// Returns a text that is equal for equal values, whatever the order of their keys and the spelling of their numbers.
+pub(super) fn canonical(value: &Json) -> String {
+    value.rewritten(true, &|digits| Number::parse(digits).to_string()).to_string()
+}

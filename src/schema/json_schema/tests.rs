@@ -1,0 +1,203 @@
+use crate::Schema;
+use crate::breaks::Direction::{Backward, Forward};
+use crate::source::Format::Json;
+use crate::testing::*;
+
+const MODERN: &str = "'$schema':'https://json-schema.org/draft/2020-12/schema'";
+const DRAFT_4: &str = "'$schema':'http://json-schema.org/draft-04/schema#'";
+
+/// The tables write JSON with single quotes.
+fn json(text: &str) -> String {
+    text.replace('\'', "\"")
+}
+
+fn parse(text: &str) -> Schema {
+    Schema::parse(Json, &json(text), &[]).unwrap()
+}
+
+fn register(text: &str) -> String {
+    stored(Json, &json(text), &[]).replace('"', "'")
+}
+
+/// Returns nothing for a value that fits.
+fn check(schema: &Schema, value: &str) -> String {
+    shown(schema.payload_of(&json(value), None).map(|_| String::new())).replace('"', "'")
+}
+
+fn backward(old: &str, new: &str) -> String {
+    breaks(&parse(old), &parse(new), Backward, false).replace('"', "'")
+}
+
+#[test]
+fn texts_lose_their_spaces_and_only_normalizing_sorts_keys() {
+    let text = "\u{feff}{ 'type': 'number',\r\n 'maximum': 1.50 }";
+    assert_eq!(register(text), "{'type':'number','maximum':1.50}");
+    assert_eq!(parse(text).normalized().unwrap(), json("{'maximum':1.50,'type':'number'}"));
+}
+
+#[test]
+fn a_broken_schema_is_refused_with_its_reason() {
+    let loads_nothing = "…the registry loads no files or URLs, so register that schema and add a reference to it";
+    let rows = [
+        ("[]", "a schema must be an object or a boolean, not an array"),
+        ("{'properties':{'age':{'minimum':'1'}}}", "age: 'minimum' must be a number"),
+        ("{'multipleOf':0}", "'multipleOf' must be a number above 0"),
+        ("{'$ref':'#/definitions/a'}", "the $ref #/definitions/a leads nowhere"),
+        ("{'anyOf':[{'$ref':'#'}]}", "its $refs form a circle that never reaches a property or an item"),
+        ("{'$ref':'file:///schemas/order.json'}", loads_nothing),
+        ("{'$ref':'https://schemas.invalid/order.json'}", loads_nothing),
+        ("{'pattern':'((a{1000}){1000}){1000}'}", "…is too large, or the schema has too many; use fewer repetitions"),
+    ];
+    expect(rows.map(|(text, wanted)| (register(text), wanted)));
+}
+
+#[test]
+fn a_value_that_does_not_fit_names_its_field() {
+    let schema = parse(
+        "{'title':'Order','type':'object','required':['id'],'additionalProperties':false,'properties':{'id':{'type':'integer'},
+          'next':{'oneOf':[{'type':'null'},{'$ref':'#'}]},'tags':{'items':{'maxLength':2},'uniqueItems':true}}}",
+    );
+    let rows = [
+        ("{'id':1.0,'next':null,'tags':['éé']}", ""),
+        ("{}", "Order.id: the required property is missing"),
+        ("{'id':1,'next':{'id':'1'}}", "Order.next.id: expected integer, but found string"),
+        ("{'id':1,'tags':['a','abc']}", "Order.tags[1]: the length 3 breaks maxLength 2"),
+        ("{'id':1,'tags':[{'a':1,'b':2},{'b':2.0,'a':1}]}", "Order.tags[1]: it equals an earlier item"),
+        ("{'id':1,'z':1}", "Order.z: the schema does not allow it"),
+    ];
+    expect(rows.map(|(value, wanted)| (check(&schema, value), wanted)));
+    assert_eq!(read(&schema, b"\xff"), "it is not JSON, because it is not UTF-8");
+}
+
+#[test]
+fn each_keyword_takes_one_value_and_refuses_another() {
+    let beside_ref = "'$ref':'#/$defs/a','$defs':{'a':{'minimum':1}},'maximum':2";
+    let rows = [
+        ("{'multipleOf':0.1}", "0.3", "0.35"),
+        ("{'maximum':9007199254740992}", "9007199254740992", "9007199254740993"),
+        (&format!("{{{DRAFT_4},'minimum':1,'exclusiveMinimum':true}}"), "1.5", "1"),
+        (&format!("{{{beside_ref}}}"), "3", "0"),
+        (&format!("{{{MODERN},{beside_ref}}}"), "2", "3"),
+        ("{'enum':[100,'a'],'format':'email'}", "1e2", "'b'"),
+        ("{'oneOf':[{'minimum':1},{'maximum':2}]}", "3", "2"),
+        ("{'if':{'minimum':5},'then':{'const':7},'else':{'not':{'const':1}}}", "2", "6"),
+        ("{'dependencies':{'a':['b']},'propertyNames':{'maxLength':1}}", "{'b':1}", "{'a':1}"),
+        ("{'items':[{'type':'null'}],'additionalItems':false}", "[null]", "[null,1]"),
+        ("{'contains':{'const':1},'maxContains':1}", "[1,2]", "[1,1]"),
+        ("{'allOf':[{'patternProperties':{'^a':{}}}],'unevaluatedProperties':false}", "{'ab':1}", "{'b':1}"),
+        (r"{'pattern':'^\\d[\\w-.]$'}", "'1-'", "'٣a'"),
+        (r"{'pattern':'^\\s$'}", r"'\ufeff'", "'a'"),
+        (r"{'pattern':'^[\\p{L} ]{2,255}$'}", "'é a'", "'é'"),
+        ("{'pattern':'^.{0,50000}$'}", "''", r"'\n'"),
+        ("{'pattern':'^(a+)+$'}", "'aa'", &format!("'{}!'", "a".repeat(10_000))),
+    ];
+    for (text, good, bad) in rows {
+        let schema = parse(text);
+        assert_eq!((schema.check_as_new(), check(&schema, good)), (Ok(()), String::new()), "{text}");
+        assert_ne!(check(&schema, bad), "", "{text}");
+    }
+}
+
+#[test]
+fn a_pattern_that_is_not_checked_refuses_nothing() {
+    let rows = ["{'pattern':'^(?!a)'}", "{'not':{'pattern':'(?=b)'}}", "{'pattern':'(?i)b'}"];
+    expect(rows.map(|text| (check(&parse(text), "'a'"), "")));
+}
+
+#[test]
+fn a_large_batch_has_enough_steps_for_ordinary_patterns() {
+    let addresses = format!("[{}]", vec![format!("'{}@example.org'", "a".repeat(40)); 2_000].join(","));
+    let rows = [r"{'items':{'pattern':'^\\S{1,64}@\\S{1,255}$'}}", "{'items':{'pattern':'^.{1,1000}$'}}"];
+    expect(rows.map(|text| (check(&parse(text), &addresses), "")));
+}
+
+#[test]
+fn an_import_is_found_by_its_name_and_inherits_the_draft() {
+    let given = imports(&[("age.json", &json("{'definitions':{'a':{'id':'#age','type':'integer'}}}"))]);
+    for reference in ["age.json#/definitions/a", "age.json#age"] {
+        let schema = Schema::parse(Json, &json(&format!("{{{DRAFT_4},'$ref':'{reference}'}}")), &given).unwrap();
+        assert_eq!(check(&schema, "null"), "expected integer, but found null");
+    }
+}
+
+#[test]
+fn an_incompatible_schema_names_each_field_that_breaks() {
+    let order = |age: &str, length: u8| {
+        parse(&format!(
+            "{{'title':'Order','properties':{{'customer':{{'$ref':'#/definitions/c'}},'note':{{'maxLength':{length}}}}},
+              'definitions':{{'c':{{'properties':{{'age':{{'type':'{age}'}},'last':{{'$ref':'#'}}}}}}}}}}"
+        ))
+    };
+    let (old, new, age) = (order("integer", 9), order("string", 5), "Order.customer.age: integer became string");
+    assert_eq!(breaks(&old, &new, Backward, false), format!("{age} | Order.note: maxLength 9 became maxLength 5"));
+    assert_eq!(breaks(&old, &new, Forward, false), age);
+}
+
+#[test]
+fn a_keyword_may_widen_but_not_narrow() {
+    let rows = [
+        ("{'type':'number'}", "{'type':'integer'}", "number became integer"),
+        ("{'enum':[1,2]}", "{'enum':[1]}", "the value 2 was removed"),
+        ("{'minimum':1}", "{'exclusiveMinimum':1}", "minimum 1 became exclusiveMinimum 1"),
+        ("{'multipleOf':2}", "{'multipleOf':4}", "multipleOf 2 became 4"),
+        ("{'format':'date'}", "{'format':'uri','pattern':'a'}", "'pattern' was added"),
+        (
+            "{'items':{}}",
+            "{'items':{'type':'null'},'uniqueItems':true}",
+            "[]: any type became null | 'uniqueItems' was added",
+        ),
+        ("{'oneOf':[{'type':'null'},{'type':'string'}]}", "{'type':'string'}", "null became string"),
+        ("{'type':['null','string']}", "{'anyOf':[{'type':'null'}]}", "the alternative string was removed"),
+        ("{'not':{'const':1}}", "{'not':{'enum':[1,2]}}", "not: the schema has changed"),
+        ("{}", "{'additionalProperties':false}", "the object was closed"),
+        ("{}", "{'dependencies':{'a':['b']}}", "a: the dependency on b was added"),
+    ];
+    expect(rows.map(|(wide, narrow, wanted)| (backward(wide, narrow), wanted)));
+    expect(rows.map(|(wide, narrow, _)| (backward(narrow, wide), "")));
+    let at_most_one = |item: &str| format!("{{'contains':{item},'maxContains':1}}");
+    assert_eq!(backward(&at_most_one("{'const':1}"), &at_most_one("{}")), "contains: the schema has changed");
+    assert_eq!(backward("{'pattern':'a'}", "{'pattern':'a|b'}"), "the pattern a became a|b");
+}
+
+#[test]
+fn properties_may_join_a_closed_object_and_leave_an_open_one() {
+    let (open, closed) = ("{'properties':{'a':{'type':'null'}}}", "{'additionalProperties':false}");
+    let closed_with = |rest: &str| format!("{{'additionalProperties':false,'properties':{{'a':{rest}}}");
+    let rows = [
+        (open, "{}", ""),
+        ("{}", open, "…close the object with 'additionalProperties': false, or set the policy LENIENT"),
+        (closed, &closed_with("{}}"), ""),
+        (&closed_with("{}}"), closed, "a: the property was removed, and the new object is closed"),
+        (closed, &closed_with("{}},'required':['a']"), "a: a property without a default became required"),
+        (closed, &closed_with("{'default':1}},'required':['a']"), ""),
+    ];
+    expect(rows.map(|(old, new, wanted)| (backward(old, new), wanted)));
+    assert_eq!(breaks(&parse("{}"), &parse(open), Backward, true), "");
+}
+
+#[test]
+fn deep_schemas_and_values_fit_the_stack_or_are_refused() {
+    let too_deep = "…it is nested more than 200 levels deep";
+    let (items, choices) = (nested("{'items':", "{}", "}", 199), nested("{'anyOf':[", "{'type':'null'}", "]}", 99));
+    expect([
+        (check(&parse(&items), &nested("[", "", "]", 200)), ""),
+        (backward(&choices, &choices), ""),
+        (backward(&items, &items), TOO_LARGE_TO_COMPARE),
+        (register(&nested("{'not':", "{}", "}", 5_000)), too_deep),
+        (check(&parse("{'items':{'$ref':'#'}}"), &nested("[", "", "]", 150)), too_deep),
+    ]);
+}
+
+#[test]
+fn small_input_cannot_cause_much_work() {
+    let doubled =
+        numbered(40, ",", |n| format!("'{n}':{{'allOf':[{{'$ref':'#/d/{0}'}},{{'$ref':'#/d/{0}'}}]}}", n + 1));
+    let (long, objects) = ("x".repeat(200_000), format!("[{}]", ["{}"; 1_000].join(",")));
+    let choices = format!("{{'anyOf':[{}]}}", numbered(1_000, ",", |n| format!("{{'const':{n}}}")));
+    expect([
+        (check(&parse(&format!("{{'$ref':'#/d/0','d':{{{doubled},'40':true}}}}")), "1"), TOO_MANY_STEPS),
+        (check(&parse(&format!("{{'items':{{'dependencies':{{'{long}':[]}}}}}}")), &objects), TOO_MANY_STEPS),
+        (check(&parse("{'pattern':'a([ab]{40}){25}c'}"), &format!("'{long}'")), TOO_MANY_STEPS),
+        (backward(&format!("{{'const':'{long}'}}"), &choices), TOO_LARGE_TO_COMPARE),
+    ]);
+}

@@ -1,0 +1,161 @@
+//! A parsed schema of any format.
+
+use crate::avro::types::AvroSchema;
+use crate::bounds::Steps;
+use crate::breaks::{self, Direction};
+use crate::flaw::Flaw;
+use crate::framing::Payload;
+use crate::json::Json;
+use crate::json_schema::nodes::JsonSchema;
+use crate::protobuf::link::ProtobufSchema;
+use crate::source::{Format, Import};
+use crate::{avro, json_schema, protobuf};
+
+/// A parsed schema takes about this many times the memory of its texts, and this much at least.
+const MEMORY_PER_TEXT_BYTE: usize = 24;
+const MEMORY_BYTES_MIN: usize = 2_048;
+
+pub struct Schema {
+    parsed: Parsed,
+    text: String,
+    memory_bytes: usize,
+}
+
+enum Parsed {
+    Avro(AvroSchema),
+    Json(JsonSchema),
+    Protobuf(Box<ProtobufSchema>),
+}
+
+impl Schema {
+    /// Accepts every schema that can be read, so that those of other registries stay usable. A Protobuf schema may also
+    /// be a `FileDescriptorProto` in base64.
+    pub fn parse(format: Format, text: &str, imports: &[Import]) -> Result<Schema, Flaw> {
+        let text_bytes = text.len() + imports.iter().map(|import| import.text.len()).sum::<usize>();
+        let (text, more_bytes, parsed) = match format {
+            Format::Avro => {
+                let schema = avro::parse::parse(text, imports)?;
+                (avro::print::print(&schema, avro::print::Form::Stored)?, 0, Parsed::Avro(schema))
+            }
+            Format::Json => {
+                let schema = json_schema::compile::compile(text, imports)?;
+                (schema.tree.to_string(), schema.pattern_bytes, Parsed::Json(schema))
+            }
+            Format::Protobuf => {
+                let schema = protobuf::link::link(text, imports)?;
+                (protobuf::print::print(&schema.file), schema.builtin_bytes, Parsed::Protobuf(Box::new(schema)))
+            }
+        };
+        Ok(Schema { parsed, text, memory_bytes: MEMORY_BYTES_MIN + text_bytes * MEMORY_PER_TEXT_BYTE + more_bytes })
+    }
+
+    /// Makes the checks that only a new schema must pass, such as those of Avro's names and defaults.
+    pub fn check_as_new(&self) -> Result<(), Flaw> {
+        match &self.parsed {
+            Parsed::Avro(schema) => avro::strict::check(schema),
+            Parsed::Json(schema) => schema.oversized_pattern.clone().map_or(Ok(()), Err),
+            Parsed::Protobuf(_) => Ok(()),
+        }
+    }
+
+    pub fn format(&self) -> Format {
+        match self.parsed {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// Returns the text that the registry stores.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the text in which the order of things without a meaning is fixed too.
+    pub fn normalized(&self) -> Result<String, Flaw> {
+        match &self.parsed {
+            Parsed::Avro(schema) => avro::print::print(schema, avro::print::Form::Normalized),
+            Parsed::Json(schema) => Ok(schema.tree.rewritten(true, &str::to_string).to_string()),
+            Parsed::Protobuf(schema) => Ok(protobuf::print::print(&protobuf::normalize::normalize(schema))),
+        }
+    }
+
+    /// Returns an Avro schema with its imports written out.
+    pub fn resolved(&self) -> Option<String> {
+        let Parsed::Avro(schema) = &self.parsed else { return None };
+        avro::print::print(schema, avro::print::Form::Resolved).ok()
+    }
+
+    /// Returns a Protobuf schema as a `FileDescriptorProto` in base64.
+    pub fn serialized(&self) -> Option<String> {
+        if let Parsed::Protobuf(schema) = &self.parsed { Some(schema.serialized()) } else { None }
+    }
+
+    /// Estimates the memory that this value takes.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Returns the changes since `old` that hurt in this direction. `is_lenient` lets JSON objects gain properties.
+    pub fn breaks(&self, old: &Schema, direction: Direction, is_lenient: bool) -> Vec<Flaw> {
+        let (writer, reader) = direction.pick((old, self), (self, old));
+        let found = match (&writer.parsed, &reader.parsed) {
+            (Parsed::Avro(writer), Parsed::Avro(reader)) => avro::compare::compare(writer, reader, direction),
+            (Parsed::Json(writer), Parsed::Json(reader)) => {
+                json_schema::compare::compare(writer, reader, direction, is_lenient)
+            }
+            (Parsed::Protobuf(writer), Parsed::Protobuf(reader)) => {
+                protobuf::compare::compare(writer, reader, direction)
+            }
+            _ => Ok(breaks::one(format!("the format {}", direction.became(writer.format(), reader.format())))),
+        };
+        found.unwrap_or_else(|_| breaks::one("the schemas are too large or too deep to be compared"))
+    }
+
+    /// Checks that the payload is exactly one value of this schema.
+    pub fn check(&self, payload: Payload<'_>, steps: &mut Steps) -> Result<(), Flaw> {
+        match &self.parsed {
+            Parsed::Avro(schema) => avro::read::check(schema, payload.bytes, steps),
+            Parsed::Json(schema) => json_schema::check::check(schema, &json_of(payload.bytes)?, steps),
+            Parsed::Protobuf(schema) => protobuf::values::check(schema, payload, steps),
+        }
+    }
+
+    /// Returns the value as one line of JSON.
+    pub fn to_json(&self, payload: Payload<'_>) -> Result<String, Flaw> {
+        match &self.parsed {
+            Parsed::Avro(schema) => avro::read::to_json(schema, payload.bytes),
+            Parsed::Json(_) => Ok(json_of(payload.bytes)?.to_string()),
+            Parsed::Protobuf(schema) => protobuf::values::to_json(schema, payload),
+        }
+    }
+
+    /// Returns the payload for a value in JSON. `message` chooses another Protobuf message than the first.
+    pub fn payload_of(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Flaw> {
+        let value = Json::parse(json)?;
+        match (&self.parsed, message) {
+            (Parsed::Protobuf(schema), _) => protobuf::values::from_json(schema, &value, message),
+            (_, Some(_)) => Err(Flaw::new("only a Protobuf schema has messages to choose from")),
+            (Parsed::Avro(schema), None) => avro::write::from_json(schema, &value),
+            (Parsed::Json(schema), None) => {
+                json_schema::check::check(schema, &value, &mut Steps::for_bytes(json.len()))?;
+                Ok(value.to_string().into_bytes())
+            }
+        }
+    }
+
+    /// Returns the name of the payload's type, from which two of the strategies derive the subject.
+    pub fn record_name(&self, payload: Payload<'_>) -> Result<String, Flaw> {
+        match &self.parsed {
+            Parsed::Avro(schema) => Ok(schema.full_name(schema.root)),
+            Parsed::Json(schema) => {
+                schema.title().map(str::to_string).ok_or_else(|| Flaw::new("its schema has no title"))
+            }
+            Parsed::Protobuf(schema) => Ok(protobuf::values::message_of(schema, payload)?.0.full_name().to_string()),
+        }
+    }
+}
+
+fn json_of(bytes: &[u8]) -> Result<Json, Flaw> {
+    Json::parse(str::from_utf8(bytes).map_err(|_| Flaw::new("it is not JSON, because it is not UTF-8"))?)
+}
