@@ -96,6 +96,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         Intent::AlterIsr { .. }
         | Intent::DeleteTopics { .. }
         | Intent::ChangeGroups(_)
+        | Intent::ChangeSchemas(_)
         | Intent::CreateMirrorTopics { .. }
         | Intent::GrowMirrorTopics { .. }
         | Intent::CommitTier { .. }

@@ -66,6 +66,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::Upgrade(_)
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
+        | Intent::ChangeSchemas(_)
         | Intent::ChangeVoters(_)) => vec![whole],
     }
 }

@@ -9,6 +9,7 @@ pub(super) const TOP_KEYS: [&str; 8] =
     ["node_id", "data_dir", "log_dirs", "roles", "rack", "controllers", "bootstrap_controllers", "topics"];
 pub(super) const FIXED_LISTENERS: [(&str, u16); 3] =
     [("replica_listener", 9095), ("cluster_listener", 9093), ("admin_listener", 9094)];
+pub(super) const SCHEMA_LISTENER: &str = "schema_listener";
 pub(super) const INITIAL_USERS: &str = "initial_users";
 
 /// Splits a key into its table and its name in that table. The names of users and configs may hold dots.
@@ -31,7 +32,9 @@ pub(super) fn is_user(key: &str) -> bool {
 /// Tells whether the key lies in one of the node's tables, or is a key outside them. Other keys are broker configs.
 pub(super) fn is_own(key: &str) -> bool {
     TOP_KEYS.contains(&key)
-        || ["kafka.", "tls.", "listeners.", "topics.", "initial_users."].iter().any(|table| key.starts_with(table))
+        || ["kafka.", "tls.", "listeners.", "topics.", "initial_users.", "schema_listener."]
+            .iter()
+            .any(|table| key.starts_with(table))
         || FIXED_LISTENERS.iter().any(|(table, _)| key.starts_with(table))
 }
 
@@ -59,10 +62,12 @@ fn keys_like(key: &str) -> Vec<String> {
     let named = key.strip_prefix("listeners.").and_then(|rest| rest.rsplit_once('.'));
     let name = named.map(|(name, _)| name).filter(|name| !name.is_empty()).unwrap_or("<name>");
     let listener = format!("listeners.{name}");
-    let tables: [(&str, &[&str]); 5] = [
+    let tables: [(&str, &[&str]); 7] = [
         (&listener, &FIELDS),
         (&listener, &[MECHANISMS_FIELD]),
         ("admin_listener", &FIELDS),
+        (SCHEMA_LISTENER, &FIELDS),
+        (SCHEMA_LISTENER, &[MECHANISMS_FIELD]),
         ("replica_listener", &ADDRESS_FIELDS),
         ("cluster_listener", &ADDRESS_FIELDS),
     ];

@@ -31,6 +31,7 @@ pub(super) const USERS_TABLE: &str = "plain_users";
 pub struct ListenerConfig {
     pub name: String,
     pub bind: String,
+    /// Empty for a schema listener that names none.
     pub advertised: String,
     pub protocol: SecurityProtocol,
     pub client_auth: ClientAuth,
@@ -59,6 +60,22 @@ impl ListenerConfig {
             )));
         }
         Ok(ListenerConfig { name: name.to_string(), bind, advertised, ..ListenerConfig::default() })
+    }
+
+    /// Reads the schema listener. No node tells its address to clients, so that may be one for all interfaces.
+    pub(super) fn for_schemas(
+        flat: &FlatKeys,
+        shared: &TlsFiles,
+        default_auth: ClientAuth,
+    ) -> Result<Self, ConfigError> {
+        const KEY: &str = "schema_listener";
+        let bind = flat.get("schema_listener.bind").map_or("127.0.0.1:8081", String::as_str).to_string();
+        host_and_port(&bind).map_err(|error| ConfigError(format!("{KEY}.bind: {error}")))?;
+        let listener = match flat.contains_key("schema_listener.advertised") {
+            true => ListenerConfig::of(flat, KEY, KEY, &bind)?,
+            false => ListenerConfig { name: KEY.to_string(), bind, ..ListenerConfig::default() },
+        };
+        listener.secured(flat, KEY, shared, default_auth)?.with_logins(flat, KEY)
     }
 
     /// Reads the protocol and the TLS keys below `key`. As in Kafka, `default_auth` does not apply to SASL_SSL.

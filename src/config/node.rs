@@ -5,7 +5,7 @@ use super::declared_topics::{self, DeclaredTopic};
 use super::definition::{ConfigError, items, unknown};
 use super::findings::Findings;
 use super::general::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
-use super::keys::{self, FIXED_LISTENERS, INITIAL_USERS};
+use super::keys::{self, FIXED_LISTENERS, INITIAL_USERS, SCHEMA_LISTENER};
 use super::listener::secrets_below;
 use super::secret::Secret;
 use super::tier::TierConfig;
@@ -30,6 +30,8 @@ pub struct NodeConfig {
     pub replica_listener: ListenerConfig,
     pub cluster_listener: ListenerConfig,
     pub admin_listener: ListenerConfig,
+    /// The port of the schema registry's REST API. Only a broker opens it.
+    pub schema_listener: Option<ListenerConfig>,
     pub tls: TlsConfig,
     /// The initial controllers: (node id, cluster address). The same list on every node.
     pub controllers: Vec<(BrokerId, String)>,
@@ -55,6 +57,11 @@ impl NodeConfig {
         let partitions = self.kafka.explicit(NUM_PARTITIONS).filter(|_| !self.is_controller);
         let replicas = self.kafka.explicit(DEFAULT_REPLICATION_FACTOR).filter(|_| !self.is_controller);
         (partitions.unwrap_or(-1), replicas.filter(|count| *count > 0).unwrap_or(-1))
+    }
+
+    /// Returns the listeners on which clients log in.
+    pub fn client_listeners(&self) -> impl Iterator<Item = &ListenerConfig> {
+        self.kafka_listeners.iter().chain(&self.schema_listener)
     }
 
     /// Returns the settings of tiered storage, if the node has a bucket.
@@ -94,6 +101,9 @@ pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfi
         listener.secured(&flat, &key, &tls.files, client_auth)?.with_logins(&flat, &key)
     };
     let kafka_listeners = listener_names(&flat).iter().filter_map(|name| findings.keep(kafka_listener(name))).collect();
+    let has_schema_listener = flat.keys().any(|key| keys::table_and_field(key).0 == SCHEMA_LISTENER);
+    let schema_listener = has_schema_listener.then(|| ListenerConfig::for_schemas(&flat, &tls.files, client_auth));
+    let schema_listener = schema_listener.and_then(|listener| findings.keep(listener)).filter(|_| is_broker);
     let bootstrap_controllers = text("bootstrap_controllers").filter(|_| text("controllers").is_none());
     let bootstrap_controllers = findings.keep(addresses(bootstrap_controllers.unwrap_or_default())).unwrap_or_default();
     let controllers = match text("controllers") {
@@ -113,6 +123,7 @@ pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfi
         replica_listener,
         cluster_listener,
         admin_listener,
+        schema_listener,
         tls,
         controllers,
         bootstrap_controllers,

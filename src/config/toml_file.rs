@@ -58,9 +58,18 @@ pub fn write(flat: &BTreeMap<String, String>) -> String {
     let mut tables = BTreeMap::<_, Vec<_>>::new();
     for (key, value) in flat {
         let (table, field) = keys::table_and_field(key);
-        let place = ["", "listeners", "cluster_listener", "admin_listener", "replica_listener", "tls", "kafka"]
-            .iter()
-            .position(|first| table.split('.').next() == Some(*first));
+        let place = [
+            "",
+            "listeners",
+            "cluster_listener",
+            "admin_listener",
+            "replica_listener",
+            "schema_listener",
+            "tls",
+            "kafka",
+        ]
+        .iter()
+        .position(|first| table.split('.').next() == Some(*first));
         let order = TOP_KEYS.iter().chain(&["bind", "advertised", "protocol"]).position(|known| *known == field);
         let line = format!("{} = {}\n", name(field), typed(key, value));
         tables.entry((place.unwrap_or(usize::MAX), table)).or_default().push((order.unwrap_or(usize::MAX), line));

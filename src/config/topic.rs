@@ -3,6 +3,7 @@
 use super::declare::*;
 use super::definition::{self, Change, ConfigError, Definition, Kind};
 use super::key::{InForce, Shape, Value};
+use super::schemas::{self, Validation};
 use super::storage::{PARTITION_PRODUCERS_MAX, PRODUCER_ID_EXPIRATION_MS};
 use super::topic_tiering::{self, Tiering};
 use super::without_effect::FIXED_LOG_RULES;
@@ -127,7 +128,7 @@ const fn level(name: &'static str, default: &'static str, kind: Kind) -> Definit
 }
 
 static DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| sorted(&[TOPIC_CONFIGS, topic_tiering::TOPIC_CONFIGS]));
+    LazyLock::new(|| sorted(&[TOPIC_CONFIGS, schemas::TOPIC_CONFIGS, topic_tiering::TOPIC_CONFIGS]));
 
 /// All topic configs, sorted by name.
 pub fn definitions() -> &'static [Definition] {
@@ -211,6 +212,7 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     pub producer_id_expiration_ms: i64,
     pub producers_max: usize,
+    pub schemas: Validation,
     /// `None` unless the topic is tiered.
     pub tiering: Option<Tiering>,
 }
@@ -254,6 +256,7 @@ impl TopicConfig {
             flush_ms: FLUSH_MS.of(topic),
             producer_id_expiration_ms: PRODUCER_ID_EXPIRATION_MS.of(broker),
             producers_max: PARTITION_PRODUCERS_MAX.of(broker),
+            schemas: Validation::resolve(topic),
             tiering: is_tiered.then(|| Tiering::resolve(topic, retention_ms, retention_bytes)),
         }
     }

@@ -135,6 +135,8 @@ pub enum Intent {
     EnableGroups(GroupFeature),
     /// Answers with a barrier. Known since 0.5.0.
     Upgrade(UpgradeRequest),
+    /// An encoded `SchemasChange`. Answers one result. Known since 0.5.0.
+    ChangeSchemas(Vec<u8>),
 }
 
 /// A requested move of one partition.

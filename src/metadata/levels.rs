@@ -84,6 +84,7 @@ features! {
     5 FetchLanes "several fetchers for each leader";
     /// Release 0.4 gives a new partition an empty ELR, so its image would differ.
     5 EligibleFromCreation "eligible replicas of new partitions";
+    5 Schemas "the schema registry";
 }
 
 impl Feature {

@@ -12,7 +12,7 @@
 //!
 //! `levels` says what may be stored before an upgrade is finalized. `voters` has the rules for changing the voters of
 //! the Raft group. `config_view` and `config_edit` describe and change configs, for the Kafka APIs and the admin API
-//! alike.
+//! alike. `schemas` holds the schema registry's part of the image.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -39,6 +39,7 @@ pub mod needed_features;
 mod publisher;
 pub mod quorum;
 pub mod raft;
+pub mod schemas;
 pub mod share_state;
 pub mod streams_group;
 pub mod tier_change;

@@ -1,13 +1,16 @@
 //! Names the feature that each command, intent and config needs. The matches list every variant, so a new one has to
 //! choose its level.
 
+use super::access::acl::ResourceType;
+use super::access::change::AccessChange;
 use super::bucket_change::BucketChange;
 use super::command::{Command, ConfigChange, ConfigResource};
 use super::group_change::{GroupChange, GroupHeader};
 use super::image::bucket::READ_ONLY_STORE;
 use super::intent::Intent;
 use super::levels::Feature;
-use highwater_config::{assignment_interval, limits, topic_tiering};
+use super::mirror_change::MirrorChange;
+use highwater_config::{assignment_interval, limits, schemas, topic_tiering};
 use highwater_proto::metadata::Change;
 use highwater_proto::metadata::change::Kind;
 use prost::Message;
@@ -37,14 +40,14 @@ impl Command {
             Command::SetConfigs { changes } => newest(changes.iter().map(of_config_change)),
             Command::ChangeGroups { changes } => newest(changes.iter().map(of_group_change)),
             Command::ReportLoss { .. } => Some(Feature::LossReports),
-            Command::ChangeAccess { .. } => Some(Feature::Access),
-            Command::ChangeMirrors { .. } | Command::CreateMirrorTopics { .. } | Command::GrowMirrorTopics { .. } => {
-                Some(Feature::Links)
-            }
+            Command::ChangeAccess { changes } => of_access_changes(changes),
+            Command::ChangeMirrors { changes } => of_mirror_changes(changes),
+            Command::CreateMirrorTopics { .. } | Command::GrowMirrorTopics { .. } => Some(Feature::Links),
             Command::CommitTier { .. } => Some(Feature::Tiering),
             Command::ChangeBucket(change) => of_bucket_change(change),
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
                 Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
+                Some(Kind::Schemas(_)) => Some(Feature::Schemas),
             },
         }
     }
@@ -75,14 +78,14 @@ impl Intent {
             Intent::SetConfigs { changes, .. } => newest(changes.iter().map(of_config_change)),
             Intent::ChangeGroups(changes) => newest(changes.iter().map(of_group_change)),
             Intent::ReportLoss { .. } => Some(Feature::LossReports),
-            Intent::ChangeAccess(_) => Some(Feature::Access),
+            Intent::ChangeAccess(changes) => of_access_changes(changes),
             Intent::Balance(request) => request.moves_replicas().then_some(Feature::Balancer),
-            Intent::ChangeMirrors(_) | Intent::CreateMirrorTopics { .. } | Intent::GrowMirrorTopics { .. } => {
-                Some(Feature::Links)
-            }
+            Intent::ChangeMirrors(changes) => of_mirror_changes(changes),
+            Intent::CreateMirrorTopics { .. } | Intent::GrowMirrorTopics { .. } => Some(Feature::Links),
             Intent::CommitTier { .. } => Some(Feature::Tiering),
             Intent::ChangeBucket(change) => of_bucket_change(change),
             Intent::EnableGroups(groups) => Some(groups.feature()),
+            Intent::ChangeSchemas(_) => Some(Feature::Schemas),
         }
     }
 }
@@ -101,8 +104,27 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
         _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
             Some(Feature::HostOverrides)
         }
+        _ if schemas::is_topic_config(name) => Some(Feature::Schemas),
         _ => None,
     }
+}
+
+fn of_access_changes(changes: &[AccessChange]) -> Option<Feature> {
+    let names_a_subject = |change: &AccessChange| match change {
+        AccessChange::AddAcl(acl) | AccessChange::RemoveAcl(acl) => acl.pattern.resource_type == ResourceType::Subject,
+        _ => false,
+    };
+    Some(if changes.iter().any(names_a_subject) { Feature::Schemas } else { Feature::Access })
+}
+
+fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
+    let copies_schemas = |change: &MirrorChange| match change {
+        MirrorChange::CreateLink { settings, .. } | MirrorChange::AlterLink { settings, .. } => {
+            settings.schemas().is_some()
+        }
+        _ => false,
+    };
+    Some(if changes.iter().any(copies_schemas) { Feature::Schemas } else { Feature::Links })
 }
 
 fn of_configs(configs: &BTreeMap<String, String>) -> Option<Feature> {

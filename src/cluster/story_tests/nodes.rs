@@ -107,6 +107,7 @@ impl Cluster {
             cluster_listener: listener("cluster", self.address(id)),
             tls: Default::default(),
             admin_listener: listener("admin", "127.0.0.1:1".into()),
+            schema_listener: None,
             controllers: self.controllers.clone(),
             bootstrap_controllers: Vec::new(),
             is_new_cluster: false,

@@ -36,6 +36,8 @@ pub enum ResourceType {
     TransactionalId = 5,
     DelegationToken = 6,
     User = 7,
+    /// A subject of the schema registry. Kafka has no code for it, so its ACL requests never show this type.
+    Subject = 100,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

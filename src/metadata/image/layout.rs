@@ -15,6 +15,7 @@ use super::root::Image;
 use crate::encoding::{CodecError, decode, digest, encode};
 use crate::levels::{Feature, Level};
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
+use crate::schemas::state::Schemas;
 use bytes::{Buf, BufMut};
 use prost::Message;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ const MIRRORS: u32 = 3;
 const TIERS: u32 = 4;
 const NOTES: u32 = 5;
 const RECOVERIES: u32 = 6;
+const SCHEMAS: u32 = 7;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let bound = SNAPSHOT_BYTES_MAX - 1;
@@ -68,7 +70,7 @@ impl Image {
     /// A hash of the whole image, equal on every node at the same index. Costs O(image).
     pub fn hash(&self) -> u64 {
         if self.allows(Feature::Sections) {
-            digest(&(self, &self.access, &self.mirrors, &self.tiers, protobuf_sections(self)))
+            digest(&(self, &self.access, &self.mirrors, &self.tiers, protobuf_sections(self, Schemas::encode_outline)))
         } else if self.uses_mirrors_or_tiers() {
             digest(&(self, &self.access, &self.mirrors, &self.tiers))
         } else if !self.access.is_unused() {
@@ -83,8 +85,12 @@ impl Image {
     }
 }
 
-fn protobuf_sections(image: &Image) -> Vec<(u32, Vec<u8>)> {
-    let mut sections = vec![(NOTES, image.notes.encode_to_vec()), (RECOVERIES, image.recoveries.encode_to_vec())];
+fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> Vec<(u32, Vec<u8>)> {
+    let mut sections = vec![
+        (NOTES, image.notes.encode_to_vec()),
+        (RECOVERIES, image.recoveries.encode_to_vec()),
+        (SCHEMAS, encode_schemas(&image.schemas)),
+    ];
     sections.retain(|(_, content)| !content.is_empty());
     sections
 }
@@ -98,7 +104,7 @@ fn encode_sections(image: &Image) -> Result<Vec<u8>, CodecError> {
         (TIERS, encode(&image.tiers, bound)?),
     ];
     let mut body = vec![SECTIONS];
-    for (number, content) in frozen.into_iter().chain(protobuf_sections(image)) {
+    for (number, content) in frozen.into_iter().chain(protobuf_sections(image, Schemas::encode)) {
         let bytes = body.len() + 8 + content.len();
         let length = u32::try_from(content.len()).ok().filter(|_| bytes <= bound);
         body.put_u32(number);
@@ -126,6 +132,7 @@ fn decode_sections(mut rest: &[u8]) -> Result<Image, CodecError> {
             TIERS => image.tiers = decode(content, SNAPSHOT_BYTES_MAX)?,
             NOTES => image.notes = Arc::new(Message::decode(content).map_err(|error| malformed(&error))?),
             RECOVERIES => image.recoveries = Arc::new(Message::decode(content).map_err(|error| malformed(&error))?),
+            SCHEMAS => image.schemas = Arc::new(Schemas::decode(content)?),
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }
         previous = number;

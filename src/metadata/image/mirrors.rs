@@ -65,6 +65,15 @@ pub struct LinkSettings {
     pub options: BTreeMap<String, String>,
 }
 
+/// The option of a link that follows a schema registry. It holds that registry's URL, or the name of its topic.
+pub const SCHEMAS_OPTION: &str = "schemas";
+
+impl LinkSettings {
+    pub fn schemas(&self) -> Option<&str> {
+        self.options.get(SCHEMAS_OPTION).map(String::as_str)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MirrorTopic {
     /// `None` once a promoted topic has left its link.
@@ -184,6 +193,11 @@ pub enum Fault {
 impl Mirrors {
     pub fn is_unused(&self) -> bool {
         self.revision == 0
+    }
+
+    /// Returns the link that follows a schema registry. Ours takes no changes meanwhile.
+    pub fn link_of_schemas(&self) -> Option<&Arc<Link>> {
+        self.links.values().find(|link| link.settings.schemas().is_some())
     }
 
     /// Returns the topics of a link, promoted ones included.

@@ -8,6 +8,7 @@ use super::mirrors::Mirrors;
 use super::tiers::Tiers;
 use super::topics::{Partition, Topic};
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
+use crate::schemas::state::Schemas;
 use highwater_ids::*;
 use highwater_proto::metadata::{Notes, Recoveries};
 use imbl::{OrdMap, OrdSet};
@@ -44,6 +45,8 @@ pub struct Image {
     pub notes: Arc<Notes>,
     #[serde(skip_serializing)]
     pub recoveries: Arc<Recoveries>,
+    #[serde(skip_serializing)]
+    pub schemas: Arc<Schemas>,
     /// Index by name. Derived from `topics`, so it is not stored.
     #[serde(skip_serializing)]
     pub topic_ids: OrdMap<String, TopicId>,

@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) const FILE: &str = "reserve";
 /// The size of the reserve on a large disk. On a small one it is a sixteenth of the disk, in whole pieces.
@@ -42,7 +43,10 @@ const REFILL_MAX: u64 = 4 << 20;
 pub struct Reserve {
     path: PathBuf,
     free_space: Arc<FreeSpace>,
-    whole: u64,
+    /// The size without schemas, and the most that they add.
+    base: u64,
+    growth_max: u64,
+    growth: AtomicU64,
     held: Mutex<HeldSpace>,
 }
 
@@ -75,18 +79,30 @@ impl Reserve {
     fn open_sized(folder: &Path, free_space: Arc<FreeSpace>, whole: u64) -> io::Result<Arc<Reserve>> {
         folder::create(folder)?;
         let held = Mutex::new(HeldSpace { file: None, bytes: 0, warned_full: false, warned_used_up: false });
-        let reserve = Arc::new(Reserve { path: folder.join(FILE), free_space, whole, held });
+        let growth_max = (disk::total_space(folder)? / DISK_SHARE).saturating_sub(whole);
+        let (path, growth) = (folder.join(FILE), AtomicU64::new(0));
+        let reserve = Arc::new(Reserve { path, free_space, base: whole, growth_max, growth, held });
         reserve.adopt();
         // Each call takes a part of it.
         (0..whole.div_ceil(REFILL_MAX)).for_each(|_| reserve.adjust());
         Ok(reserve)
     }
 
+    /// Lets the reserve hold a second copy of this many bytes of schemas, as the next snapshot needs. It never shrinks
+    /// while the node runs.
+    pub(crate) fn cover_schemas(&self, bytes: u64) {
+        self.growth.fetch_max(bytes.min(self.growth_max) / PIECE * PIECE, Ordering::Relaxed);
+    }
+
+    fn whole(&self) -> u64 {
+        if self.base == 0 { 0 } else { self.base + self.growth.load(Ordering::Relaxed) }
+    }
+
     /// Takes over the file that an earlier run left.
     fn adopt(&self) {
         let mut held = self.held.lock();
         if let Ok(file) = File::open(&self.path) {
-            let length = file.len().unwrap_or(0).min(self.whole);
+            let length = file.len().unwrap_or(0).min(self.whole());
             // A copied file may have holes. Filling them costs nothing if there are none.
             let roomy = self.free_space.free().is_ok_and(|free| free >= length + LEFT_BY_OTHERS);
             let occupied = if roomy && length > 0 { file.occupy(0, length) } else { Ok(()) };
@@ -103,14 +119,14 @@ impl Reserve {
     pub(crate) fn make_room(&self, bytes: u64) {
         // Check each time: it costs a thousandth of the fdatasync that follows.
         let is_short = |free_space: &FreeSpace| free_space.free().is_ok_and(|free| free < MARGIN.saturating_add(bytes));
-        if self.whole > 0 && is_short(&self.free_space) {
+        if self.whole() > 0 && is_short(&self.free_space) {
             self.give_back(bytes);
         }
     }
 
     /// Called now and then between writes, because others may have filled the disk, or freed space.
     pub(crate) fn adjust(&self) {
-        if self.whole == 0 {
+        if self.whole() == 0 {
             return;
         }
         match self.free_space.free() {
@@ -165,11 +181,11 @@ impl Reserve {
 
     fn refill(&self) {
         let mut held = self.held.lock();
-        if held.bytes >= self.whole {
+        if held.bytes >= self.whole() {
             return;
         }
         let Ok(free) = self.free_space.free() else { return };
-        let more = refill_bytes(free, held.bytes, self.whole);
+        let more = refill_bytes(free, held.bytes, self.whole());
         if more == 0 {
             return;
         }
@@ -188,14 +204,14 @@ impl Reserve {
             }
         }
         self.keep(&held);
-        if held.bytes == self.whole && held.warned_full {
+        if held.bytes == self.whole() && held.warned_full {
             (held.warned_full, held.warned_used_up) = (false, false);
             logging::info!(path = %self.path.display(), "there is room again: the metadata store's reserve is whole");
         }
     }
 
     fn keep(&self, held: &HeldSpace) {
-        self.free_space.keep(if self.whole == 0 { 0 } else { LEFT_BY_OTHERS + self.whole - held.bytes });
+        self.free_space.keep(if self.whole() == 0 { 0 } else { LEFT_BY_OTHERS + self.whole() - held.bytes });
     }
 
     fn warn(&self, what: &str, error: &io::Error) {

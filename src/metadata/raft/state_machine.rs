@@ -28,6 +28,7 @@ pub(crate) struct StateMachine {
     last_applied: Option<LogId>,
     membership: Membership,
     snapshots: Arc<SnapshotStore>,
+    reserve: Arc<Reserve>,
     publisher: Arc<Publisher>,
     times: Arc<AppliedTimes>,
 }
@@ -40,7 +41,7 @@ impl StateMachine {
         publisher: Arc<Publisher>,
         times: Arc<AppliedTimes>,
     ) -> Result<StateMachine, SnapshotError> {
-        let (snapshots, kept) = SnapshotStore::open(folder.to_path_buf(), reserve)?;
+        let (snapshots, kept) = SnapshotStore::open(folder.to_path_buf(), reserve.clone())?;
         let (last_applied, membership, image) = match kept {
             Some((meta, image)) => (meta.last_log_id, meta.last_membership, image),
             None => (None, Membership::default(), Image::default()),
@@ -48,7 +49,7 @@ impl StateMachine {
         if last_applied.is_some() {
             publisher.replace(image.clone());
         }
-        Ok(StateMachine { image, last_applied, membership, snapshots, publisher, times })
+        Ok(StateMachine { image, last_applied, membership, snapshots, reserve, publisher, times })
     }
 
     pub(crate) fn stored_end(&self) -> watch::Receiver<StoredEnd> {
@@ -121,6 +122,7 @@ impl RaftStateMachine<Types> for StateMachine {
     {
         let mut events = Vec::new();
         let answers = entries.into_iter().map(|entry| self.apply_one(entry, &mut events)).collect();
+        self.reserve.cover_schemas(self.image.schemas.bytes);
         self.publisher.advance(self.image.clone(), events);
         Ok(answers)
     }

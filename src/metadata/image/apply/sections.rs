@@ -5,12 +5,17 @@ use crate::command::{Answer, MetadataError};
 use highwater_ids::BrokerId;
 use highwater_proto::metadata::{self as stored, change::Kind};
 use prost::Message;
+use std::sync::Arc;
 
 impl Change<'_> {
     pub(super) fn change(&mut self, encoded: &[u8]) -> Result<Answer, MetadataError> {
         match stored::Change::decode(encoded).ok().and_then(|change| change.kind) {
             Some(Kind::Notes(change)) => self.image.change_notes(&change),
             Some(Kind::EndWaitForVoter(node)) => self.image.end_wait_for_voter(BrokerId(node)),
+            Some(Kind::Schemas(change)) => {
+                let applied = Arc::make_mut(&mut self.image.schemas).apply(&change);
+                applied.map_err(|refusal| MetadataError::Invalid(refusal.to_string()))?;
+            }
             None => return Err(MetadataError::Invalid("the command is malformed".to_string())),
         }
         Ok(Answer::Done)
